@@ -10,16 +10,18 @@ use primacy_testbed::Ledger;
 use primacy_wan::{Wan, WanOptions};
 
 use crate::check::leaks::{self, ResourceUsage};
+use crate::check::liveness::{self, Outage};
 use crate::check::local_reads::LocalReads;
 use crate::check::loss::LossAccount;
 use crate::check::reads::{self, Allowance, Evidence, MissingWrites};
-use crate::check::{self, Violation, converges, one_writer};
+use crate::check::{self, Violation, converges, one_writer, reloads};
 use crate::clients::{Clients, levels};
 use crate::fault::{Fault, SITES};
 use crate::history::STALE_MAX;
 use crate::nemesis::Nemesis;
+use crate::outage;
 use crate::record::{Record, RecordContent};
-use crate::schedule::{self, Setting, Step};
+use crate::schedule::{self, RoundPlan, Setting, Step};
 use crate::world::World;
 
 /// The act begins after this many writes.
@@ -30,6 +32,8 @@ const WARM_UP: u64 = 100;
 pub(crate) struct ActOptions<'a> {
     /// The program under test.
     pub(crate) binary: &'a Path,
+    /// The program of the release before it.
+    pub(crate) old_binary: Option<&'a Path>,
     /// The seed of the whole run.
     pub(crate) seed: u64,
     /// The number of the act in the run.
@@ -49,6 +53,8 @@ pub(crate) struct Round {
     pub(crate) healed: Instant,
     /// When all checks had passed; none if one failed.
     pub(crate) settled: Option<Instant>,
+    /// The outage of each kind of client, if the round was judged against a forecast.
+    pub(crate) outages: Vec<Outage>,
 }
 
 /// The setting and the results of an act.
@@ -87,7 +93,8 @@ pub(crate) struct Act {
 /// # Errors
 /// When something could not be started or controlled. Then there is no verdict.
 pub(crate) fn run(options: ActOptions<'_>) -> Result<Act> {
-    let setting = schedule::setting(options.seed, options.number);
+    let mut setting = schedule::setting(options.seed, options.number);
+    setting.upgraded_first = options.old_binary.and(setting.upgraded_first);
     let mut wan_options = WanOptions::with_rtt(Duration::from_millis(setting.rtt_ms));
     wan_options.seed = options.seed;
     let mut act = Wan::run(&wan_options, async |wan| perform(wan, options, setting).await)??;
@@ -100,7 +107,7 @@ fn mark(options: ActOptions<'_>) -> String {
 }
 
 async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<Act> {
-    let mut world = World::start(options.binary, wan, setting, mark(options)).await?;
+    let mut world = World::start(options, wan, setting, mark(options)).await?;
     let record = Record::default();
     let clients = Clients::start(&world, &record)?;
     warm_up(&clients, &record).await?;
@@ -122,13 +129,17 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
     act_run.run_checks(&world, &clients, &[]).await?;
     while act_run.violations.is_empty() && Instant::now() < options.until {
         let number = act_run.rounds.len() as u64;
-        let steps = schedule::round(options.seed, options.number, number);
-        say!("act {} round {number}: {} faults", options.number, steps.len());
-        if let Err(error) = act_run.round(&mut world, &clients, steps).await {
+        let plan = schedule::round(options.seed, options.number, number);
+        say!("act {} round {number}: {} faults", options.number, plan.steps().len());
+        if let Err(error) = act_run.round(&mut world, &clients, &plan).await {
             world.keep_logs(&options.report.join("logs"))?;
             return Err(error.context(format!("act {} round {number} could not be driven", options.number)));
         }
     }
+    // A late recovery spoils no later round, so it does not end the act.
+    act_run
+        .violations
+        .extend(act_run.rounds.iter().flat_map(|round| &round.outages).filter_map(liveness::check));
     if !act_run.violations.is_empty() {
         keep(&world, options.report).await?;
     }
@@ -190,21 +201,27 @@ struct ActRun {
 }
 
 impl ActRun {
-    async fn round(&mut self, world: &mut World, clients: &Clients, steps: Vec<Step>) -> Result<()> {
+    async fn round(&mut self, world: &mut World, clients: &Clients, plan: &RoundPlan) -> Result<()> {
         let began = Instant::now();
         let mark = self.record.begin("round", None, format!("round {}", self.rounds.len()));
-        self.nemesis.round(world, &steps).await?;
+        let mut outages = Vec::new();
+        match plan {
+            RoundPlan::Faults(steps) => self.nemesis.round(world, steps).await?,
+            RoundPlan::Outage(step) => {
+                outages = outage::measure(world, &mut self.nemesis, clients, &self.record, step).await?
+            }
+        }
         let healed = Instant::now();
         let undone = self.nemesis.heal(world).await;
         let mut settled = None;
         if let Err(error) = undone {
             self.violations.push(Violation::new("converges", format!("{error:#}")));
         } else {
-            self.run_checks(world, clients, &steps).await?;
+            self.run_checks(world, clients, plan.steps()).await?;
             settled = self.violations.is_empty().then(Instant::now);
         }
         self.record.end(mark);
-        self.rounds.push(Round { began, healed, settled });
+        self.rounds.push(Round { began, healed, settled, outages });
         Ok(())
     }
 
@@ -220,6 +237,7 @@ impl ActRun {
                 self.violations.extend(lost);
                 self.check_history(world, &member, allowance).await?;
                 self.violations.extend(self.local_reads.check(world, &member).await);
+                self.violations.extend(reloads::check(world).await);
                 match leaks::check(world, &self.before).await {
                     Ok(held) => self.after = held,
                     Err(violation) => self.violations.push(violation),

@@ -82,8 +82,14 @@ pub(crate) enum Fault {
     FillDisk(SiteSelector),
     /// Each sync of a node takes this many milliseconds longer.
     SlowDisk(SiteSelector, u64),
-    /// SIGTERM of a node and a restart, as in a rolling upgrade.
+    /// SIGTERM of a node and a restart.
     Restart(SiteSelector),
+    /// The same, and a node of the old release comes back with the program under test.
+    Upgrade(SiteSelector),
+    /// A node gets a changed node.toml and SIGHUP. With TLS its certificate is renewed too.
+    Reload(SiteSelector),
+    /// `evacuate`, and `return` when the fault is over.
+    Evacuate(SiteSelector),
     /// A node is replaced by one with a new id.
     Replace(SiteSelector),
     /// A command of an operator.
@@ -125,6 +131,9 @@ impl Fault {
             Self::FillDisk(_) => "full disk",
             Self::SlowDisk(..) => "slow disk",
             Self::Restart(_) => "restart node",
+            Self::Upgrade(_) => "upgrade node",
+            Self::Reload(_) => "reload node",
+            Self::Evacuate(_) => "evacuate, return",
             Self::Replace(_) => "replace node",
             Self::Operator(Command::Switchover | Command::SwitchoverTo(_)) => "operator: switchover",
             Self::Operator(Command::Failover) => "operator: failover",
@@ -159,6 +168,9 @@ impl Fault {
             | Self::FillDisk(place)
             | Self::SlowDisk(place, _)
             | Self::Restart(place)
+            | Self::Upgrade(place)
+            | Self::Reload(place)
+            | Self::Evacuate(place)
             | Self::Replace(place) => Some(place),
             Self::Operator(_) => None,
         }
@@ -177,7 +189,10 @@ impl Fault {
     /// Whether every witness survives this fault. Then a gate with `durability = "local"` may not lose a
     /// write that it acknowledged.
     pub(crate) fn spares_witnesses(&self) -> bool {
-        matches!(self, Self::KillRedis(_) | Self::Operator(_) | Self::SlowDisk(..))
+        matches!(
+            self,
+            Self::KillRedis(_) | Self::Operator(_) | Self::SlowDisk(..) | Self::Reload(_) | Self::Evacuate(_)
+        )
     }
 }
 

@@ -89,7 +89,9 @@ async fn act(wan: Wan, options: ActOptions<'_>, note: &mut impl FnMut(String)) -
 
 impl KafkaWorld {
     async fn start(wan: Wan, options: ActOptions<'_>) -> Result<KafkaWorld> {
+        let setting = schedule::setting(options.seed, options.number);
         let mut options = KafkaDeploymentOptions::new(options.binary)?;
+        setting.configure(&mut options.nodes);
         options.place_at(wan.hosts());
         options.group.push_str("\ndurability = \"site\"");
         let north = options.start_north().await?;

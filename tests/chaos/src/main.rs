@@ -18,15 +18,18 @@ macro_rules! say {
 mod act;
 mod check;
 mod clients;
+mod dialer;
 mod disk;
 mod fault;
 mod history;
 mod kafka;
 mod nemesis;
 mod operator;
+mod outage;
 mod record;
 mod report;
 mod schedule;
+mod stalls;
 mod world;
 
 use std::io::Write;
@@ -58,6 +61,9 @@ struct Args {
     /// The program under test. The `primacy` beside this program when not given.
     #[arg(long, env = "PRIMACY_BINARY")]
     binary: Option<PathBuf>,
+    /// The program of release 0.3.0. With it, half of the Redis acts have nodes of both versions.
+    #[arg(long, env = "PRIMACY_OLD_BINARY")]
+    old_binary: Option<PathBuf>,
     /// Breaks a Kafka group with three clusters and `durability = "site"` instead of a Redis group.
     #[arg(long, conflicts_with = "dry_run")]
     kafka: bool,
@@ -87,19 +93,30 @@ fn run(args: &Args) -> Result<bool> {
     // Before this process starts another thread.
     disk::isolate_mounts()?;
     let binary = binary(args)?;
+    let resolve =
+        |path: &Path| path.canonicalize().with_context(|| format!("cannot resolve {}", path.display()));
+    let old_binary = args.old_binary.as_deref().map(resolve).transpose()?;
     let report = args.report.clone().unwrap_or_else(|| Path::new("chaos-report").join(seed.to_string()));
     std::fs::create_dir_all(&report).with_context(|| format!("cannot create {}", report.display()))?;
     let report = report.canonicalize()?;
     let began = Instant::now();
     let until = began + Duration::from_mins(args.minutes);
     if args.kafka {
-        return kafka::run(ActOptions { binary: &binary, seed, number: 0, until, report: &report });
+        return kafka::run(ActOptions {
+            binary: &binary,
+            old_binary: None,
+            seed,
+            number: 0,
+            until,
+            report: &report,
+        });
     }
     let mut acts: Vec<Act> = Vec::new();
     while acts.iter().all(|act| act.violations.is_empty()) && Instant::now() < until {
         let act_until = until.min(Instant::now() + ACT_MAX);
         let order = ActOptions {
             binary: &binary,
+            old_binary: old_binary.as_deref(),
             seed,
             number: acts.len() as u64,
             until: act_until,
@@ -128,7 +145,7 @@ fn dry_run(seed: u64) -> Result<()> {
     writeln!(out, "act 0: {}", serde_json::to_string(&setting)?)?;
     for round in 0..5 {
         writeln!(out, "round {round}")?;
-        for step in schedule::round(seed, 0, round) {
+        for step in schedule::round(seed, 0, round).steps() {
             writeln!(out, "  {:6} ms, for {:5} ms: {}", step.at_ms, step.for_ms, step.fault)?;
         }
     }

@@ -54,6 +54,8 @@ pub(crate) struct Nemesis {
     /// Nodes whose disk was full.
     filled: BTreeSet<usize>,
     paused: bool,
+    /// Sites that may be evacuated.
+    evacuated: BTreeSet<usize>,
     /// How many faults were skipped, because they would have destroyed all data or had no target.
     pub(crate) skipped: u64,
 }
@@ -78,6 +80,7 @@ impl Nemesis {
             replacing: None,
             filled: BTreeSet::new(),
             paused: false,
+            evacuated: BTreeSet::new(),
             skipped: 0,
         }
     }
@@ -92,12 +95,19 @@ impl Nemesis {
             let due = |step: &Step| began + Duration::from_millis(step.at_ms) <= now;
             while let Some(step) = steps.get(next).filter(|step| due(step)) {
                 next += 1;
-                self.begin(world, step)?;
+                self.begin(world, step, self.sites(step.fault))?;
             }
             self.tick(world, now)?;
             sleep(TICK).await;
         }
         Ok(())
+    }
+
+    /// Causes the only fault of a round at a site, at once. It lasts until [`Nemesis::heal`].
+    pub(crate) fn hold(&mut self, world: &mut World, step: &Step, site: usize) -> Result<()> {
+        self.killed.clear();
+        self.begin(world, step, (site, site))?;
+        self.tick(world, Instant::now())
     }
 
     /// Ends all faults, starts all processes that are down, and waits for the operators' commands.
@@ -129,11 +139,13 @@ impl Nemesis {
             task.await.context("an operator gave up")??;
             self.replaced(world, &addition, mark)?;
         }
+        for site in std::mem::take(&mut self.evacuated) {
+            operator::end_evacuation(&world.d.cluster.cli(), &self.record, site).await?;
+        }
         Ok(())
     }
 
-    fn begin(&mut self, world: &mut World, step: &Step) -> Result<()> {
-        let (one, other) = self.sites(step.fault);
+    fn begin(&mut self, world: &mut World, step: &Step, (one, other): (usize, usize)) -> Result<()> {
         let site = step.fault.place().map(|_| one);
         let struck = self.inject(world, step.fault, one)?;
         let said = match site {
@@ -172,7 +184,7 @@ impl Nemesis {
                 }
                 return Ok(first);
             }
-            Fault::Restart(_) => {
+            Fault::Restart(_) | Fault::Upgrade(_) => {
                 let running = world.node(site)?.process();
                 let idle = !self.down.nodes.contains(&site) && running.is_running();
                 if !idle || self.ending.iter().any(|(of, ..)| *of == site) {
@@ -181,6 +193,18 @@ impl Nemesis {
                 running.signal(primacy_testbed::Signal::SIGTERM)?;
                 let mark = self.record.begin("ending", Some(site), "node: ends after SIGTERM");
                 self.ending.push((site, Instant::now(), mark));
+                if matches!(fault, Fault::Upgrade(_)) && world.install_upgrade(site)? {
+                    self.record.note(
+                        "upgrade from the old release",
+                        Some(site),
+                        "node: leaves the old release",
+                    );
+                }
+            }
+            Fault::Reload(_) => return world.reload(site),
+            Fault::Evacuate(_) => {
+                self.evacuated.insert(site);
+                self.run_command(world, vec!["evacuate".to_owned(), SITES[site].to_owned()]);
             }
             Fault::Replace(_) => return self.replace(world, site),
             Fault::Operator(command) => self.command(world, command),
@@ -240,6 +264,10 @@ impl Nemesis {
     fn command(&mut self, world: &World, command: Command) {
         self.paused |= command == Command::Pause;
         let words = operator::arguments(command, |place| self.site(place));
+        self.run_command(world, words);
+    }
+
+    fn run_command(&mut self, world: &World, words: Vec<String>) {
         let (cli, record) = (world.d.cluster.cli(), self.record.clone());
         self.operators.spawn(async move {
             let mark = record.begin("command", None, format!("primacy {}", words.join(" ")));
@@ -253,8 +281,12 @@ impl Nemesis {
     fn tick(&mut self, world: &mut World, now: Instant) -> Result<()> {
         let (over, active) = std::mem::take(&mut self.active).into_iter().partition(|a| a.until <= now);
         self.active = active;
-        for ActiveFault { fault, mark, .. } in over {
+        for ActiveFault { fault, mark, sites: (site, _), .. } in over {
             self.record.end(mark);
+            if matches!(fault, Fault::Evacuate(_)) {
+                // If this fails, `heal` ends the evacuation.
+                self.run_command(world, vec!["return".to_owned(), SITES[site].to_owned()]);
+            }
             if fault == Fault::Operator(Command::Pause) {
                 let cli = world.d.cluster.cli();
                 // If this fails, `heal` resumes the group.
@@ -309,7 +341,8 @@ impl Nemesis {
         Ok(())
     }
 
-    fn sites(&self, fault: Fault) -> (usize, usize) {
+    /// The present site of a fault, and the other end of its link.
+    pub(crate) fn sites(&self, fault: Fault) -> (usize, usize) {
         let one = fault.place().map_or(0, |place| self.site(place));
         match fault {
             Fault::Cut(_, other) | Fault::CutOneWay(_, other) => (one, self.site(other)),

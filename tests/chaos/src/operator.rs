@@ -3,10 +3,11 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use primacy_testbed::{Cli, CliOutput};
+use primacy_testbed::{Cli, CliOutput, wait_for};
 use serde_json::Value;
 use tokio::time::sleep;
 
+use crate::check::converges::BOUND;
 use crate::fault::{Command, SITES, SiteSelector};
 use crate::record::Record;
 use crate::world::{GROUP, Replacement, World};
@@ -67,9 +68,26 @@ pub(crate) async fn resume(cli: &Cli, limit: Duration) -> Result<()> {
     }
 }
 
+/// Runs `return` until it succeeds, and the status no longer calls the site evacuated.
+///
+/// # Errors
+/// When this takes too long.
+pub(crate) async fn end_evacuation(cli: &Cli, record: &Record, site: usize) -> Result<()> {
+    let site = SITES[site];
+    wait_for(&format!("the return to {site}"), BOUND, async || {
+        follow_remedy(cli, record).await?;
+        let output = cli.run(["--timeout", PATIENCE, "return", site]).await?.success()?;
+        let notes = group(cli).await.context("no status")?["notes"].to_string();
+        ensure!(!notes.contains(&format!("{site} is evacuated")), "{notes}");
+        record.note("answer", None, outcome(&output));
+        Ok(())
+    })
+    .await
+}
+
 /// Follows the remedy in the status if no member can be promoted automatically because each may lack
-/// acknowledged writes: fails over to the member with the most data. Does nothing if the group is not blocked
-/// for that long.
+/// acknowledged writes, or more than `max_loss`: fails over to the member with the most data. Does nothing if the
+/// group is not blocked for that long.
 ///
 /// # Errors
 /// When the command line cannot be run.
@@ -77,7 +95,7 @@ pub(crate) async fn follow_remedy(cli: &Cli, record: &Record) -> Result<()> {
     let began = Instant::now();
     while began.elapsed() < BLOCKED_FOR {
         let Some(group) = group(cli).await else { return Ok(()) };
-        if group["blocked"]["code"] != "no_candidate" {
+        if !matches!(group["blocked"]["code"].as_str(), Some("no_candidate" | "loss_over_budget")) {
             return Ok(());
         }
         sleep(RETRY).await;
@@ -86,7 +104,11 @@ pub(crate) async fn follow_remedy(cli: &Cli, record: &Record) -> Result<()> {
     let members = group["members"].as_array().context("a group without members")?;
     let most = members.iter().max_by_key(|member| member["offset_bytes"].as_u64());
     let Some(name) = most.and_then(|member| member["member"].as_str()) else { return Ok(()) };
-    record.note("remedy", None, format!("operator: no member could be promoted by itself, {name} has most"));
+    record.note(
+        "remedy",
+        None,
+        format!("operator: blocked by {}, {name} has most", group["blocked"]["reason"]),
+    );
     let words = format!("failover {GROUP} --to {name} --allow-data-loss");
     let said = run(cli, words.split(' ').map(str::to_owned).collect()).await;
     record.note("answer", None, said);

@@ -7,6 +7,7 @@
 //!
 //! This module must not know what a fault does, nor how the run went so far.
 
+use primacy_testbed::ClusterOptions;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use serde::Serialize;
@@ -17,6 +18,29 @@ use crate::fault::{Command, Fault, SiteSelector};
 const FAULTS_MAX: u64 = 5;
 /// All independent faults begin within this time.
 const BEGIN_WITHIN_MS: u64 = 7_000;
+/// Nodes rely on vouches when a group has had no event for 5 s (ADR 0083).
+const CALM_MS: u64 = 6_000;
+/// Longer than any forecast, with the longest pause between failovers.
+const OUTAGE_MS_MAX: u64 = 60_000;
+
+/// What happens in a round.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum RoundPlan {
+    /// Faults that may overlap, in order of time.
+    Faults(Vec<Step>),
+    /// One fault at one site. It ends early when it has outlasted the forecast, and writes have returned.
+    Outage(Step),
+}
+
+impl RoundPlan {
+    /// All its faults.
+    pub(crate) fn steps(&self) -> &[Step] {
+        match self {
+            Self::Faults(steps) => steps,
+            Self::Outage(step) => std::slice::from_ref(step),
+        }
+    }
+}
 
 /// A fault with its times, in milliseconds from the beginning of the round.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -36,6 +60,21 @@ pub(crate) struct Setting {
     pub(crate) rtt_ms: u64,
     /// `durability` of the group.
     pub(crate) durability: &'static str,
+    /// The `profile` that the manual names for the round trip.
+    pub(crate) profile: &'static str,
+    /// Whether the nodes require TLS of each other and of the clients of their API.
+    pub(crate) tls: bool,
+    /// If set, the old release founds the cluster, and the node at this site is upgraded before the first fault.
+    pub(crate) upgraded_first: Option<usize>,
+}
+
+impl Setting {
+    /// Sets the options of the nodes. Unlike the testbed, it leaves `leader_placement` at its default.
+    pub(crate) fn configure(self, nodes: &mut ClusterOptions) {
+        self.profile.clone_into(&mut nodes.profile);
+        nodes.leader_moves = true;
+        nodes.tls = self.tls;
+    }
 }
 
 pub(crate) fn generator(seed: u64, act: u64, round: u64) -> SmallRng {
@@ -43,18 +82,59 @@ pub(crate) fn generator(seed: u64, act: u64, round: u64) -> SmallRng {
     SmallRng::seed_from_u64(mixed)
 }
 
-/// The setting of an act.
+/// The setting of an act. Each part has a period of its own. So four acts in a row, or the first acts of four
+/// seeds in a row, have every value, and sixty have every combination.
 pub(crate) fn setting(seed: u64, act: u64) -> Setting {
-    let mut rng = generator(seed, act, u64::MAX);
+    let turn = (seed.wrapping_add(act) % 60) as usize;
+    let (rtt_ms, profile) = [(4, "lan"), (20, "continent"), (60, "wan")][turn % 3];
     Setting {
-        rtt_ms: [4, 20, 50][rng.random_range(0..3)],
-        durability: ["local", "local", "site"][rng.random_range(0..3)],
+        rtt_ms,
+        profile,
+        durability: ["local", "local", "site", "local", "site"][turn % 5],
+        tls: turn % 2 == 1,
+        upgraded_first: (turn % 4 >= 2).then(|| generator(seed, act, u64::MAX).random_range(0..3)),
     }
 }
 
-/// The faults of a round, in order of time.
-pub(crate) fn round(seed: u64, act: u64, round: u64) -> Vec<Step> {
+/// The faults of a round. Every second round is an outage, and every second outage follows a calm time.
+pub(crate) fn round(seed: u64, act: u64, round: u64) -> RoundPlan {
     let mut rng = generator(seed, act, round);
+    if round.is_multiple_of(2) {
+        let at_ms = if round.is_multiple_of(4) { CALM_MS } else { 0 } + rng.random_range(0..1_000);
+        RoundPlan::Outage(Step { at_ms, for_ms: OUTAGE_MS_MAX, fault: fault_of_one_site(&mut rng) })
+    } else if round == 1 {
+        RoundPlan::Faults(maintenance(setting(seed, act)))
+    } else {
+        RoundPlan::Faults(random_faults(rng))
+    }
+}
+
+/// Planned work, so that a short act has it too.
+fn maintenance(setting: Setting) -> Vec<Step> {
+    let first = setting.upgraded_first.unwrap_or(0);
+    vec![
+        Step { at_ms: 0, for_ms: 3_000, fault: Fault::Evacuate(SiteSelector::Primary) },
+        Step { at_ms: 100, for_ms: 0, fault: Fault::Reload(SiteSelector::At(first)) },
+        Step { at_ms: 2_000, for_ms: 0, fault: Fault::Reload(SiteSelector::Primary) },
+        Step { at_ms: 4_000, for_ms: 0, fault: Fault::Upgrade(SiteSelector::At(first + 1)) },
+    ]
+}
+
+fn fault_of_one_site(rng: &mut SmallRng) -> Fault {
+    let here = if rng.random_bool(0.5) { SiteSelector::Primary } else { place(rng) };
+    match rng.random_range(0..12) {
+        0..=2 => Fault::KillRedis(here),
+        3..=4 => Fault::FreezeRedis(here),
+        5..=6 => Fault::LoseSite(here),
+        7 => Fault::Isolate(here),
+        8 => Fault::FreezeBoth(here),
+        9 => Fault::KillBoth(here),
+        10 => Fault::KillNode(here),
+        _ => Fault::FreezeNode(here),
+    }
+}
+
+fn random_faults(mut rng: SmallRng) -> Vec<Step> {
     let mut steps = Vec::new();
     let count = rng.random_range(1..=FAULTS_MAX);
     for _ in 0..count {
@@ -97,7 +177,7 @@ fn step_ms(rng: &mut SmallRng) -> i64 {
 
 fn fault(rng: &mut SmallRng) -> Fault {
     let here = place(rng);
-    match rng.random_range(0..40) {
+    match rng.random_range(0..46) {
         0..=4 => Fault::KillRedis(here),
         5..=6 => Fault::KillNode(here),
         7 => Fault::KillBoth(here),
@@ -123,6 +203,9 @@ fn fault(rng: &mut SmallRng) -> Fault {
         32..=33 => Fault::FillDisk(here),
         34..=35 => Fault::SlowDisk(here, rng.random_range(20..1_500)),
         36..=37 => Fault::Replace(here),
+        38..=39 => Fault::Evacuate(here),
+        40..=42 => Fault::Reload(here),
+        43 => Fault::Upgrade(here),
         _ => Fault::Operator(command(rng)),
     }
 }
@@ -157,15 +240,25 @@ mod tests {
     }
 
     #[test]
+    fn four_seeds_in_a_row_have_every_value_of_the_setting() {
+        for first in 0..60 {
+            let settings = || (first..first + 4).map(|seed| setting(seed, 0));
+            let kinds: BTreeSet<_> = settings().map(|s| (s.tls, s.upgraded_first.is_some())).collect();
+            let words: BTreeSet<_> = settings().flat_map(|s| [s.profile, s.durability]).collect();
+            assert_eq!((kinds.len(), words.len()), (4, 5), "from seed {first}");
+        }
+    }
+
+    #[test]
     fn every_fault_is_drawn_and_every_round_ends() {
         let mut names = BTreeSet::new();
         for seed in 0..2_000 {
-            let steps = round(seed, 0, 0);
+            let steps = round(seed, 0, 3).steps().to_vec();
             assert!(!steps.is_empty() && steps.is_sorted_by_key(|step| step.at_ms));
             let last = steps.iter().map(|step| step.at_ms + step.for_ms).max();
             assert!(last < Some(30_000), "{steps:?}");
             names.extend(steps.iter().map(|step| step.fault.name()));
         }
-        assert_eq!(names.len(), 28, "{names:?}");
+        assert_eq!(names.len(), 31, "{names:?}");
     }
 }

@@ -1,7 +1,10 @@
 //! The deployment: three sites with a node and a Redis server each. Their network, clocks and disks can fail.
 
+mod maintenance;
+
 use parking_lot::RwLock;
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +15,8 @@ use primacy_testbed::{
 use primacy_wan::{Wan, WanLink};
 use tempfile::TempDir;
 
+use crate::act::ActOptions;
+use crate::dialer::Dialer;
 use crate::disk::Disk;
 use crate::fault::SITES;
 use crate::history::Level;
@@ -19,6 +24,8 @@ use crate::schedule::Setting;
 
 /// The only group.
 pub(crate) const GROUP: &str = "features";
+/// The user and the password of the nodes at the Redis servers.
+pub(crate) const REDIS_LOGIN: [&str; 2] = ["primacy", "secret"];
 /// The processes of an act have this environment variable, so that remaining ones can be found.
 pub(crate) const MARK: &str = "PRIMACY_CHAOS_ACT";
 
@@ -33,6 +40,8 @@ pub(crate) struct NodeAddresses {
     pub(crate) grpc: String,
     /// `host:port` of HTTP.
     pub(crate) http: String,
+    /// Whether it runs the old release, whose gates pass bytes on and know no levels.
+    pub(crate) is_old: bool,
     /// `host:port` of its gates, in the order of [`Level::ALL`].
     gates: Vec<String>,
 }
@@ -85,6 +94,12 @@ pub(crate) struct World {
     pub(crate) disks: Vec<Disk>,
     /// The setting that the seed has chosen.
     pub(crate) setting: Setting,
+    /// Connects clients to the nodes.
+    pub(crate) dialer: Dialer,
+    /// The program under test.
+    binary: PathBuf,
+    /// How often each node was reloaded, by its id.
+    reloads: BTreeMap<u64, usize>,
     link: WanLink,
     node_ids: [u64; SITES.len()],
     next_id: u64,
@@ -94,7 +109,7 @@ pub(crate) struct World {
 
 impl World {
     /// Starts everything, and returns when the group serves.
-    pub(crate) async fn start(binary: &Path, wan: Wan, setting: Setting, mark: String) -> Result<Self> {
+    pub(crate) async fn start(act: ActOptions<'_>, wan: Wan, setting: Setting, mark: String) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("primacy-chaos-").tempdir()?;
         let shim = Shim::create(dir.path())?;
         let plans = |kind: &str| -> Result<Vec<FaultPlan>> {
@@ -106,12 +121,16 @@ impl World {
 
         let marked = (MARK.to_owned(), mark);
         let env = |plan: &FaultPlan| plan.env().into_iter().chain([marked.clone()]).collect::<Vec<_>>();
-        let mut options = DeploymentOptions::new(binary);
+        let old_binary = setting.upgraded_first.and(act.old_binary);
+        let mut options = DeploymentOptions::new(old_binary.unwrap_or(act.binary));
         let cluster = &mut options.cluster;
-        cluster.redis = Some(Credentials { username: "primacy".into(), password: "secret".into() });
+        cluster.redis =
+            Some(Credentials { username: REDIS_LOGIN[0].into(), password: REDIS_LOGIN[1].into() });
         cluster.gates = Level::ALL.map(|_| GROUP.to_owned()).into();
-        cluster.gate_lines = Level::ALL.map(|level| format!("reads = \"{level}\"")).into();
-        "wan".clone_into(&mut cluster.profile);
+        if old_binary.is_none() {
+            cluster.gate_lines = maintenance::gate_lines();
+        }
+        setting.configure(cluster);
         cluster.hosts = wan.hosts().to_vec();
         cluster.env = vec![marked.clone()];
         cluster.node_env = (1..).zip(node_plans.iter().map(env)).collect();
@@ -120,7 +139,10 @@ impl World {
             SITES.iter().zip(&redis_plans).map(|(site, plan)| ((*site).to_owned(), env(plan))).collect();
         options.group_settings = vec![format!("durability = {:?}", setting.durability)];
         let d = Deployment::start_serving(options).await?;
-        let world = Self {
+        let mut world = Self {
+            dialer: Dialer::new(&d.cluster)?,
+            binary: act.binary.to_owned(),
+            reloads: BTreeMap::new(),
             d,
             wan,
             address_book: AddressBook::default(),
@@ -135,6 +157,9 @@ impl World {
         };
         for site in 0..SITES.len() {
             world.list(site)?;
+        }
+        if let Some(site) = setting.upgraded_first {
+            world.begin_upgrade(site).await?;
         }
         Ok(world)
     }
@@ -212,8 +237,9 @@ impl World {
         let node = self.node(site)?;
         let gates = node.gates().map(str::to_owned).collect();
         let (grpc, http) = (node.address().to_owned(), node.http().to_owned());
+        let is_old = node.binary() != self.binary;
         self.address_book
-            .set(site, NodeAddresses { id: node.id(), pid: node.process().pid(), grpc, http, gates });
+            .set(site, NodeAddresses { id: node.id(), pid: node.process().pid(), grpc, http, is_old, gates });
         Ok(())
     }
 }

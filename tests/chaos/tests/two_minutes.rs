@@ -24,6 +24,7 @@ fn two_minutes_of_chaos_break_no_promise() {
         .arg(report.path())
         .arg("--binary")
         .arg(primacy)
+        .env_remove("PRIMACY_OLD_BINARY")
         .output()
         .unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
@@ -31,4 +32,5 @@ fn two_minutes_of_chaos_break_no_promise() {
     let status = output.status;
     // `keep` leaves the evidence on disk.
     assert!(status.success(), "seed {seed}: {status}; report in {}", report.keep().display());
+    assert!(!said.contains("\n0 outages judged"), "seed {seed}: `status` never had a forecast");
 }

@@ -13,7 +13,6 @@ use crate::history::Level;
 use crate::world::{NodeAddresses, World};
 
 const WITHIN: Duration = Duration::from_secs(30);
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
 /// The reads that standbys had answered at the last look, by process id of the node and level.
 #[derive(Debug, Default)]
@@ -33,11 +32,11 @@ impl LocalReads {
     }
 
     async fn look(&mut self, world: &World, primary: &str) -> Result<()> {
-        for (site, node) in world.address_book.all().iter().enumerate() {
-            let before = wait_for("the metrics", WITHIN, || counts(node)).await?;
+        for (site, node) in world.address_book.all().iter().enumerate().filter(|(_, node)| !node.is_old) {
+            let before = wait_for("the metrics", WITHIN, || counts(world, node)).await?;
             let what = format!("the standby at {} to answer session and eventual reads", SITES[site]);
             let now = wait_for(&what, WITHIN, async || {
-                let now = counts(node).await?;
+                let now = counts(world, node).await?;
                 let rose = [Level::Session, Level::Eventual].iter().all(|level| now[level] > before[level]);
                 ensure!(rose || World::member(site) == primary, "it has answered {now:?}");
                 Ok(now)
@@ -50,7 +49,7 @@ impl LocalReads {
     }
 }
 
-async fn counts(node: &NodeAddresses) -> Result<BTreeMap<Level, u64>> {
-    let metrics = http::get(&node.http, "/metrics", ANSWER_WITHIN).await?.body;
+async fn counts(world: &World, node: &NodeAddresses) -> Result<BTreeMap<Level, u64>> {
+    let metrics = world.dialer.get(&node.http, "/metrics").await?;
     Ok(Level::ALL.map(|level| (level, http::reads_by_standby(&metrics, node.gate(level)))).into())
 }

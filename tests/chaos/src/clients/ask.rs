@@ -3,15 +3,15 @@
 
 use std::time::{Duration, Instant};
 
-use primacy_testbed::http;
 use primacy_wire::v1;
 use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use v1::directory_client::DirectoryClient;
 
 use super::within;
+use crate::dialer::Dialer;
 use crate::fault::SITES;
 use crate::record::{Answer, Freshness, LeaderChange, Read, Record};
 use crate::world::{AddressBook, GROUP, NodeAddresses, World};
@@ -26,20 +26,26 @@ const LOOK_PAUSE: Duration = Duration::from_millis(150);
 pub(super) fn start(world: &World, record: &Record, tasks: &mut JoinSet<()>) {
     for site in 0..SITES.len() {
         for freshness in [Freshness::Linearizable, Freshness::Lease, Freshness::Local] {
-            tasks.spawn(ask(site, freshness, world.address_book.clone(), record.clone()));
+            tasks.spawn(ask(
+                site,
+                freshness,
+                world.address_book.clone(),
+                world.dialer.clone(),
+                record.clone(),
+            ));
         }
     }
-    tasks.spawn(look_for_leader(world.address_book.clone(), record.clone()));
+    tasks.spawn(look_for_leader(world.address_book.clone(), world.dialer.clone(), record.clone()));
 }
 
-async fn ask(site: usize, freshness: Freshness, address_book: AddressBook, record: Record) {
+async fn ask(site: usize, freshness: Freshness, address_book: AddressBook, dialer: Dialer, record: Record) {
     let mut open: Option<(NodeAddresses, DirectoryClient<Channel>)> = None;
     loop {
         sleep(PAUSE).await;
         let Some(node) = address_book.at(site) else { continue };
         let mut client = match open.take().filter(|(known, _)| *known == node) {
             Some((_, client)) => client,
-            None => match connect(&node).await {
+            None => match connect(&dialer, &node).await {
                 Some(client) => client,
                 None => continue,
             },
@@ -67,22 +73,19 @@ fn of(freshness: Freshness) -> v1::Consistency {
     }
 }
 
-pub(super) async fn connect(node: &NodeAddresses) -> Option<DirectoryClient<Channel>> {
-    let endpoint = Endpoint::from_shared(format!("http://{}", node.grpc)).ok()?;
-    within(CONNECT_WITHIN, endpoint.connect()).await.map(DirectoryClient::new)
+pub(super) async fn connect(dialer: &Dialer, node: &NodeAddresses) -> Option<DirectoryClient<Channel>> {
+    within(CONNECT_WITHIN, dialer.grpc(&node.grpc)).await.map(DirectoryClient::new)
 }
 
-async fn look_for_leader(address_book: AddressBook, record: Record) {
+async fn look_for_leader(address_book: AddressBook, dialer: Dialer, record: Record) {
     loop {
         sleep(LOOK_PAUSE).await;
         let mut newest: Option<(u64, (u64, String))> = None;
         for node in address_book.all() {
-            let Some(response) =
-                within(CONNECT_WITHIN, http::get(&node.http, "/v1/status", CONNECT_WITHIN)).await
-            else {
+            let Some(status) = within(CONNECT_WITHIN, dialer.get(&node.http, "/v1/status")).await else {
                 continue;
             };
-            newest = newest.into_iter().chain(leader(&response.body)).max_by_key(|(term, _)| *term);
+            newest = newest.into_iter().chain(leader(&status)).max_by_key(|(term, _)| *term);
         }
         let leader = newest.map(|(_, leader)| leader);
         let mut recorded = record.recorded();

@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use crate::fault::SITES;
 use crate::history::{self, Access, Entry, GateId, KEY, Level, Operation, Reply};
 use crate::record::Record;
-use crate::world::{AddressBook, World};
+use crate::world::{AddressBook, REDIS_LOGIN, World};
 
 /// The share of writes, for each client of a gate. The last client never waits for a write of its own, so it
 /// reads on while its gate cannot reach a primary.
@@ -45,6 +45,8 @@ pub(super) fn start(world: &World, record: &Record, tasks: &mut JoinSet<()>) {
 /// Has a standby apply nothing for a time, and returns afterwards. It answers reads, and its link stays up.
 pub(crate) async fn hold_back(standby: &str, time: Duration) -> Result<()> {
     let mut connection = Connection::open(standby).await?;
+    connection.send(&history::encode(&["AUTH", REDIS_LOGIN[0], REDIS_LOGIN[1]])).await?;
+    connection.receive().await?;
     connection.send(&history::encode(&["CLIENT", "PAUSE", &time.as_millis().to_string(), "WRITE"])).await?;
     let reply = connection.receive().await?;
     ensure!(reply == ["+OK"], "{standby} cannot be paused: {reply:?}");
@@ -157,21 +159,21 @@ fn position(id: &str) -> Option<usize> {
     id.strip_prefix("0-")?.parse().ok().filter(|position| *position > 0)
 }
 
-struct Connection(BufReader<TcpStream>);
+pub(super) struct Connection(BufReader<TcpStream>);
 
 impl Connection {
-    async fn open(address: &str) -> Result<Self> {
+    pub(super) async fn open(address: &str) -> Result<Self> {
         let stream = timeout(PATIENCE, TcpStream::connect(address)).await??;
         stream.set_nodelay(true)?;
         Ok(Self(BufReader::new(stream)))
     }
 
-    async fn send(&mut self, commands: &str) -> Result<()> {
+    pub(super) async fn send(&mut self, commands: &str) -> Result<()> {
         Ok(timeout(PATIENCE, self.0.write_all(commands.as_bytes())).await??)
     }
 
     /// The strings of the next reply, without its arrays. Any other value keeps its type, as in `-ERR`.
-    async fn receive(&mut self) -> Result<Vec<String>> {
+    pub(super) async fn receive(&mut self) -> Result<Vec<String>> {
         let (mut words, mut missing) = (Vec::new(), 1_usize);
         while missing > 0 {
             missing -= 1;

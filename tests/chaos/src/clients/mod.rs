@@ -3,10 +3,11 @@
 
 mod ask;
 pub(crate) mod levels;
+pub(crate) mod pulse;
 mod watch;
 mod write;
 
-pub(crate) use write::gate_name;
+pub(crate) use write::{direct_delay, gate_name};
 
 use std::future::Future;
 

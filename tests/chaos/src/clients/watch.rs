@@ -8,6 +8,7 @@ use tokio::time::{sleep, timeout};
 use v1::event::Kind;
 
 use super::ask::connect;
+use crate::dialer::Dialer;
 use crate::fault::SITES;
 use crate::record::{Record, WatchContent, WatchEvent, WatchLine};
 use crate::world::{AddressBook, NodeAddresses, World};
@@ -22,7 +23,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(15);
 pub(super) fn start(world: &World, record: &Record, tasks: &mut JoinSet<()>) {
     for site in 0..SITES.len() {
         let (address_book, record) = (world.address_book.clone(), record.clone());
-        let stays = Watcher { number: site, site, last: None, address_book, record };
+        let stays =
+            Watcher { number: site, site, last: None, address_book, dialer: world.dialer.clone(), record };
         // A second watcher that goes from node to node, like a client whose node died.
         let wanders = Watcher { number: SITES.len() + site, ..stays.clone() };
         tasks.spawn(stays.run());
@@ -37,6 +39,7 @@ struct Watcher {
     /// The last revision that was seen.
     last: Option<u64>,
     address_book: AddressBook,
+    dialer: Dialer,
     record: Record,
 }
 
@@ -59,7 +62,7 @@ impl Watcher {
 
     /// Reads until the stream ends, or until the site has another node.
     async fn follow(&mut self, node: &NodeAddresses) {
-        let Some(mut client) = connect(node).await else { return };
+        let Some(mut client) = connect(&self.dialer, node).await else { return };
         let request = v1::WatchRequest { groups: Vec::new(), from_revision: self.last };
         let opened = timeout(OPEN_WITHIN, client.watch(request)).await;
         let mut stream = match opened {

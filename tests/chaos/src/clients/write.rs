@@ -32,10 +32,17 @@ fn options(prefix: &str) -> LoadOptions {
     }
 }
 
+/// What the direct writers add to an outage themselves: their pauses, and one timeout if the old primary is silent.
+pub(crate) fn direct_delay(is_silent: bool) -> Duration {
+    let timeout = if is_silent { options("direct").response_timeout } else { Duration::ZERO };
+    PACE + RETRY + timeout
+}
+
 pub(super) fn direct(world: &World) -> Result<Load> {
     let options =
         LoadOptions { strays: world.d.targets(), stray_pace: Duration::from_millis(4), ..options("direct") };
-    Load::start(options, SdkLocate { address_book: world.address_book.clone(), open: Mutex::default() })
+    let pems = world.d.cluster.admin_pems()?;
+    Load::start(options, SdkLocate { address_book: world.address_book.clone(), pems, open: Mutex::default() })
 }
 
 pub(super) fn gated(world: &World) -> Result<Load> {
@@ -49,6 +56,8 @@ pub(super) fn gated(world: &World) -> Result<Load> {
 /// Finds the primary through the SDK, which knows all present nodes.
 struct SdkLocate {
     address_book: AddressBook,
+    /// With TLS: the authority, the certificate and the key.
+    pems: Option<[String; 3]>,
     open: Mutex<Option<(Vec<String>, Client)>>,
 }
 
@@ -60,7 +69,11 @@ impl SdkLocate {
         if let Some((_, client)) = open.as_ref().filter(|(known, _)| *known == endpoints) {
             return Ok(client.clone());
         }
-        let client = Client::builder(endpoints.clone()).deadline(LOOKUP_WITHIN).build()?;
+        let mut builder = Client::builder(endpoints.clone()).deadline(LOOKUP_WITHIN);
+        if let Some([ca, certificate, key]) = self.pems.clone() {
+            builder = builder.authorities(ca).certificate(certificate, key);
+        }
+        let client = builder.build()?;
         Ok(open.insert((endpoints, client)).1.clone())
     }
 

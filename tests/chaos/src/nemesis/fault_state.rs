@@ -179,6 +179,9 @@ fn wanted(active: &[ActiveFault], now: Instant) -> FaultState {
             | Fault::KillNode(_)
             | Fault::KillBoth(_)
             | Fault::Restart(_)
+            | Fault::Upgrade(_)
+            | Fault::Reload(_)
+            | Fault::Evacuate(_)
             | Fault::Replace(_)
             | Fault::Operator(_) => {}
         }

@@ -20,6 +20,7 @@ pub(crate) fn render(seed: u64, took: Duration, acts: &[Act]) -> String {
     };
     let rounds: usize = acts.iter().map(|act| act.rounds.len()).sum();
     let _ = writeln!(text, "seed {seed}: {verdict} in {rounds} rounds of {} acts, {took:.0?}", acts.len());
+    describe_liveness(&mut text, acts);
     for violation in &violations {
         let evidence: String = violation.evidence.chars().take(4_000).collect();
         let _ = writeln!(text, "\n{}: {evidence}", violation.checker);
@@ -37,7 +38,7 @@ pub(crate) fn render(seed: u64, took: Duration, acts: &[Act]) -> String {
 /// How often each fault occurred.
 pub(crate) fn faults(acts: &[Act]) -> BTreeMap<String, u64> {
     let mut counts = BTreeMap::new();
-    let other = ["round", "command", "answer", "resume", "restart", "replacing", "ending"];
+    let other = ["round", "command", "answer", "resume", "restart", "replacing", "ending", "forecast"];
     let marks = acts.iter().flat_map(|act| &act.recorded.marks);
     for mark in marks.filter(|mark| !other.contains(&mark.kind.as_str())) {
         *counts.entry(mark.kind.clone()).or_default() += 1;
@@ -45,13 +46,43 @@ pub(crate) fn faults(acts: &[Act]) -> BTreeMap<String, u64> {
     counts
 }
 
+fn describe_liveness(text: &mut String, acts: &[Act]) {
+    let mut by_fault: BTreeMap<&str, Vec<f64>> = BTreeMap::new();
+    for round in acts.iter().flat_map(|act| &act.rounds) {
+        if let Some(longest) = round.outages.iter().max_by_key(|outage| outage.length) {
+            by_fault.entry(longest.forecast.fault).or_default().push(longest.ratio());
+        }
+    }
+    let judged: usize = by_fault.values().map(Vec::len).sum();
+    let _ = writeln!(
+        text,
+        "{judged} outages judged; the slowest client's ratio to the forecast, before allowances:"
+    );
+    for (fault, mut ratios) in by_fault {
+        ratios.sort_by(f64::total_cmp);
+        let count = ratios.len();
+        let _ = writeln!(
+            text,
+            "  {count:5}  {fault}: median {:.2}, most {:.2}",
+            ratios[count / 2],
+            ratios[count - 1]
+        );
+    }
+}
+
 fn describe(text: &mut String, act: &Act) {
     let setting = act.setting;
     let (direct, gated) = &act.ledgers;
     let _ = writeln!(
         text,
-        "\nact {}: {} ms between sites, durability {}, {} faults skipped",
-        act.number, setting.rtt_ms, setting.durability, act.skipped
+        "\nact {}: {} ms between sites, profile {}, durability {}, {}, {}, {} faults skipped",
+        act.number,
+        setting.rtt_ms,
+        setting.profile,
+        setting.durability,
+        if setting.tls { "TLS" } else { "no TLS" },
+        if setting.upgraded_first.is_some() { "two versions" } else { "one version" },
+        act.skipped
     );
     let transitions = act.account.transitions.len();
     let _ = writeln!(
@@ -123,6 +154,9 @@ fn describe_round(text: &mut String, act: &Act, number: usize, round: &Round) {
     for mark in act.recorded.marks.iter().filter(|mark| within(mark.from) && mark.kind != "round") {
         let lasted = mark.to.map_or(String::new(), |to| format!(" for {:.2?}", to - mark.from));
         let _ = writeln!(text, "    {}  {}{lasted}", at(act, mark.from), mark.text);
+    }
+    for outage in &round.outages {
+        let _ = writeln!(text, "    {}  {outage}", at(act, outage.began));
     }
 }
 
