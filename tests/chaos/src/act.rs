@@ -208,7 +208,7 @@ impl ActRun {
         match plan {
             RoundPlan::Faults(steps) => self.nemesis.round(world, steps).await?,
             RoundPlan::Outage(step) => {
-                outages = outage::measure(world, &mut self.nemesis, clients, &self.record, step).await?
+                outages = outage::measure(world, &mut self.nemesis, clients, &self.record, step).await?;
             }
         }
         let healed = Instant::now();

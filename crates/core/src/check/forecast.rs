@@ -2,8 +2,8 @@
 //!
 //! The times are sums of what a failover waits for. deploy/manual/figures.md has measured ones beside them.
 
-use crate::view::SafetyTimes;
-use crate::{FailoverMode, FencePolicy, GroupKind, GroupSpec, SiteName, Timings};
+use crate::view::{PROBE_EVERY, SafetyTimes};
+use crate::{Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, SiteName, Timings};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -11,6 +11,8 @@ use std::time::Duration;
 const WORK: Duration = Duration::from_millis(50);
 /// The round trips between sites from the report of a fault to the open primary.
 const ROUND_TRIPS: u32 = 6;
+/// The round trips in which a standby is told to follow the new primary, connects, logs in and gets its stream.
+const FOLLOW_ROUND_TRIPS: u32 = 5;
 /// Redis looks at its replicas once a second. A Kafka cluster is drained and probed in about that time.
 const NOTICED_WITHIN: Duration = Duration::from_secs(1);
 
@@ -82,10 +84,18 @@ pub fn faults(spec: &GroupSpec, timings: &Timings, rtt: Duration, loses_leader: 
             (FailoverMode::Manual, _) => Some("set failover = \"automatic\""),
             (FailoverMode::Automatic, _) => None,
         };
-        let ms = never.is_none().then(|| (waited + switchover(&spec.kind, rtt)).as_millis() as u64);
+        let ms = never
+            .is_none()
+            .then(|| (waited + switchover(&spec.kind, rtt) + first_reply(spec, rtt)).as_millis() as u64);
         Forecast { fault, ms, remedy: never.map_or(remedy, str::to_owned) }
     };
     [("process killed", owned(killed)), ("process frozen", owned(frozen)), ("site lost", lost)]
         .map(forecast)
         .into()
+}
+
+/// How long a gate may hold the first reply of a new primary: until a standby follows it, and probes have shown that.
+fn first_reply(spec: &GroupSpec, rtt: Duration) -> Duration {
+    let holds_replies = spec.is_redis() && spec.durability() != Durability::Async;
+    if holds_replies { FOLLOW_ROUND_TRIPS * rtt + 2 * PROBE_EVERY } else { Duration::ZERO }
 }
