@@ -95,6 +95,7 @@ mod tests {
     use super::*;
     use primacy_core::view::{LinkEnd, Reach};
     use primacy_runtime::{Task, timeout};
+    use primacy_runtime::{sleep, spawn};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 

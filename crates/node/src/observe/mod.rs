@@ -164,7 +164,7 @@ impl Observer {
                     pace_due = sleep(PACE_EVERY);
                 }
                 received = self.cluster_view.vouches.received() => {
-                    for (from, vouches) in received.iter().filter(|_| self.hears_leader()) {
+                    for (from, vouches) in received.iter().filter(|_| self.uses_vouches()) {
                         self.rely(from, vouches, &mut groups);
                     }
                 }
@@ -232,8 +232,9 @@ impl Observer {
         });
     }
 
-    fn hears_leader(&self) -> bool {
-        self.consensus.staleness().is_some_and(|age| age <= LEADER_HEARD_WITHIN)
+    fn uses_vouches(&self) -> bool {
+        self.cluster_view.vouches.leader_knows_them()
+            && self.consensus.staleness().is_some_and(|age| age <= LEADER_HEARD_WITHIN)
     }
 
     fn rely(&self, from: &SiteName, vouches: &[NamedVouch], groups: &mut Groups) {
@@ -248,7 +249,7 @@ impl Observer {
 
     fn send_and_check_vouches(&self, groups: &mut Groups) {
         let (active, at) = (groups.may_pause.then_some(groups.active.len()), now());
-        let may_vouch = !self.cluster_view.is_leaving() && self.hears_leader();
+        let may_vouch = !self.cluster_view.is_leaving() && self.uses_vouches();
         let (mut vouches, mut members, mut next_at) = (Vec::new(), 0, at.after(vouch::SEND_EVERY));
         for (name, watched) in &mut groups.all {
             if may_vouch {

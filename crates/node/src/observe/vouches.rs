@@ -49,7 +49,7 @@ impl Vouches {
     /// Takes the vouches of a voter at another site.
     pub(crate) fn receive(&self, from: SiteName, vouches: Vec<NamedVouch>) {
         let mut incoming = self.incoming.lock();
-        if self.leader_knows_them.load(Ordering::Relaxed) && incoming.len() < BATCHES_MAX {
+        if incoming.len() < BATCHES_MAX {
             incoming.push_back((from, vouches));
             self.arrived.notify_one();
         }
@@ -65,7 +65,11 @@ impl Vouches {
         metrics::gauge!("primacy_members_vouched").set(count as f64);
     }
 
-    /// A leader before version 0.4.0 needs an observation each second, so this node then relies on no vouch.
+    /// A leader before version 0.4.0 needs an observation each second, so no vouch counts then.
+    pub(super) fn leader_knows_them(&self) -> bool {
+        self.leader_knows_them.load(Ordering::Relaxed)
+    }
+
     pub(super) fn set_leader_knows_them(&self, knows: bool) {
         self.leader_knows_them.store(knows, Ordering::Relaxed);
     }
