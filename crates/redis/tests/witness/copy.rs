@@ -41,13 +41,14 @@ async fn a_copy_of_known_length_is_discarded() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_under_load_ends_where_the_stream_begins() {
     let dir = Workdir::create().unwrap();
-    let server = common::server(&dir, "primary", &["repl-diskless-sync yes"]).await;
+    // The expected bytes come from the backlog, so it has room for all that the writer may write.
+    let server = common::server(&dir, "primary", &["repl-diskless-sync yes", "repl-backlog-size 64mb"]).await;
     fill(&server, "before", 2_000, 20_000).await;
     let mut client = server.connection().await.unwrap();
     let (stop, mut stopped) = tokio::sync::oneshot::channel::<()>();
     let writer = tokio::spawn(async move {
         let mut n = 0;
-        while stopped.try_recv().is_err() {
+        while n < 1_000_000 && stopped.try_recv().is_err() {
             let mut pipe = redis::pipe();
             for _ in 0..50 {
                 n += 1;
