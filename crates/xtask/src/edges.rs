@@ -68,7 +68,7 @@ const PERMITTED: &[(&str, &[&str])] = &[
     ),
     ("cli", &["core", "client", "config", "node", "wire", "tls", "redis", "sentinel", "show", "testbed"]),
     ("bench", &["testbed", "wan", "client", "core", "wire", "kafka", "cluster-sim", "web"]),
-    ("chaos", &["testbed", "wan", "client", "core", "wire"]),
+    ("chaos", &["testbed", "wan", "client", "core", "wire", "tls"]),
     (
         "fuzz",
         &[
