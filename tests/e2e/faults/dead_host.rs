@@ -27,19 +27,22 @@ async fn set(address: &str, bytes: usize) -> Result<()> {
 }
 
 /// Overwrites one key at a member at that rate, until a write fails or the set is dropped. Returns when the nodes see
-/// the rate.
+/// the rate, and after two seconds of writes: the loss of a group's first primary is unknown in its first second.
 async fn bulk(d: &Deployment, member: &str, bytes_per_second: u64) -> JoinSet<()> {
     let address = RedisAddress::new(d.group.member(member).unwrap().address());
     let (mut connection, mut writer) = (address.connect().await.unwrap(), JoinSet::new());
     let mut write = redis::cmd("SET");
     write.arg("bulk").arg(vec![b'x'; (bytes_per_second / u64::from(WRITES_PER_SECOND)) as usize]);
+    let (count, mut counted) = tokio::sync::watch::channel(0);
     writer.spawn(async move {
         let mut ticks = tokio::time::interval(Duration::from_secs(1) / WRITES_PER_SECOND);
-        for _ in 0..PATIENCE.as_secs() * u64::from(WRITES_PER_SECOND) {
+        for written in 1..=PATIENCE.as_secs() * u64::from(WRITES_PER_SECOND) {
             ticks.tick().await;
             drop(write.exec_async(&mut connection).await);
+            count.send_replace(written);
         }
     });
+    counted.wait_for(|written| *written > 2 * u64::from(WRITES_PER_SECOND)).await.unwrap();
     outlook_is(d, "the rate", |outlook| {
         outlook["links"][0]["bytes_per_second"].as_u64() >= Some(bytes_per_second)
     })
