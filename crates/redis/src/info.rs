@@ -8,6 +8,14 @@ pub(crate) fn fields(text: &str) -> impl Iterator<Item = (&str, &str)> {
     text.split('\n').filter_map(|line| line.trim_end().split_once(':'))
 }
 
+/// The value of one field. A search for its name takes a fraction of the time that [`fields`] takes to reach it.
+pub(crate) fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    let found = memchr::memmem::find_iter(text.as_bytes(), name);
+    let mut lines = found.filter(|at| *at == 0 || text[..*at].ends_with('\n'));
+    let rest = lines.find_map(|at| text[at + name.len()..].strip_prefix(':'))?;
+    rest.split('\n').next().map(str::trim_end)
+}
+
 /// The fields of `INFO replication`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Replication {
@@ -192,7 +200,7 @@ impl Server {
 
 /// The number in one field; 0 if it is missing.
 pub(crate) fn number(text: &str, name: &str) -> u64 {
-    fields(text).find(|(n, _)| *n == name).and_then(|(_, v)| v.parse().ok()).unwrap_or_default()
+    field(text, name).and_then(|value| value.parse().ok()).unwrap_or_default()
 }
 
 /// A figure of all databases in an `INFO keyspace` text, such as the sum of `keys` in `db0:keys=7,expires=0,...`.
@@ -292,6 +300,13 @@ mod tests {
             (Some(i64::MAX as u64), None)
         );
         assert_eq!(of_databases("db0:keys=18446744073709551615\ndb1:keys=2\n", "keys"), u64::MAX);
+    }
+
+    #[test]
+    fn a_field_is_not_mistaken_for_one_with_a_longer_name() {
+        let text = "used_rss:1\r\nnot_used:2\r\nfile:used:3\r\nused:4\r\nlast:";
+        let found = ["used_rss", "used", "last", "rss"].map(|name| field(text, name));
+        assert_eq!(found, [Some("1"), Some("4"), Some(""), None]);
     }
 
     #[test]

@@ -41,7 +41,7 @@ pub(crate) fn read(memory: &str, persistence: &str, repl: &Value, buffers: &Valu
     Some(Resources {
         limit_bytes,
         free_bytes: free_bytes - free_bytes % FREE_STEP_BYTES,
-        save_failed: info::fields(persistence).any(|field| field == ("rdb_last_bgsave_status", "err")),
+        save_failed: info::field(persistence, "rdb_last_bgsave_status") == Some("err"),
         diskless_load: reply::setting_named(repl, "repl-diskless-load")? != "disabled",
         tuning: tuning(repl, buffers)?,
     })

@@ -90,7 +90,7 @@ pub(super) fn read(replies: &[Value], expiring: u64) -> Condition {
 }
 
 fn is(text: &str, name: &str, value: &str) -> bool {
-    info::fields(text).any(|field| field == (name, value))
+    info::field(text, name) == Some(value)
 }
 
 fn logs(persistence: &str) -> bool {
@@ -109,8 +109,7 @@ fn is_full(memory: &str, expiring: u64) -> bool {
     let number = |name| info::number(memory, name);
     let used_bytes = number("used_memory").saturating_sub(number("mem_not_counted_for_evict"));
     let max_bytes = number("maxmemory");
-    let policy =
-        info::fields(memory).find(|(name, _)| *name == "maxmemory_policy").map_or("", |(_, policy)| policy);
+    let policy = info::field(memory, "maxmemory_policy").unwrap_or_default();
     // A `volatile` policy evicts only keys that have a time to live.
     let evicts = policy != "noeviction" && (expiring > 0 || !policy.starts_with("volatile"));
     max_bytes > 0 && used_bytes > max_bytes && !evicts
