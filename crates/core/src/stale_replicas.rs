@@ -21,6 +21,15 @@ use std::time::Duration;
 /// With a second until the next ping, and one probe, this is as long as the passive bound allows.
 pub const SILENT_MAX: Duration = Duration::from_millis(2_200);
 
+/// How much later than at the full pace a node probes the primary.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Pauses {
+    /// Before a probe. A silence may have begun in that time.
+    pub before: Duration,
+    /// After it. A member that is not attached is closed that much earlier, so that a lost site needs no full pace.
+    pub after: Duration,
+}
+
 /// What a node at the primary's site remembers of the primary's replicas.
 #[derive(Clone, Debug, Default)]
 pub struct StaleReplicas {
@@ -38,13 +47,13 @@ struct Silence {
 
 impl StaleReplicas {
     /// Takes in an answer of the primary at `at`, and returns the members whose connections it should close.
-    /// The node made a `pause` before that probe, in which a silence may have begun. `heard` tells when a member
-    /// last answered this node. A member that stays silent is returned once every [`SILENT_MAX`].
+    /// `heard` tells when a member last answered this node. A member that stays silent is returned once every
+    /// [`SILENT_MAX`].
     pub fn to_close<'a>(
         &mut self,
         members: impl IntoIterator<Item = &'a MemberSpec>,
         status: &MemberStatus,
-        (at, pause): (Moment, Duration),
+        (at, pauses): (Moment, Pauses),
         heard: impl Fn(&MemberName) -> Option<Moment>,
     ) -> Vec<MemberName> {
         if self.run_id != status.run_id {
@@ -58,10 +67,12 @@ impl StaleReplicas {
         let mut to_close = vec![];
         for member in members {
             let known = before.get(&member.name);
-            let Some(silence) = silence(member, replicas, status, known, at.before(pause), &heard) else {
+            let Some(silence) = silence(member, replicas, status, known, at.before(pauses.before), &heard)
+            else {
                 continue;
             };
-            let over = at.since(silence.since) >= SILENT_MAX;
+            let early = if silence.acknowledged.is_none() { pauses.after } else { Duration::ZERO };
+            let over = at.since(silence.since) + early >= SILENT_MAX;
             if over {
                 to_close.push(member.name.clone());
             }
@@ -71,9 +82,13 @@ impl StaleReplicas {
         to_close
     }
 
-    /// Since when a replica has been silent for the longest time.
+    /// Since when an attached replica has been silent for the longest time. Closing it in time needs the full pace.
     pub fn longest_since(&self) -> Option<Moment> {
-        self.silent.values().map(|silence| silence.since).min()
+        self.silent
+            .values()
+            .filter(|silence| silence.acknowledged.is_some())
+            .map(|silence| silence.since)
+            .min()
     }
 }
 
@@ -150,7 +165,7 @@ mod tests {
         looks
             .flat_map(|ms| {
                 let named =
-                    unheard.to_close(&members(), &status(ms / 100), (at(ms), Duration::ZERO), |name| {
+                    unheard.to_close(&members(), &status(ms / 100), (at(ms), Pauses::default()), |name| {
                         heard(name, ms)
                     });
                 named.into_iter().map(move |name| (name.to_string(), ms)).collect::<Vec<_>>()
@@ -170,7 +185,8 @@ mod tests {
     fn a_silence_counts_from_the_begin_of_a_pause() {
         let mut unheard = StaleReplicas::default();
         let mut look = |ms, pause_ms| {
-            let when = (at(ms), Duration::from_millis(pause_ms));
+            let pause = Duration::from_millis(pause_ms);
+            let when = (at(ms), Pauses { before: pause, after: pause });
             unheard.to_close(&members(), &answer(10, &[(2, 5), (3, 10)]), when, |_| None).len()
         };
         assert_eq!([look(1_000, 150), look(3_000, 150), look(3_050, 0)], [0, 0, 1]);
@@ -191,6 +207,17 @@ mod tests {
     }
 
     #[test]
+    fn a_detached_replica_is_closed_in_time_at_a_slow_pace() {
+        let (mut unheard, pause) = (StaleReplicas::default(), Duration::from_millis(400));
+        let closed = (1..12).map(|n| n * 500).filter(|ms| {
+            let when = (at(*ms), Pauses { before: pause, after: pause });
+            !unheard.to_close(&members(), &answer(10, &[(2, 10)]), when, |_| Some(at(500))).is_empty()
+        });
+        assert_eq!(closed.collect::<Vec<_>>(), [2_500, 4_500]);
+        assert_eq!(unheard.longest_since(), None);
+    }
+
+    #[test]
     fn a_replica_that_receives_a_full_copy_is_not_closed() {
         let status = |n| {
             let mut status = answer(10 + n, &[(2, 10 + n), (3, 0)]);
@@ -208,7 +235,7 @@ mod tests {
         let mut unheard = StaleReplicas::default();
         let mut look = |run_id: &str, ms| {
             let status = MemberStatus { run_id: run_id.into(), ..answer(10, &[(2, 5), (3, 10)]) };
-            unheard.to_close(&members(), &status, (at(ms), Duration::ZERO), |_| None).len()
+            unheard.to_close(&members(), &status, (at(ms), Pauses::default()), |_| None).len()
         };
         assert_eq!([look("r", 0), look("s", 5_000), look("s", 8_000)], [0, 0, 1]);
     }

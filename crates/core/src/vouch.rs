@@ -9,7 +9,7 @@
 use crate::view::{
     Condition, IDLE_EVERY, MemberRole, MemberStatus, Observation, PROBE_EVERY, Reach, StreamRate,
 };
-use crate::{Address, Durability, Group, GroupKind, Moment, NodeId};
+use crate::{Address, Durability, Group, GroupKind, Moment, NodeId, Phase};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::discriminant;
 use std::sync::Arc;
@@ -36,7 +36,8 @@ pub struct Reliance {
 impl Reliance {
     /// None if every node must probe the group itself.
     pub fn of(group: &Group, node: NodeId) -> Option<Reliance> {
-        let primary = group.primary.as_ref().filter(|_| group.transition.is_none())?;
+        let is_open = group.transition.as_ref().is_none_or(|t| t.phase == Phase::Settle);
+        let primary = group.primary.as_ref().filter(|_| is_open)?;
         let pause = match group.spec.kind {
             // That node acknowledges its copy only by the answers that it gets itself.
             GroupKind::Redis(_) if primary.copy_node == Some(node) => None,

@@ -42,7 +42,7 @@ pub use conf::{ConfError, ConfSecrets, backup_user, redis_conf};
 pub use inspect::{InspectError, Inspection, inspect};
 pub use link::{Controller, Link, Links};
 pub use offset::StreamOffset;
-pub use pace::Writes;
+pub use pace::{Writes, next_tick};
 pub use probe::{Prober, ProberHandle, ServerProcess, Sighting, end_process};
 pub use server::{CommandInfo, Server, ServerPosition, offset_in_role};
 pub use witness::{

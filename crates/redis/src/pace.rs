@@ -7,10 +7,10 @@
 use crate::reply;
 use primacy_core::view::{MemberRole, MemberStatus, PROBE_EVERY};
 use primacy_core::{GroupName, Moment};
+use primacy_runtime::SLOT;
 use redis::Value;
 use std::time::Duration;
 
-const SLOT: Duration = Duration::from_millis(50);
 /// The length of the `PING` that a primary adds to its stream once a second.
 const PING_BYTES: u64 = 14;
 /// An answer that takes this much longer than the last one may show a slow event loop.
@@ -21,7 +21,7 @@ const PING_EARLY: Duration = Duration::from_millis(200);
 const WRITTEN_FOR: Duration = Duration::from_secs(10);
 
 /// The next tick of a group's timer: after `at`, and at most `every` later.
-pub(crate) fn next_tick(group: &GroupName, at: Moment, every: Duration) -> Moment {
+pub fn next_tick(group: &GroupName, at: Moment, every: Duration) -> Moment {
     if every <= PROBE_EVERY {
         return at.after(every);
     }
@@ -87,6 +87,11 @@ impl Writes {
     pub fn go_on(self, at: Moment) -> bool {
         at < self.until
     }
+
+    /// Whether a client has written in the last second.
+    pub fn are_fresh(self, at: Moment) -> bool {
+        at.after(WRITTEN_FOR) < self.until.after(Duration::from_secs(1))
+    }
 }
 
 #[cfg(test)]
@@ -131,5 +136,6 @@ mod tests {
         assert!(!writes.go_on(second(3)));
         writes.note(second(4), 548);
         assert!(writes.go_on(second(13)) && !writes.go_on(second(14)));
+        assert!(writes.are_fresh(second(4)) && !writes.are_fresh(second(5)));
     }
 }

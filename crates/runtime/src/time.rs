@@ -14,6 +14,15 @@ use std::sync::OnceLock;
 use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+/// Periodic work is due at multiples of this time, because waking a thread costs more than most such work.
+pub const SLOT: Duration = Duration::from_millis(50);
+
+/// When periodic work is due next: within `period`, and less than a [`SLOT`] before its end.
+pub fn slot_within(period: Duration) -> Moment {
+    let end = now().after(period);
+    if period < SLOT { end } else { Moment(end.0 - end.0 % SLOT.as_micros() as u64) }
+}
+
 /// The local monotonic time, since about the start of the process.
 pub fn now() -> Moment {
     backend::with(|installed| installed.map_or_else(boot_time, Backend::now))
@@ -117,9 +126,9 @@ pub struct Interval {
     period: Duration,
 }
 
-/// Ticks at once, and then every `period`, which is at least 1 us.
+/// Ticks at once, and then every `period`, which is at least 1 us. The second tick comes as [`slot_within`] says.
 pub fn interval(period: Duration) -> Interval {
-    Interval { next: now(), period: period.max(Duration::from_micros(1)) }
+    Interval { next: slot_within(period).before(period), period: period.max(Duration::from_micros(1)) }
 }
 
 impl Interval {

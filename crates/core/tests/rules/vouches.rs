@@ -135,6 +135,7 @@ fn a_transition_a_remote_copy_and_a_short_down_after_need_own_probes() {
     assert_eq!(pause(|scene| scene.group.primary.as_mut().unwrap().copy_node = Some(NodeId(3))), Some(PAUSE));
     assert_eq!(pause(|scene| scene.group.spec.down_after_ms = 999), None);
     assert_eq!(pause(|scene| _ = scene.in_phase(Phase::Fence, Cause::Silence)), None);
+    assert_eq!(pause(|scene| _ = scene.in_phase(Phase::Settle, Cause::Silence)), Some(PAUSE));
 }
 
 #[test]

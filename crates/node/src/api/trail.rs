@@ -11,7 +11,7 @@ use metrics::counter;
 use parking_lot::Mutex;
 use primacy_consensus::{CommitResult, Consensus};
 use primacy_core::{AccessRole, Act, ActOutcome, AdminCommand, Command, GroupName, Identity, Scope};
-use primacy_runtime::{sleep, timeout, wall};
+use primacy_runtime::{sleep_until, slot_within, timeout, wall};
 use primacy_wire::v1::site_client::SiteClient;
 use primacy_wire::{Refusal, v1};
 use std::collections::VecDeque;
@@ -226,7 +226,7 @@ impl Trail {
     /// Begins the trail when every node knows it, and empties the queue of refusals.
     pub(super) async fn keep(&self) {
         loop {
-            sleep(REFUSAL_EVERY).await;
+            sleep_until(slot_within(REFUSAL_EVERY)).await;
             if self.consensus.has_authority() {
                 // `status` names a node that is too old.
                 let _ = self.versions.begin_audit(UNARY_WITHIN).await;

@@ -36,7 +36,7 @@ use primacy_consensus::Consensus;
 use primacy_core::view::{LinkEnd, Reach};
 use primacy_core::{Group, GroupName, Moment, SiteName, vouch};
 use primacy_redis::{Links, Sighting};
-use primacy_runtime::{now, sleep, sleep_until};
+use primacy_runtime::{now, sleep_until, slot_within};
 use recheck::Rechecks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -147,7 +147,7 @@ impl Observer {
         let mut revisions = self.consensus.revision_watch();
         let mut reloads = self.config.clone();
         let mut groups = Groups { may_pause: self.cluster_view.may_pause(), ..Groups::default() };
-        let mut pace_due = sleep(PACE_EVERY);
+        let mut pace_due = sleep_until(slot_within(PACE_EVERY));
         let mut vouches_due = (groups.vouches_at, sleep_until(groups.vouches_at));
         let mut batch = Vec::with_capacity(BATCH_MAX);
         self.follow_configuration(&mut groups, &sink);
@@ -161,7 +161,7 @@ impl Observer {
                 biased;
                 () = &mut pace_due => {
                     groups.set_paces(self.cluster_view.may_pause(), now());
-                    pace_due = sleep(PACE_EVERY);
+                    pace_due = sleep_until(slot_within(PACE_EVERY));
                 }
                 received = self.cluster_view.vouches.received() => {
                     for (from, vouches) in received.iter().filter(|_| self.uses_vouches()) {

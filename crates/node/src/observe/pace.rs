@@ -94,7 +94,7 @@ impl Pace {
             _ if self.holds_for_site => PROBE_EVERY,
             true if self.is_refused => IDLE_EVERY,
             // The estimate of a loss rests on these probes, and so does the passive bound.
-            true if self.writes.go_on(at) || self.has_overdue_replica => PROBE_EVERY,
+            true if self.writes.are_fresh(at) || self.has_overdue_replica => PROBE_EVERY,
             true | false => self.every_max(member),
         };
         let shared = PROBE_EVERY * u32::try_from(active.div_ceil(FULL_PACE_GROUPS)).unwrap_or(u32::MAX);
@@ -151,6 +151,8 @@ mod tests {
         assert_eq!(of(&pace), [[100, 100], [250, 300], [250, 1_000]]);
         pace.note_offset(second(59), 1_000);
         pace.note_offset(second(59), 2_000);
+        assert_eq!(of(&pace), [[100, 100], [250, 300], [250, 1_000]], "one write a second ago");
+        pace.note_offset(second(60), 3_000);
         assert_eq!(of(&pace), [[100, 100], [100, 300], [100, 1_000]]);
         pace.is_refused = true;
         assert_eq!(of(&pace), [[100, 100], [300, 300], [1_000, 1_000]]);

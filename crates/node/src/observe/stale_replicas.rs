@@ -5,7 +5,7 @@
 
 use super::Observer;
 use primacy_core::detect::CURRENT_WITHIN;
-use primacy_core::stale_replicas::{SILENT_MAX, StaleReplicas};
+use primacy_core::stale_replicas::{Pauses, SILENT_MAX, StaleReplicas};
 use primacy_core::view::{Observation, Reach};
 use primacy_core::{Group, GroupName, MemberName, MemberSpec, Moment, SiteName};
 use primacy_redis::Links;
@@ -63,11 +63,13 @@ impl Replicas {
             }
         };
         let at = seen.at.max(self.busy_until);
-        let pause =
+        let before =
             std::mem::replace(&mut self.pause, seen.pause.min(pause_max)).min(at.since(self.busy_until));
         self.has_detached = self.others.iter().any(|member| !status.counts(&member.address));
         let heard = |member: &MemberName| observer.cluster_view.own_answer(group, member).map(|(at, _)| at);
-        for replica in self.silent.to_close(&self.others, status, (at, pause), heard) {
+        for replica in
+            self.silent.to_close(&self.others, status, (at, Pauses { before, after: self.pause }), heard)
+        {
             spawn(close(observer.links.clone(), group.clone(), self.primary.clone(), replica)).detach();
         }
         self.silent.longest_since().is_some_and(|since| at.since(since) >= OVERDUE)

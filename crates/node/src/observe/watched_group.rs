@@ -183,7 +183,7 @@ impl WatchedGroup {
         self.pace.has_overdue_replica = is_overdue;
         // The passive bound grows with the last turns of a primary at this site.
         let is_slow = seen.status().is_some_and(|status| Duration::from_micros(status.rtt_us) > TURN_COVERED);
-        is_written || is_overdue || (is_slow && self.replicas.is_some())
+        is_written || is_overdue || self.has_detached() || (is_slow && self.replicas.is_some())
     }
 }
 

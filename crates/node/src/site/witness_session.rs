@@ -4,8 +4,8 @@ use super::SiteServices;
 use super::leases::Leases;
 use primacy_core::view::{IDLE_EVERY, WitnessReport};
 use primacy_core::{Epoch, GroupName, MemberName, Moment};
-use primacy_redis::{Links, Tail, Witness, WitnessOptions, WitnessStatus};
-use primacy_runtime::{Task, now, spawn, timeout};
+use primacy_redis::{Links, Tail, Witness, WitnessOptions, WitnessStatus, next_tick};
+use primacy_runtime::{Task, now, spawn, timeout_at};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -109,7 +109,7 @@ async fn forward_reports(
         attached = status.attached;
         let every = if attached && services.cluster_view.may_pause() { IDLE_EVERY } else { TOLD_EVERY };
         drop(services);
-        if let Ok(Err(_)) = timeout(every, changes.changed()).await {
+        if let Ok(Err(_)) = timeout_at(next_tick(&group, now(), every), changes.changed()).await {
             return;
         }
     }

@@ -195,7 +195,7 @@ async fn stream_into(shared: &Shared, link: &Link, tail: &Tail, silence_max: Dur
                 }
                 shared.attached(tail, silent);
                 writes.note(at, end);
-                let is_idle = !writes.go_on(at) && at.since(began) >= LASTING;
+                let is_idle = !writes.are_fresh(at) && at.since(began) >= LASTING;
                 let every = if is_idle { ACK_IDLE_EVERY } else { ACK_EVERY };
                 tick = sleep_until(next_tick(&shared.options.group, at, every));
             }

@@ -5,6 +5,7 @@ use crate::message::Control;
 use crate::setup::member_number;
 use crate::world::World;
 use primacy_core::Moment;
+use primacy_core::stale_replicas::Pauses;
 use primacy_core::view::MemberStatus;
 
 impl World {
@@ -23,7 +24,7 @@ impl World {
         let others = group.spec.members.iter().filter(|o| member_number(&o.name) != m);
         let probers = &node.probers;
         let heard = |name: &_| probers[member_number(name)].answered_at();
-        for member in node.stale_replicas.to_close(others, status, (at, std::time::Duration::ZERO), heard) {
+        for member in node.stale_replicas.to_close(others, status, (at, Pauses::default()), heard) {
             self.ask_member(n, m, None, Control::CloseReplica { member: member_number(&member) });
         }
     }

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use primacy_consensus::Consensus;
 use primacy_core::record::{Contact, Trends};
 use primacy_core::{AdminCommand, Command, Draft, WallTime};
-use primacy_runtime::{now, sleep, wall};
+use primacy_runtime::{now, sleep_until, slot_within, wall};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedMutexGuard};
@@ -57,7 +57,7 @@ impl Recovery {
                 if self.consensus.staleness().is_some_and(|age| age <= Contact::GAP_MAX / 4) {
                     self.note_contact();
                 }
-                sleep(CONTACT_EVERY).await;
+                sleep_until(slot_within(CONTACT_EVERY)).await;
             }
         };
         let deliveries = async {

@@ -10,7 +10,7 @@ mod sender;
 
 use super::{Recovery, WRITE_WITHIN};
 use primacy_config::Webhook;
-use primacy_runtime::sleep;
+use primacy_runtime::{sleep_until, slot_within};
 use sender::Sender;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub(super) async fn deliver(recovery: &Recovery, cluster: &str, webhook: &Webhoo
     let leads = || recovery.keeps_journal();
     let mut sender = Sender::new(cluster, webhook, &leads);
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep_until(slot_within(LOOK_EVERY)).await;
         if !leads() {
             // What this node remembers may be outdated when it leads again.
             sender = Sender::new(cluster, webhook, &leads);
