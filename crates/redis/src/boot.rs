@@ -13,12 +13,12 @@ pub(crate) mod files;
 
 use crate::probe::{Claim, age_of, is_here, runs_here};
 use crate::users::{User, hash};
-use crate::{Link, info, sentinels};
+use crate::{Link, info, next_tick, sentinels};
 use faults::{Logins, is_nowhere};
 use files::Files;
-use primacy_core::Address;
 use primacy_core::view::{BootFence, FENCED_MIN_REPLICAS, MemberRole};
-use primacy_runtime::{Task, now, sleep, spawn, watch};
+use primacy_core::{Address, GroupName};
+use primacy_runtime::{Task, now, sleep_until, spawn, watch};
 use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -42,8 +42,8 @@ pub(crate) struct BootWatch {
 
 impl BootWatch {
     /// Starts to read the configuration of the server behind `link`. A file system that hangs delays nothing
-    /// else.
-    pub(crate) fn start(server: info::Server, link: Arc<Link>) -> Self {
+    /// else. Later readings are spread over the period: all at once they would take a thread each, and delay probes.
+    pub(crate) fn start(server: info::Server, group: GroupName, link: Arc<Link>) -> Self {
         let (tell, verdict) = watch::channel(unread());
         let started = now();
         let task = spawn(async move {
@@ -52,7 +52,7 @@ impl BootWatch {
             loop {
                 server.uptime_s = uptime_s + now().since(started).as_secs();
                 tell.send(look(&server, &link).await);
-                sleep(LOOK_EVERY).await;
+                sleep_until(next_tick(&group, now(), LOOK_EVERY)).await;
             }
         });
         Self { verdict, _task: task }

@@ -496,7 +496,7 @@ impl Watcher {
     fn completed(&mut self, mut status: MemberStatus) -> MemberStatus {
         let Some(known) = &self.known else { return status };
         if self.boot.as_ref().is_none_or(|(run_id, _)| *run_id != status.run_id) {
-            let watch = BootWatch::start(known.server.clone(), self.link.clone());
+            let watch = BootWatch::start(known.server.clone(), self.group.clone(), self.link.clone());
             (self.boot, self.pid) = (Some((status.run_id.clone(), watch)), None);
         }
         let was_trying = self.paused.tries_writes();
