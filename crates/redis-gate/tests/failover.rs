@@ -1,7 +1,7 @@
 //! A failover closes only connections with a write whose outcome is unknown.
 
 use crate::client::CLOSED;
-use crate::scene::{FAR, NEAR, Scene, Setup, ask};
+use crate::scene::{ASYNC, FAR, NEAR, Scene, Setup, ask};
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
@@ -72,6 +72,16 @@ async fn another_process_at_the_primarys_address_acknowledges_nothing() {
     client.send("SET a 2").await;
     scene.wait_held(5).await;
     assert!(client.is_silent().await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_waits_for_the_successor_of_a_primary_that_has_become_a_replica() {
+    for setup in [NEAR, ASYNC] {
+        // Longer than the gate hides the refusals of a primary.
+        let scene = Scene::start(Setup { wait_max: Duration::from_secs(4), ..setup }).await;
+        ask(&scene.primary, "REPLICAOF 127.0.0.1 1").await;
+        assert_eq!(scene.client().await.ask("INCR a").await, CLOSED);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

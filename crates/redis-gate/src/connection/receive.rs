@@ -224,9 +224,11 @@ impl Connection {
             || (reply::is_bare_refusal(self.reply()) && declares_flags())
     }
 
-    /// Whether the client should not see this refusal of the primary.
+    /// Whether the client should not see this refusal of the primary. One that has become a replica, as after a restart,
+    /// never takes a write again before a switch.
     fn hides(&self, refusal: Option<Refusal>, request: &Request) -> bool {
-        let may_be_replaced = self.primary.as_ref().is_some_and(|primary| primary.may_be_replaced(self.now));
+        let may_be_replaced = refusal == Some(Refusal::Demoted)
+            || self.primary.as_ref().is_some_and(|primary| primary.may_be_replaced(self.now));
         refusal == Some(Refusal::Redirect) || (may_be_replaced && !self.is_raw && request.part == Part::Whole)
     }
 
