@@ -3,14 +3,19 @@
 //! Most reports repeat the previous one. Offsets, round trips and counts change with every probe, and no plan
 //! waits for them. If nothing else has changed, the leader does not plan again.
 
-use super::{ClusterStatus, GateReport, MemberRole, MemberStatus, Reach, RemoteCopyReport, WitnessReport};
+use super::{
+    ClusterStatus, Condition, GateReport, MemberRole, MemberStatus, Reach, RemoteCopyReport, WitnessReport,
+};
+use crate::tuning::Resources;
 
 impl Reach {
     /// Whether the difference from `before` can change a plan.
     pub fn is_news_after(&self, before: &Reach) -> bool {
         match (before, self) {
             (Reach::Up(a), Reach::Up(b)) => {
-                character(a) != character(b) || a.condition != b.condition || role_differs(&a.role, &b.role)
+                character(a) != character(b)
+                    || steady(&a.condition) != steady(&b.condition)
+                    || role_differs(&a.role, &b.role)
             }
             (
                 Reach::Down { ended, connect, exited_pid, access, busy_since, .. },
@@ -50,6 +55,12 @@ impl GateReport {
 
 fn character(s: &MemberStatus) -> (&str, &str, u64, u64, [bool; 3]) {
     (&s.run_id, &s.replid, s.min_replicas, s.replicas_online(), [s.loading, s.keys == 0, s.notices_silence])
+}
+
+/// Leaves out the free memory. It changes all the time while clients write, and news ends the reliance on vouches.
+fn steady(condition: &Condition) -> Condition {
+    let resources = condition.resources.map(|resources| Resources { free_bytes: 0, ..resources });
+    Condition { resources, ..condition.clone() }
 }
 
 fn role_differs(before: &MemberRole, after: &MemberRole) -> bool {

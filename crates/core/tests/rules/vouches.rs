@@ -2,6 +2,7 @@
 
 use crate::rules::scene::{NOW, Scene, WEST, ago, member, redis, without};
 use primacy_core::detect::{Health, verdict};
+use primacy_core::tuning::{Resources, Tuning};
 use primacy_core::view::{ClusterStatus, MemberStatus, Observation, PROBE_EVERY, Reach};
 use primacy_core::vouch::{MemberWatch, Reliance, Vouch};
 use primacy_core::{Cause, NodeId, Phase};
@@ -167,4 +168,20 @@ fn no_node_vouches_for_a_kafka_cluster_that_is_unavailable() {
         watch(seen).next_vouch(PROBE_EVERY, |_| None).is_some()
     };
     assert_eq!([0, 2_000].map(vouches), [true, false]);
+}
+
+#[test]
+fn growing_data_is_no_event_and_a_new_memory_limit_is() {
+    let with = |limit_mib: u64, free_mib: u64| {
+        let resources = Resources {
+            limit_bytes: limit_mib << 20,
+            free_bytes: free_mib << 20,
+            save_failed: false,
+            diskless_load: false,
+            tuning: Tuning { backlog_bytes: 1 << 20, large_buffer: Some(true), diskless_sync: true },
+        };
+        answer(0, |status| status.condition.resources = Some(resources)).reach
+    };
+    assert!(!with(1_000, 500).is_news_after(&with(1_000, 600)));
+    assert!(with(900, 500).is_news_after(&with(1_000, 500)));
 }
