@@ -41,8 +41,14 @@ pub fn election(timings: &Timings, loses_leader: bool) -> Duration {
     if loses_leader { 2 * timings.election_max } else { Duration::ZERO }
 }
 
-/// `loses_leader` says that the leader is at the site of the primary.
-pub fn faults(spec: &GroupSpec, timings: &Timings, rtt: Duration, loses_leader: bool) -> Vec<Forecast> {
+/// `standbys` is the number of members that follow the primary. `loses_leader` says that the leader is at its site.
+pub fn faults(
+    spec: &GroupSpec,
+    standbys: usize,
+    timings: &Timings,
+    rtt: Duration,
+    loses_leader: bool,
+) -> Vec<Forecast> {
     let (times, down_after) = (SafetyTimes::of(timings.lease_ttl), Duration::from_millis(spec.down_after_ms));
     let (lease, fenced) = (times.lease_ttl + times.lease_margin, times.passive_bound + NOTICED_WITHIN);
     let sites = spec
@@ -61,9 +67,18 @@ pub fn faults(spec: &GroupSpec, timings: &Timings, rtt: Duration, loses_leader: 
         }
         (GroupKind::Redis(_), FencePolicy::Witness) => [
             (Duration::ZERO, closer),
-            if spec.may_kill() { (down_after, sooner) } else { wait(fenced, "set may_kill = true") },
-            if sites > 2 {
+            if spec.may_kill() {
+                (down_after, sooner)
+            } else if standbys > 1 {
+                wait(fenced, "set may_kill = true")
+            } else {
+                // The witness alone keeps the primary open, and gets leases until the failover begins.
+                (down_after + lease + times.passive_bound, "set may_kill = true, or have two standbys")
+            },
+            if sites > 2 && standbys > 1 {
                 wait(fenced, "only fence = \"none\" is faster, and it permits two writers")
+            } else if sites > 2 {
+                wait(lease + times.passive_bound, "bring a second standby back")
             } else {
                 wait(lease + times.passive_bound, "add a member at a third site")
             },

@@ -12,7 +12,7 @@ use crate::{
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// An older observation says nothing about a link.
+/// An older observation says nothing about a link, unless its node has announced a longer pause.
 const FRESH: Duration = Duration::from_secs(3);
 /// The offsets of two servers are read up to so far apart. A smaller backlog cannot be seen.
 const SAMPLES_APART: Duration = Duration::from_millis(300);
@@ -132,7 +132,8 @@ impl Outlook {
             .min_by_key(|risk| (risk.records, risk.bytes, risk.ms))
             .map(|risk| if is_held { AtRisk::default() } else { risk });
         let loses_leader = primary.site == times.site;
-        let mut forecasts = forecast::faults(spec, &times.timings, times.rtt(), loses_leader);
+        let standbys = links.iter().filter(|link| link.processing.is_some()).count();
+        let mut forecasts = forecast::faults(spec, standbys, &times.timings, times.rtt(), loses_leader);
         let would_block =
             check::lost_host(group, view, forecast::election(&times.timings, loses_leader), now);
         let stops = would_block
@@ -228,8 +229,10 @@ fn redis(
     at: Moment,
 ) -> Option<LinkSample> {
     let name = &group.spec.name;
-    let fresh =
-        |member: &MemberSpec| view.freshest(name, &member.name).filter(|(seen, _)| at.since(*seen) <= FRESH);
+    let fresh = |member: &MemberSpec| {
+        let recent = view.freshest(name, &member.name).filter(|(seen, _)| at.since(*seen) <= FRESH);
+        recent.or_else(|| view.answer(name, &member.name, at))
+    };
     let ((_, source), (answered, copy)) = (fresh(primary)?, fresh(standby)?);
     if !copy.role.follows(&primary.address) || !matches!(copy.role, MemberRole::Replica { link_up: true, .. })
     {

@@ -18,6 +18,7 @@ mod kafka;
 mod leases;
 mod outages;
 mod outcomes;
+mod outlook;
 mod refound;
 mod repeated;
 mod restart;

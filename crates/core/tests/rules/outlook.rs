@@ -1,0 +1,36 @@
+//! What `status` says that a fault would cost.
+
+use crate::rules::scene::{NOW, Scene, WALL, ago, redis};
+use primacy_core::record::{ClusterTimes, Outlook, Trends};
+use primacy_core::view::Facts;
+use primacy_core::{Profile, Timings};
+use std::time::Duration;
+
+fn outlook(scene: &Scene) -> Outlook {
+    let facts = Facts { state: &scene.state(), view: &scene.view, now: NOW, wall: WALL };
+    let times =
+        ClusterTimes { timings: Timings::of(Profile::Lan), site: "north".parse().unwrap(), delays: vec![] };
+    Outlook::of(&facts, &scene.group, &times, &Trends::new()).unwrap()
+}
+
+#[test]
+fn a_link_is_up_during_the_pause_between_two_probes_of_an_idle_standby() {
+    let links_up = |answered_ms| {
+        let mut scene = redis();
+        scene.answers("west", ago(answered_ms), |_| {});
+        let seen = scene.view.seen.values_mut().flat_map(|by_node| by_node.values_mut());
+        seen.for_each(|seen| seen.pause = Duration::from_millis(4_900));
+        outlook(&scene).links.iter().filter(|link| link.processing.is_some()).count()
+    };
+    assert_eq!([4_900, 5_401].map(links_up), [2, 1]);
+}
+
+#[test]
+fn with_one_standby_a_silent_primary_is_replaced_only_after_the_lease_of_its_witness() {
+    let frozen_and_lost =
+        |scene: &Scene| [1, 2].map(|fault| outlook(scene).forecasts[fault].ms.unwrap() / 500 * 500);
+    let mut scene = redis();
+    assert_eq!(frozen_and_lost(&scene), [4_500, 4_500]);
+    scene.silent("west", ago(20_000));
+    assert_eq!(frozen_and_lost(&scene), [7_500, 6_500]);
+}
