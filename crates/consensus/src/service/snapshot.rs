@@ -10,6 +10,7 @@ use primacy_wire::v1::install_snapshot_request::Part;
 use primacy_wire::{WireError, v1};
 use std::time::Duration;
 use tonic::Status;
+use tracing::info;
 
 /// The largest snapshot that this node accepts: 2 KiB for each transition that 10,000 groups can keep.
 const SNAPSHOT_BYTES_MAX: u64 = 2 << 30;
@@ -36,9 +37,11 @@ pub(super) async fn receive(
     let vote = codec::vote_from(head.vote, "head.vote")?;
     let meta = codec::required(head.meta.clone(), "head.meta")?;
     let meta = codec::meta_from(meta).map_err(|e| e.within("head.meta"))?;
+    info!(bytes = head.size_bytes, "this node is far behind, and receives a snapshot from the leader");
     let data = collect(&head, &mut parts).await?;
     let snapshot = Snapshot { meta, snapshot: data };
     let answer = service.core.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
+    info!(bytes = head.size_bytes, "the snapshot was received");
     Ok(v1::InstallSnapshotResponse { vote: Some(codec::vote_to(&answer.vote)) })
 }
 
