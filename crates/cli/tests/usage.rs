@@ -54,6 +54,8 @@ fn bad_usage_exits_with_2_and_says_what_is_right() {
         (&["groups", "-o", "yaml"], "json"),
         (&["history", "features", "--last", "0"], "1.."),
         (&["cluster"], "status"),
+        (&["cluster", "add", "n0"], "such as 3 or n3"),
+        (&["cluster", "add", "n4"], "required arguments"),
         (&[], "Usage"),
     ] {
         let (code, out, err) = run(args);

@@ -48,7 +48,7 @@ pub(crate) struct StatusArgs {}
 #[derive(Debug, Args)]
 pub(crate) struct AddArgs {
     /// The id of the node; no node may have used it before
-    #[arg(value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(value_name = "ID", value_parser = node_id)]
     id: u64,
 
     /// The site of the node
@@ -64,7 +64,7 @@ pub(crate) struct AddArgs {
 #[derive(Debug, Args)]
 pub(crate) struct PromoteArgs {
     /// The node
-    #[arg(value_name = "ID")]
+    #[arg(value_name = "ID", value_parser = node_id)]
     id: u64,
 }
 
@@ -72,7 +72,7 @@ pub(crate) struct PromoteArgs {
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
     /// The node
-    #[arg(value_name = "ID")]
+    #[arg(value_name = "ID", value_parser = node_id)]
     id: u64,
 }
 
@@ -83,8 +83,14 @@ pub(crate) struct RemoveArgs {
 #[derive(Debug, Args)]
 pub(crate) struct TransferArgs {
     /// The next leader
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", value_parser = node_id)]
     to: Option<u64>,
+}
+
+/// Also reads an id as the tables print it: `n3`.
+fn node_id(text: &str) -> Result<u64, &'static str> {
+    let id = text.strip_prefix('n').unwrap_or(text).parse().ok().filter(|id| *id > 0);
+    id.ok_or("the id of a node is a number from 1 on, such as 3 or n3; primacy cluster status lists them")
 }
 
 /// Takes a snapshot of the replicated state and purges the log that it replaces
