@@ -255,6 +255,8 @@ async fn read_all_as(
         .set("enable.auto.commit", "false")
         .set("enable.partition.eof", "true");
     config.set("fetch.message.max.bytes", "12000000").set("isolation.level", isolation);
+    // The mirror may trim a standby just after the reader has looked its beginning up.
+    config.set("auto.offset.reset", "earliest");
     let topic = topic.to_owned();
     let read = move || {
         let consumer: BaseConsumer = config.create().unwrap();
