@@ -27,10 +27,9 @@ fn a_link_is_up_during_the_pause_between_two_probes_of_an_idle_standby() {
 
 #[test]
 fn with_one_standby_a_silent_primary_is_replaced_only_after_the_lease_of_its_witness() {
-    let frozen_and_lost =
-        |scene: &Scene| [1, 2].map(|fault| outlook(scene).forecasts[fault].ms.unwrap() / 500 * 500);
+    let frozen_and_lost = |scene: &Scene| [1, 2].map(|fault| outlook(scene).forecasts[fault].ms.unwrap());
     let mut scene = redis();
-    assert_eq!(frozen_and_lost(&scene), [4_500, 4_500]);
+    assert_eq!(frozen_and_lost(&scene), [4_450, 4_450]);
     scene.silent("west", ago(20_000));
-    assert_eq!(frozen_and_lost(&scene), [7_500, 6_500]);
+    assert_eq!(frozen_and_lost(&scene), [7_580, 6_580]);
 }
