@@ -122,8 +122,11 @@ async fn a_silent_stream_is_given_up_while_the_primary_answers() {
     let server = primary(&dir, &[]).await;
     let witness = witness(&server).await;
     let tail = witness.tail().unwrap();
+    // Otherwise the witness may attach again before this test has seen the end.
+    tell(&server, &["ACL", "SETUSER", "default", "-psync"]).await.unwrap();
     tell(&server, &["CONFIG", "SET", "repl-ping-replica-period", "3600"]).await.unwrap();
     until(&witness, "the end by silence", |s| s.ended == Some(LinkEnd::Unanswered)).await;
+    tell(&server, &["ACL", "SETUSER", "default", "+psync"]).await.unwrap();
     let back = until(&witness, "attached again", |s| s.attached).await;
     assert_eq!((back.copies, back.ended, back.start_bytes), (0, None, tail.start()));
     assert!(!tail.sealed());
