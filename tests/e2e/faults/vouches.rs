@@ -68,8 +68,10 @@ async fn one_node_probes_a_member_and_its_restart_causes_no_failover() {
 async fn an_idle_standby_is_probed_seldom_until_its_acknowledgements_end() {
     let d = deployment().await;
     wait_pings_below(&d, "west-a", 1.9).await;
-    for command in ["switchover", "failover"] {
-        let checks = d.cli([command, GROUP, "--dry-run"]).await.unwrap().success().unwrap().stdout;
+    // By itself a failover takes the highest offset, and a ping may fall between the probes of two standbys.
+    for command in [vec!["switchover"], vec!["failover", "--to", "north-a"]] {
+        let args = [command, vec![GROUP, "--dry-run"]].concat();
+        let checks = d.cli(args).await.unwrap().success().unwrap().stdout;
         assert!(checks.contains("north-a"), "{checks}");
     }
 
