@@ -49,8 +49,6 @@ pub fn faults(
     rtt: Duration,
     loses_leader: bool,
 ) -> Vec<Forecast> {
-    let (times, down_after) = (SafetyTimes::of(timings.lease_ttl), Duration::from_millis(spec.down_after_ms));
-    let (lease, fenced) = (times.lease_ttl + times.lease_margin, times.passive_bound + NOTICED_WITHIN);
     let sites = spec
         .members
         .iter()
@@ -58,10 +56,42 @@ pub fn faults(
         .map(|m| &m.site)
         .collect::<BTreeSet<&SiteName>>()
         .len();
+    let [killed, frozen, (lost, remedy)] = waits(spec, standbys, sites, timings);
+    let lost = if loses_leader {
+        (lost + election(timings, true), format!("{remedy}; let a node at another site lead"))
+    } else {
+        (lost, remedy.to_owned())
+    };
+    let owned = |(time, remedy): (Duration, &str)| (time, remedy.to_owned());
+    let forecast = |(fault, (waited, remedy)): (&'static str, (Duration, String))| {
+        let never = match (spec.failover, fault) {
+            (_, "site lost") if sites < 2 => Some("add a member at another site"),
+            (FailoverMode::Manual, _) => Some("set failover = \"automatic\""),
+            (FailoverMode::Automatic, _) => None,
+        };
+        let ms = never
+            .is_none()
+            .then(|| (waited + switchover(&spec.kind, rtt) + first_reply(spec, rtt)).as_millis() as u64);
+        Forecast { fault, ms, remedy: never.map_or(remedy, str::to_owned) }
+    };
+    [("process killed", owned(killed)), ("process frozen", owned(frozen)), ("site lost", lost)]
+        .map(forecast)
+        .into()
+}
+
+/// How long a failover waits after a killed process, a frozen one and a lost site, and what would shorten each wait.
+fn waits(
+    spec: &GroupSpec,
+    standbys: usize,
+    sites: usize,
+    timings: &Timings,
+) -> [(Duration, &'static str); 3] {
+    let (times, down_after) = (SafetyTimes::of(timings.lease_ttl), Duration::from_millis(spec.down_after_ms));
+    let (lease, fenced) = (times.lease_ttl + times.lease_margin, times.passive_bound + NOTICED_WITHIN);
     let (sooner, closer) = ("lower down_after", "choose closer sites");
     let wait =
         |time: Duration, remedy| if time >= down_after { (time, remedy) } else { (down_after, sooner) };
-    let [killed, frozen, (lost, remedy)] = match (&spec.kind, spec.fence()) {
+    match (&spec.kind, spec.fence()) {
         (GroupKind::Redis(_), FencePolicy::None) => {
             [(Duration::ZERO, closer), (down_after, sooner), (down_after, sooner)]
         }
@@ -86,27 +116,7 @@ pub fn faults(
         (GroupKind::Endpoint | GroupKind::Kafka(_), _) => {
             [(down_after, sooner), (down_after, sooner), wait(lease, "lower lease_ttl in node.toml")]
         }
-    };
-    let lost = if loses_leader {
-        (lost + election(timings, true), format!("{remedy}; let a node at another site lead"))
-    } else {
-        (lost, remedy.to_owned())
-    };
-    let owned = |(time, remedy): (Duration, &str)| (time, remedy.to_owned());
-    let forecast = |(fault, (waited, remedy)): (&'static str, (Duration, String))| {
-        let never = match (spec.failover, fault) {
-            (_, "site lost") if sites < 2 => Some("add a member at another site"),
-            (FailoverMode::Manual, _) => Some("set failover = \"automatic\""),
-            (FailoverMode::Automatic, _) => None,
-        };
-        let ms = never
-            .is_none()
-            .then(|| (waited + switchover(&spec.kind, rtt) + first_reply(spec, rtt)).as_millis() as u64);
-        Forecast { fault, ms, remedy: never.map_or(remedy, str::to_owned) }
-    };
-    [("process killed", owned(killed)), ("process frozen", owned(frozen)), ("site lost", lost)]
-        .map(forecast)
-        .into()
+    }
 }
 
 /// How long a gate may hold the first reply of a new primary: until a standby follows it, and probes have shown that.
