@@ -13,6 +13,7 @@ mod site;
 mod switchover;
 mod three_clusters;
 mod transactions;
+mod writer;
 
 use crate::harness::{BINARY, PATIENCE};
 use anyhow::ensure;
@@ -25,12 +26,12 @@ use rdkafka::client::DefaultClientContext;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
-use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
+use rdkafka::{ClientConfig, ClientContext, Message, Offset, TopicPartitionList};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use tokio::task::JoinHandle;
+use writer::{Writer, Writers};
 
 const TOPIC: &str = "orders";
 const PARTITIONS: i32 = 3;
@@ -99,14 +100,23 @@ async fn create_with(bootstrap: &str, topic: &str, settings: &[(&str, &str)]) {
     .unwrap();
 }
 
-async fn send(producer: &FutureProducer, topic: &str, value: String) -> Result<Seen, KafkaError> {
+async fn send(
+    producer: &FutureProducer<impl ClientContext>,
+    topic: &str,
+    value: String,
+) -> Result<Seen, KafkaError> {
     let sent = producer.send(FutureRecord::to(topic).key(&value).payload(&value), PATIENCE).await;
     let at = sent.map_err(|(error, _)| error)?;
     Ok(Seen { at_ms: now_ms(), partition: at.partition, offset: at.offset, value })
 }
 
 /// Writes `count` records, and waits for their acknowledgements.
-async fn send_all(producer: &FutureProducer, topic: &str, prefix: &str, count: u32) -> Vec<Seen> {
+async fn send_all(
+    producer: &FutureProducer<impl ClientContext>,
+    topic: &str,
+    prefix: &str,
+    count: u32,
+) -> Vec<Seen> {
     let sending = (0..count).map(|n| send(producer, topic, format!("{prefix}.{n}")));
     futures::future::try_join_all(sending).await.unwrap()
 }
@@ -130,74 +140,6 @@ async fn transaction(
     if commits { producer.commit_transaction(PATIENCE) } else { producer.abort_transaction(PATIENCE) }
         .unwrap();
     sent
-}
-
-/// An idempotent producer of librdkafka that writes until it is stopped, for ten minutes at most.
-struct Writer {
-    stop: Arc<AtomicBool>,
-    acknowledged: Arc<Mutex<Vec<Seen>>>,
-    running: JoinHandle<()>,
-}
-
-impl Writer {
-    fn start(bootstrap: &str) -> Writer {
-        let producer: FutureProducer = client(bootstrap).set("enable.idempotence", "true").create().unwrap();
-        let (stop, acknowledged) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
-        let (stopping, seen) = (stop.clone(), acknowledged.clone());
-        let running = tokio::spawn(async move {
-            let mut pace = tokio::time::interval(Duration::from_millis(20));
-            for round in (0..30_000).take_while(|_| !stopping.load(Ordering::SeqCst)) {
-                pace.tick().await;
-                let sent = send_all(&producer, TOPIC, &format!("rdkafka-{round}"), 4).await;
-                seen.lock().extend(sent);
-            }
-        });
-        Writer { stop, acknowledged, running }
-    }
-
-    /// Waits until it has written a record after this call.
-    async fn goes_on(&self) {
-        let before = self.acknowledged.lock().len() + 4;
-        wait_for("librdkafka to write", PATIENCE, async || {
-            assert!(!self.running.is_finished(), "the producer has failed");
-            ensure!(self.acknowledged.lock().len() > before, "not yet");
-            Ok(())
-        })
-        .await
-        .unwrap();
-    }
-
-    async fn stop(self) -> Vec<Seen> {
-        self.stop.store(true, Ordering::SeqCst);
-        self.running.await.unwrap();
-        std::mem::take(&mut self.acknowledged.lock())
-    }
-}
-
-/// librdkafka. `PRIMACY_TEST_LIBRARIES=java-4.1,franz-go` adds these, which needs a machine without other tests.
-struct Writers(Writer, Vec<Application>);
-
-impl Writers {
-    fn start(d: &KafkaDeployment, gates: &str) -> Writers {
-        let named = std::env::var("PRIMACY_TEST_LIBRARIES").unwrap_or_default();
-        let wanted = LIBRARIES.into_iter().filter(|library| named.split(',').any(|name| name == *library));
-        let start = |library| Application::start(library, d.dir.path(), (gates, TOPIC), 20).unwrap();
-        Writers(Writer::start(gates), wanted.map(start).collect())
-    }
-
-    async fn go_on(&self) {
-        let applications = futures::future::try_join_all(self.1.iter().map(|one| one.goes_on(PATIENCE)));
-        tokio::join!(self.0.goes_on(), applications).1.unwrap();
-    }
-
-    async fn stop(self) -> Vec<Seen> {
-        let mut acknowledged = self.0.stop().await;
-        for application in self.1 {
-            application.stop().unwrap();
-            acknowledged.extend(application.written().unwrap());
-        }
-        acknowledged
-    }
 }
 
 /// Waits until a producer has an acknowledgement from after this call.
