@@ -2,7 +2,7 @@
 
 use crate::backend;
 use futures::FutureExt;
-use futures::future::{AbortHandle, Abortable};
+use futures::future::{AbortHandle, Abortable, BoxFuture};
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
@@ -39,6 +39,11 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
+    spawn_boxed(Box::pin(future))
+}
+
+/// The code of a task is large. With a box it is compiled once for each type of result, and not for each future.
+fn spawn_boxed<T: Send + 'static>(future: BoxFuture<'static, T>) -> Task<T> {
     let run = backend::with(|installed| match installed {
         None => Run::Tokio(tokio::spawn(future)),
         Some(backend) => {
