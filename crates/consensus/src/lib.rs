@@ -34,6 +34,7 @@ mod reads;
 mod refound;
 mod service;
 mod succession;
+mod ticks;
 mod transfer;
 mod transport;
 mod upkeep;
