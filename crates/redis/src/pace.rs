@@ -52,12 +52,21 @@ impl Standstill {
         (is_well && !status.loading).then_some(Standstill { offset_bytes, replicas: replicas.len(), rtt_us })
     }
 
+    /// Reads the answer to `ROLE`. `None` unless it is that of a primary.
+    pub(crate) fn of_role(role: &Value, round_trip: Duration) -> Option<Standstill> {
+        Some(Standstill {
+            offset_bytes: reply::primary_offset(role)?,
+            replicas: reply::items(reply::items(role)?.get(2)?)?.len(),
+            rtt_us: round_trip.as_micros() as u64,
+        })
+    }
+
     /// Whether the primary has added nothing to its stream, has as many replicas, and has not become slower.
-    pub(crate) fn lasts(self, role: &Value, round_trip: Duration) -> bool {
-        let replicas = reply::items(role).and_then(|items| reply::items(items.get(2)?));
-        reply::primary_offset(role) == Some(self.offset_bytes)
-            && replicas.is_some_and(|replicas| replicas.len() == self.replicas)
-            && round_trip <= Duration::from_micros(self.rtt_us + SLOWER_US)
+    pub(crate) fn lasts(self, later: Option<Standstill>) -> bool {
+        later.is_some_and(|later| {
+            (later.offset_bytes, later.replicas) == (self.offset_bytes, self.replicas)
+                && later.rtt_us <= self.rtt_us + SLOWER_US
+        })
     }
 }
 
@@ -118,7 +127,8 @@ mod tests {
     fn a_write_a_lost_replica_a_slow_turn_and_another_role_end_a_standstill() {
         let still = Standstill { offset_bytes: 70, replicas: 1, rtt_us: 100 };
         let lasts = |wire: &str, ms| {
-            still.lasts(&redis::parse_redis_value(wire.as_bytes()).unwrap(), Duration::from_millis(ms))
+            let role = redis::parse_redis_value(wire.as_bytes()).unwrap();
+            still.lasts(Standstill::of_role(&role, Duration::from_millis(ms)))
         };
         let role = "*3\r\n+master\r\n:70\r\n*1\r\n*3\r\n+h\r\n+1\r\n+56\r\n";
         assert!(lasts(role, 1) && !lasts(role, 11));

@@ -509,3 +509,33 @@ async fn a_primary_that_keeps_writes_waiting_is_reported_and_still_answers() {
     redis::cmd("CLIENT").arg("UNPAUSE").exec_async(&mut admin).await.unwrap();
     watch.status("writes that pass", |s| !s.condition.writes_wait).await;
 }
+
+#[tokio::test]
+async fn a_repeat_has_the_offset_of_a_sighting_that_still_counts() {
+    let dir = Workdir::create().unwrap();
+    let (a, _b) = pair(&dir).await;
+    let (mut connection, mut watch) = (a.connection().await.unwrap(), Watch::new(&open_access(), &a));
+    watch.handle.set_pause(Duration::from_millis(150), false);
+    let mut reported = watch.until("the first sighting", |_| true).await;
+    let offset = |seen: &Sighting| match &seen.reach {
+        Reach::Up(status) => Some(status.offset_bytes),
+        Reach::Down { .. } => None,
+    };
+    let (began, mut repeats) = (Instant::now(), 0);
+    while repeats < 10 {
+        assert!(began.elapsed() < DEADLINE, "only {repeats} repeats");
+        let seen = watch.until("a sighting", |_| true).await;
+        if !seen.is_repeat {
+            reported = seen;
+            continue;
+        }
+        assert!(
+            offset(&seen) == offset(&reported) && seen.at < reported.at.after(reported.pause),
+            "{seen:?}\n{reported:?}"
+        );
+        repeats += 1;
+        if repeats == 1 {
+            redis::cmd("SET").arg("k").arg("v").exec_async(&mut connection).await.unwrap();
+        }
+    }
+}

@@ -470,5 +470,5 @@ impl<'a> Round<'a> {
 }
 
 fn ms(duration: Duration) -> f64 {
-    duration.as_secs_f64() * 1e3
+    duration.as_micros() as f64 / 1e3
 }

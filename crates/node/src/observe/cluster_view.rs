@@ -83,6 +83,8 @@ pub(crate) struct ClusterView {
 struct ViewState {
     /// This node's last observation of each member.
     own: Reports<(GroupName, MemberName), Observation>,
+    /// The members whose next report carries their past offsets. The leader keeps those, and they fill most of a report.
+    offsets_unsent: BTreeSet<(GroupName, MemberName)>,
     /// This node's last observation of the previous process of each member.
     previous: BTreeMap<(GroupName, MemberName), Observation>,
     /// The reports of this node's witness connections.
@@ -248,57 +250,6 @@ impl ClusterView {
             }
         });
         Some(granted)
-    }
-
-    /// Takes in an observation of this node. True if it has news.
-    pub(crate) fn see(
-        &self,
-        now: Moment,
-        committed: &dyn StateReader,
-        (group, member, observation): (&GroupName, &MemberName, &Observation),
-    ) -> bool {
-        let mut view_state = self.lock();
-        let key = (group.clone(), member.clone());
-        let news =
-            view_state.own.get(&key).is_none_or(|before| observation.reach.is_news_after(&before.reach));
-        if let Some(leader_state) = view_state.leader_state.as_mut() {
-            leader_state.view.hear(self.me, now);
-            let seen = (key.0.clone(), key.1.clone(), observation.clone());
-            if leader_state.take_in_all(self.me, committed, vec![seen]) {
-                self.wake.notify_one();
-            }
-        }
-        let before = view_state.own.insert(key.clone(), observation.clone());
-        if let Some(before) = before.filter(|before| observation.is_of_the_next_process(before)) {
-            view_state.previous.insert(key, before);
-        }
-        news
-    }
-
-    /// Takes in an answer that another node has vouched for. The leader has it from that node.
-    pub(super) fn note_vouched(&self, group: &GroupName, member: &MemberName, seen: &Observation) {
-        self.lock().own.update(&(group.clone(), member.clone()), seen.clone());
-    }
-
-    /// Forgets members that this node no longer observes.
-    pub(crate) fn keep_own(&self, watched: impl Fn(&GroupName, &MemberName) -> bool) {
-        let mut view_state = self.lock();
-        view_state.own.retain(|(group, member)| watched(group, member));
-        view_state.previous.retain(|(group, member), _| watched(group, member));
-    }
-
-    /// This node's observations, to be sent: all of them, or the new ones.
-    pub(crate) fn take_unsent<R>(
-        &self,
-        everything: bool,
-        each: impl Fn(&GroupName, &MemberName, &Observation) -> R,
-    ) -> Vec<R> {
-        let mut view_state = self.lock();
-        let each = |(group, member): &(GroupName, MemberName), seen: &Observation| each(group, member, seen);
-        let previous = view_state.previous.iter().filter(|_| everything);
-        let mut all: Vec<R> = previous.map(|(key, seen)| each(key, seen)).collect();
-        all.extend(view_state.own.take(everything, each));
-        all
     }
 
     /// Reads the leader's view. On other nodes, reads a view of what this node sees itself.
@@ -520,6 +471,7 @@ mod canaries;
 mod in_step;
 mod leader_state;
 mod mirrors;
+mod observations;
 mod own_answers;
 mod remote_copies;
 mod reports;

@@ -250,7 +250,7 @@ impl Observer {
     fn send_and_check_vouches(&self, groups: &mut Groups) {
         let (active, at) = (groups.may_pause.then_some(groups.active.len()), now());
         let may_vouch = !self.cluster_view.is_leaving() && self.uses_vouches();
-        let (mut vouches, mut members, mut next_at) = (Vec::new(), 0, at.after(vouch::SEND_EVERY));
+        let (mut vouches, mut members, mut next_at) = (Vec::new(), 0, slot_within(vouch::SEND_EVERY));
         for (name, watched) in &mut groups.all {
             if may_vouch {
                 watched.vouch(name, active, at, &mut vouches);
@@ -268,10 +268,13 @@ impl Observer {
 
     fn take_in(&self, sighting: Sighting, groups: &mut Groups) {
         let (group, member) = (sighting.group.clone(), sighting.member.clone());
+        let is_repeat = sighting.is_repeat;
         // The member may have been removed meanwhile.
         let Some(watched) = groups.all.get_mut(&group) else { return };
         let Some((address, observation)) = watched.complete(sighting) else { return };
-        let is_news = self.cluster_view.see(now(), &self.consensus, (&group, &member, &observation));
+        let seen = (&group, &member, &observation);
+        let stays_here = is_repeat && self.cluster_view.note_repeat(seen);
+        let is_news = !stays_here && self.cluster_view.see(now(), &self.consensus, seen);
         if is_news {
             self.news.notify();
             groups.rechecks.note(&group, &member, address, &observation);

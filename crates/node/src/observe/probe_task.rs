@@ -147,6 +147,7 @@ impl Teller {
             last_up,
             rate_peak_bytes: None,
             pause: self.pause,
+            is_repeat: false,
         });
     }
 }

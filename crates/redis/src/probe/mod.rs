@@ -48,6 +48,8 @@ pub struct Sighting {
     pub rate_peak_bytes: Option<u64>,
     /// How much later than at the full pace the next sighting follows.
     pub pause: Duration,
+    /// Whether a primary stands still since an earlier sighting, whose pause has not ended.
+    pub is_repeat: bool,
 }
 
 /// Watches one member.
@@ -110,7 +112,7 @@ impl ProberHandle {
     /// Makes the interval longer by `pause`. If that is shorter than the last pause, the member is asked now.
     /// A probe counts as silence no earlier than the next one is due, or after a second.
     /// With a pause and `may_skip`, a primary that stands still is asked for its status once a second. The probes
-    /// in between only ask for its role, and give no sighting.
+    /// in between only ask for its role, and give no sighting. Without `may_skip` they give repeats.
     pub fn set_pause(&self, pause: Duration, may_skip: bool) {
         self.orders.may_skip.store(may_skip, Ordering::Relaxed);
         let pause_us = pause.as_micros() as u64;

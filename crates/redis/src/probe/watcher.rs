@@ -1,6 +1,7 @@
 //! The event loop of a prober: one closed set of events, one state.
 
 mod quiet;
+mod report;
 
 use super::ask::{self, FullProbeValues, Scope, Unusable};
 use super::exit::{self, Claim};
@@ -14,7 +15,7 @@ use crate::link::{Answer, DialError, Quiet, Session};
 use crate::pace::{Standstill, next_tick};
 use futures::FutureExt;
 use futures::future::OptionFuture;
-use primacy_core::view::{Condition, ConnectFailure, IDLE_EVERY, LinkEnd, MemberStatus, Reach};
+use primacy_core::view::{Condition, ConnectFailure, IDLE_EVERY, LinkEnd, MemberStatus};
 use primacy_core::{AccessFailure, GroupName, MemberName, Moment};
 use primacy_runtime::{Sleep, now, sleep_until};
 use redis::Value;
@@ -28,7 +29,7 @@ use tokio::sync::mpsc;
 const DIAL_WITHIN: Duration = Duration::from_secs(3);
 const SILENCE_MIN: Duration = Duration::from_millis(300);
 const FULL_EVERY: Duration = Duration::from_secs(1);
-/// The same while the prober pauses between its probes for up to a second.
+/// The same while the prober pauses between its probes. A probe after a pause of over a second is a full one.
 const FULL_IDLE_EVERY: Duration = Duration::from_secs(5);
 /// How long after a refused question for the mark it is asked again. Each refusal adds an entry to the
 /// server's `ACL LOG`.
@@ -259,9 +260,9 @@ impl Watcher {
         }
         if at >= self.tick_at {
             self.pause = self.ordered_pause();
+            let scope = self.scope(at);
             self.tick_at = next_tick(&self.group, at, self.every + self.pause);
             let stands_still = self.still.is_some_and(|(_, until)| at < until) && self.skips();
-            let scope = self.scope(at);
             self.ask(at, if stands_still && scope == Scope::Brief { Scope::Role } else { scope });
             if !self.up {
                 self.report(at);
@@ -335,9 +336,12 @@ impl Watcher {
         match outcome {
             Ok(session) => self.adopt(session, at),
             Err(error) => {
-                // The first pauses are short: a server that restarts is back soon.
+                // The first pauses are short: a server that restarts is back soon. Those of many groups would take
+                // the CPU from their failovers.
                 let longest = self.every + self.pause;
-                self.dial_pause = (self.dial_pause * 2).clamp(longest / 8, longest);
+                let is_slowed = error == DialError::Refused && !self.ordered_pause().is_zero();
+                let shortest = if is_slowed { longest } else { longest / 8 };
+                self.dial_pause = (self.dial_pause * 2).clamp(shortest, longest);
                 self.dial_at = Some(at.after(self.dial_pause));
                 let first_refusal = error == DialError::Refused && !self.refused;
                 self.refused |= first_refusal;
@@ -393,8 +397,8 @@ impl Watcher {
 
     /// How much a probe for the status asks.
     fn scope(&self, at: Moment) -> Scope {
-        let full_every =
-            if self.pause.is_zero() || self.pause > IDLE_EVERY { FULL_EVERY } else { FULL_IDLE_EVERY };
+        let checks_path = self.pause > IDLE_EVERY && at >= self.tick_at;
+        let full_every = if self.pause.is_zero() || checks_path { FULL_EVERY } else { FULL_IDLE_EVERY };
         match self.known.is_none() || at.since(self.known_at) >= full_every {
             true if at >= self.mark_at => Scope::FullAndMark,
             true => Scope::Full,
@@ -430,7 +434,7 @@ impl Watcher {
     fn on_role(&mut self, replies: &[Value], asked_at: Moment, at: Moment) {
         match (self.still, &mut self.last_up, replies) {
             (Some((still, _)), Some((answered, status)), [role])
-                if self.orders.may_skip() && still.lasts(role, at.since(asked_at)) =>
+                if self.orders.may_skip() && still.lasts(Standstill::of_role(role, at.since(asked_at))) =>
             {
                 *answered = asked_at;
                 self.orders.confirmed.lock().1 = asked_at;
@@ -479,11 +483,16 @@ impl Watcher {
         }
         self.watch_end(at);
         let untold = IDLE_EVERY.saturating_sub(self.every + self.pause);
-        let still = Standstill::of(&status).filter(|_| self.skips() && !untold.is_zero());
-        self.still = still.map(|still| (still, at.after(untold + self.every / 2)));
+        let still = Standstill::of(&status).filter(|_| !self.pause.is_zero() && !untold.is_zero());
+        let lasts = self.still.is_some_and(|(before, until)| at < until && before.lasts(still));
+        // A repeat must not take the place of a sighting that waits.
+        let is_repeat = lasts && !self.orders.may_skip() && self.owed.is_none();
+        if !is_repeat {
+            self.still = still.map(|still| (still, at.after(untold + self.every / 2)));
+        }
         self.last_up = Some((at, Arc::new(status)));
         *self.orders.confirmed.lock() = (at, at);
-        self.report(at);
+        self.send(Sighting { is_repeat, ..self.sighting(at) });
     }
 
     /// Whether answers without a change may go untold.
@@ -528,38 +537,6 @@ impl Watcher {
         if self.up {
             (self.up, self.still) = (false, None);
             self.down_since = since;
-        }
-    }
-
-    /// Sends a sighting of the present state. It replaces a sighting that still waits for room in the
-    /// channel.
-    fn report(&mut self, at: Moment) {
-        let (reach, last_up) = match (&self.last_up, self.up) {
-            (Some((_, status)), true) => (Reach::Up(status.clone()), None),
-            (last_up, _) => {
-                let Down { ended, connect, exited_pid, access, busy_since, detail } = self.down.clone();
-                let since = self.down_since;
-                let reach = Reach::Down { since, ended, connect, exited_pid, access, busy_since, detail };
-                (reach, last_up.clone())
-            }
-        };
-        // While the member is silent, the peak covers the seconds before its last answer.
-        let answered = self.last_up.as_ref().map_or(at, |(at, _)| *at);
-        let pause = if self.still.is_some() { IDLE_EVERY.saturating_sub(self.every) } else { self.pause };
-        let sighting = Sighting {
-            group: self.group.clone(),
-            member: self.member.clone(),
-            at,
-            reach,
-            last_up,
-            rate_peak_bytes: self.rate.peak(answered),
-            pause,
-        };
-        self.owed = None;
-        if let Err(mpsc::error::TrySendError::Full(sighting) | mpsc::error::TrySendError::Closed(sighting)) =
-            self.sink.try_send(sighting)
-        {
-            self.owed = Some(sighting);
         }
     }
 }

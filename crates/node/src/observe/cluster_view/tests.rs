@@ -249,3 +249,28 @@ fn a_node_that_knows_a_weaker_durability_than_committed_gets_no_lease() {
     state.groups.get_mut(&group()).unwrap().primary.as_mut().unwrap().degraded = true;
     assert_eq!(granted(&state, true), 1);
 }
+
+#[test]
+fn past_offsets_go_to_each_leader_once_and_again_with_news() {
+    let (cluster_view, state) = (ClusterView::new(NodeId(2), SafetyTimes::default()), state(&["a", "b"]));
+    let sent = |link_up, count: u64, everything| {
+        let seen = Observation { offsets: (0..count).map(|n| (Moment(n), n)).collect(), ..up(9, 9, link_up) };
+        cluster_view.see(seen.at, &state, (&group(), &member("a"), &seen));
+        cluster_view.take_unsent(everything, |_, _, seen| seen.offsets.len())
+    };
+    assert_eq!([sent(true, 2, false), sent(true, 2, false)], [[2], [0]]);
+    assert_eq!(sent(true, 2, true), [2], "another leader");
+    assert_eq!(sent(true, 3, false), [3], "other offsets");
+    assert_eq!([sent(false, 3, false), sent(false, 3, false)], [[3], [0]]);
+}
+
+#[test]
+fn a_repeat_stays_on_its_node_unless_it_has_news() {
+    let (cluster_view, a) = (ClusterView::new(NodeId(2), SafetyTimes::default()), member("a"));
+    cluster_view.see(Moment(1), &state(&["a", "b"]), (&group(), &a, &up(1, 9, true)));
+    assert_eq!(cluster_view.take_unsent(false, |_, _, seen| seen.at), [Moment(1)]);
+    assert!(cluster_view.note_repeat((&group(), &a, &up(2, 9, true))));
+    assert!(!cluster_view.note_repeat((&group(), &a, &up(3, 9, false))));
+    assert_eq!(cluster_view.take_unsent(false, |_, _, seen| seen.at), []);
+    assert_eq!(cluster_view.own_answer(&group(), &a).unwrap().0, Moment(2));
+}
