@@ -152,7 +152,7 @@ impl Figure {
         match self.goal {
             Goal::RatioAtLeast(goal) => format!("at least {} {peer}", Ratio(goal)),
             Goal::RatioAtMost(goal) => format!("at most {} {peer}", Ratio(goal)),
-            Goal::MaxAtMost(goal) => format!("never above {goal} {}", self.unit),
+            Goal::MaxAtMost(goal) => format!("never above {} {}", (goal * 1e3).round() / 1e3, self.unit),
             Goal::MedianAtMost(goal) => format!("at most {goal} {}", self.unit),
             Goal::MedianAtLeast(goal) => format!("at least {goal} {}", self.unit),
             Goal::MedianOrRatioAtMost(goal, times) => {

@@ -36,6 +36,7 @@ mod witness;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Parser, ValueEnum};
@@ -172,7 +173,10 @@ async fn run(args: Args) -> Result<bool> {
     let subjects = Subject::value_variants().iter().filter(|s| args.only.is_empty() || args.only.contains(s));
     let (mut all, mut complete) = (Vec::new(), true);
     for subject in subjects {
-        match measure(*subject, &binary, args.earlier.as_deref(), &plan).await {
+        let began = Instant::now();
+        let measured = measure(*subject, &binary, args.earlier.as_deref(), &plan).await;
+        progress!("{subject:?} took {} s", began.elapsed().as_secs());
+        match measured {
             Ok(figures) if args.output == Format::Json => {
                 for figure in figures {
                     show::json(&figure)?;

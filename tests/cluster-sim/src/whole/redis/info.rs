@@ -100,7 +100,10 @@ impl Conf {
             Some(begin) => name.starts_with(begin),
             None => name == pattern,
         };
-        let found = self.settings.iter().filter(|(name, _)| fits(name));
+        let found = self
+            .settings
+            .range(pattern.trim_end_matches('*').to_owned()..)
+            .take_while(|(name, _)| fits(name));
         found.map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 }
