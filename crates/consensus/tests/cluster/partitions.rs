@@ -133,6 +133,11 @@ async fn a_new_leader_without_a_committed_entry_makes_no_follower_fresh() {
     let (mesh, _site, nodes) = meshed(3).await;
     let leading = leader(&nodes).await;
     propose(&nodes[leading], 1).await;
+    // A commit needs only one follower. The other one may not have heard of the leader yet.
+    all_hold(&nodes.iter().collect::<Vec<_>>(), &[1]).await;
+    for node in &nodes {
+        eventually("an age", async || node.consensus.staleness().ok_or("none".to_owned())).await;
+    }
     mesh.hold_entries_of(&[1, 2, 3]);
     mesh.isolate(&[leading as u64 + 1], 3);
     let others: Vec<usize> = (0..3).filter(|i| *i != leading).collect();
