@@ -18,6 +18,7 @@ fn progress(groups: impl IntoIterator<Item = (u64, u64)>) -> Arc<Progress> {
         let at = WallTime(1_800_000_000_000_000 + value);
         progress.open.push(Period::new(PeriodKind::Managed, Some(group.clone()), at, String::new()));
         progress.gate_nodes.insert(group.clone(), [NodeId(1 + value)].into());
+        progress.canary_losses.insert((group.clone(), NodeId(1), "gate".to_owned()), 1);
         progress.drills.insert(group, DrillTimes { passed_at: Some(at), ..DrillTimes::default() });
     }
     Arc::new(progress)

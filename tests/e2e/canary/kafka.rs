@@ -19,16 +19,17 @@ async fn the_canary_measures_a_drill_and_finds_the_records_that_a_failover_loses
     options.nodes.kafka_gates[0].1 =
         format!("{}client_ca_file = {:?}", identity(&certificates), certificates.authority);
     options.group = "topics = [\".*\"]\ncanary = \"drills\"".to_owned();
-    let d = KafkaDeployment::start(options).await.unwrap();
+    let mut d = KafkaDeployment::start(options).await.unwrap();
     assert_measured(&d.drill().await.unwrap(), 3);
 
     d.apply("topics = [\".*\"]\ncanary = \"always\"").await.unwrap();
     d.wait_checks("west").await.unwrap();
-    let mut west = d.west;
-    west.kill().unwrap();
+    d.west.kill().unwrap();
     wait_rise(&d.nodes, "primacy_canary_writes_total", 6.0).await;
     d.east.kill().unwrap();
-    west.restart().await.unwrap();
+    // The mirror has read those writes, and would still deliver them.
+    d.nodes.node_mut(3).unwrap().restart(PATIENCE).await.unwrap();
+    d.west.restart().await.unwrap();
     let cli = d.nodes.cli();
     let fail_over =
         async || cli.run(["failover", GROUP, "--to", "west", "--allow-data-loss"]).await?.success();

@@ -4,7 +4,7 @@ mod kafka;
 mod redis;
 
 use crate::harness::{BINARY, PATIENCE};
-use crate::security::metric;
+use crate::security::{metric, wait_at_least};
 use crate::tls::Certificates;
 use anyhow::ensure;
 use primacy_testbed::{Cli, Cluster, Node, wait_for};
@@ -55,11 +55,5 @@ async fn wait_period(cli: &Cli, words: &str, has_ended: bool) {
 /// Waits until a metric of node 1 has risen by `more`.
 async fn wait_rise(cluster: &Cluster, name: &str, more: f64) {
     let before = metric(cluster, 1, name).await.unwrap();
-    wait_for(name, PATIENCE, async || {
-        let now = metric(cluster, 1, name).await?;
-        ensure!(now >= before + more, "{now} after {before}");
-        Ok(())
-    })
-    .await
-    .unwrap();
+    wait_at_least(cluster, 1, name, before + more).await;
 }

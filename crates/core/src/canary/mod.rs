@@ -9,7 +9,7 @@
 pub(crate) mod drill;
 mod record;
 
-pub(crate) use record::CanaryRecorder;
+pub(crate) use record::record;
 
 use crate::view::{CanaryPath, CanaryReport, Facts};
 use crate::{CanaryMode, Group, GroupName, NodeId, State, StepState};

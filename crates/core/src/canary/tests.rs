@@ -157,21 +157,31 @@ fn a_step_passes_when_every_path_has_seen_the_whole_change_without_a_loss_and_wi
 
 #[test]
 fn a_failing_path_is_a_period_that_outlasts_a_leader_and_each_loss_is_recorded_once() {
-    let (mut scene, mut recorder) = (Scene::new(), CanaryRecorder::default());
+    let mut scene = Scene::new();
     let mut draft = Draft::new(&scene.state.admin.journal, WallTime(0));
     scene.path(1).lost_total = 7;
-    assert!(recorder.record(&scene.facts(), &mut draft).is_empty());
+    assert!(record(&scene.facts(), &mut draft).is_empty());
     scene.at(20, &[1, 2]);
     scene.path(1).lost_total = 9;
     scene.fail(2);
-    recorder.record(&scene.facts(), &mut draft);
-    let period = recorder.record(&scene.facts(), &mut draft).into_values().next().unwrap();
+    record(&scene.facts(), &mut draft);
+    let period = record(&scene.facts(), &mut draft).into_values().next().unwrap();
     assert_eq!(period.from, WallTime(15_000_000));
+    scene.path(1).lost_total = 1;
+    record(&scene.facts(), &mut draft);
     let alerts: Vec<_> = draft.progress.alerts.iter().map(|alert| alert.summary.as_str()).collect();
-    assert_eq!(alerts, ["the canary has lost acknowledged writes: 2 at gate of n1"]);
+    assert_eq!(
+        alerts,
+        [7, 2, 1].map(|lost| format!("the canary has lost acknowledged writes: {lost} at gate of n1"))
+    );
 
     scene.view.canaries.remove(&(shop(), NodeId(2)));
-    assert!(recorder.record(&scene.facts(), &mut draft).is_empty());
+    assert!(record(&scene.facts(), &mut draft).is_empty());
     draft.progress.open.push(period);
-    assert_eq!(recorder.record(&scene.facts(), &mut draft).len(), 1);
+    assert_eq!(record(&scene.facts(), &mut draft).len(), 1);
+
+    assert_eq!(draft.progress.canary_losses.len(), 1);
+    *scene.path(1) = CanaryPath { name: "another gate".to_owned(), ..CanaryPath::default() };
+    record(&scene.facts(), &mut draft);
+    assert!(draft.progress.canary_losses.is_empty());
 }

@@ -4,7 +4,7 @@ use super::outage::{self, Writes};
 use super::outlook::{ClusterTimes, Outlook, Trends, above_rpo};
 use super::periods::{self, PresentPeriods};
 use super::{Contact, gates};
-use crate::canary::CanaryRecorder;
+use crate::canary;
 use crate::run::{self, schedule};
 use crate::view::{Facts, retain_in_group};
 use crate::{
@@ -27,7 +27,6 @@ pub struct Recorder {
     decode: fn(&[u8]) -> Option<Record>,
     last_round: Option<Moment>,
     groups: BTreeMap<GroupName, GroupMemory>,
-    canaries: CanaryRecorder,
 }
 
 /// What the leader remembers of one group.
@@ -53,7 +52,7 @@ impl Recorder {
 
     /// `decode` reads the bytes of a record.
     pub fn new(decode: fn(&[u8]) -> Option<Record>) -> Recorder {
-        Recorder { decode, last_round: None, groups: BTreeMap::new(), canaries: CanaryRecorder::default() }
+        Recorder { decode, last_round: None, groups: BTreeMap::new() }
     }
 
     /// When the next round should follow. The begin and the end of an outage need a closer look.
@@ -120,7 +119,7 @@ impl Recorder {
         draft.progress.drills.retain(|name, _| state.groups.contains_key(name));
         draft.progress.gate_nodes.retain(|name, _| state.groups.contains_key(name));
         run::evacuated::forget_returned(state, &mut draft.progress);
-        present.extend(self.canaries.record(facts, draft));
+        present.extend(canary::record(facts, draft));
         periods::open_and_close(present, |name| self.groups.get(name)?.reopened_at, draft);
         run::start_scheduled(facts, &due, times.rtt(), draft);
         if draft.has_changes() {

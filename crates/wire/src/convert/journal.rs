@@ -80,7 +80,14 @@ pub(super) fn encode_progress(progress: &Progress) -> Vec<u8> {
         group: group.to_string(),
         node_ids: nodes.iter().map(|node| node.0).collect(),
     });
+    let canary_losses = progress.canary_losses.iter().map(|((group, node, path), lost)| v1::CanaryLoss {
+        group: group.to_string(),
+        node_id: node.0,
+        path: path.clone(),
+        lost_total: *lost,
+    });
     let state = v1::RecoveryState {
+        canary_losses: canary_losses.collect(),
         watched_in_term: progress.watched_in.0,
         emptied_sites: progress.emptied_sites.iter().cloned().collect(),
         gate_nodes: gate_nodes.collect(),
@@ -118,7 +125,11 @@ pub(super) fn decode_progress(bytes: &[u8]) -> Result<Progress, WireError> {
     let gate_nodes = state.gate_nodes.into_iter().map(|v1::GateNodes { group, node_ids }| {
         Ok((parsed(&group, "gate_nodes.group")?, node_ids.into_iter().map(NodeId).collect()))
     });
+    let canary_losses = state.canary_losses.into_iter().map(|one| {
+        Ok(((parsed(&one.group, "canary_losses.group")?, NodeId(one.node_id), one.path), one.lost_total))
+    });
     Ok(Progress {
+        canary_losses: canary_losses.collect::<Result<_, WireError>>()?,
         watched_in: Term(state.watched_in_term),
         emptied_sites: state.emptied_sites.into_iter().collect(),
         gate_nodes: gate_nodes.collect::<Result<_, WireError>>()?,

@@ -101,6 +101,7 @@ prop_compose! {
             watched_in: primacy_core::Term(number),
             emptied_sites: [words.clone()].into(),
             gate_nodes: [(group.clone(), [NodeId(number)].into())].into(),
+            canary_losses: [((group.clone(), NodeId(number), words.clone()), number)].into(),
             run,
             evacuated: vec![EvacuatedGroup { group: group.clone(), site: "east".to_owned(), member }],
             drills: [(group, DrillTimes { passed_at: later, announced_at: Some(at), tried_at: None })].into(),

@@ -26,6 +26,8 @@ pub struct KeptProgress {
     pub evacuated: Vec<KeptItems>,
     /// Of [`Progress::gate_nodes`].
     pub gate_nodes: Vec<KeptItems>,
+    /// Of [`Progress::canary_losses`].
+    pub canary_losses: Vec<KeptItems>,
     /// Of [`Progress::drills`].
     pub drills: Vec<KeptItems>,
     /// Of [`Progress::alerts`].
@@ -56,6 +58,9 @@ impl KeptProgress {
             open: leave_out(&mut progress.open, before.open, |period| (period.group.clone(), period.kind)),
             evacuated: leave_out(&mut progress.evacuated, before.evacuated, |one| one.group.clone()),
             gate_nodes: leave_out(&mut progress.gate_nodes, before.gate_nodes, |(group, _)| group.clone()),
+            canary_losses: leave_out(&mut progress.canary_losses, before.canary_losses, |(path, _)| {
+                path.clone()
+            }),
             drills: leave_out(&mut progress.drills, before.drills, |(group, _)| group.clone()),
             alerts: leave_out(&mut progress.alerts, before.alerts, |alert| alert.number),
             steps,
@@ -73,6 +78,7 @@ impl KeptProgress {
         put_back(&mut progress.open, before.open, &self.open)?;
         put_back(&mut progress.evacuated, before.evacuated, &self.evacuated)?;
         put_back(&mut progress.gate_nodes, before.gate_nodes, &self.gate_nodes)?;
+        put_back(&mut progress.canary_losses, before.canary_losses, &self.canary_losses)?;
         put_back(&mut progress.drills, before.drills, &self.drills)?;
         put_back(&mut progress.alerts, before.alerts, &self.alerts)?;
         Some(progress)

@@ -102,6 +102,8 @@ pub struct Progress {
     pub emptied_sites: BTreeSet<String>,
     /// The nodes with gates to each group. A new leader hears nothing from those that are lost.
     pub gate_nodes: BTreeMap<GroupName, BTreeSet<NodeId>>,
+    /// The recorded losses of each canary path whose present clients have lost writes.
+    pub canary_losses: BTreeMap<(GroupName, NodeId, String), u64>,
     /// The groups that had a drill, or expect one.
     pub drills: BTreeMap<GroupName, DrillTimes>,
     /// The alerts that a webhook has yet to take, the oldest first.
