@@ -230,8 +230,8 @@ impl BlockReason {
             BlockReason::ManualFailover { .. } => format!("primacy failover {group}"),
             BlockReason::NoFirstPrimary { .. } => {
                 format!(
-                    "start the member, or stop it for good and put a server that runs in its place in groups.toml; with all \
-                     there, name one and discard what the rest hold: primacy failover {group} --to MEMBER --allow-data-loss"
+                    "if a member cannot be reached, start it, or stop it for good and replace it in groups.toml; if all \
+                     answer, name one and discard what the rest hold: primacy failover {group} --to MEMBER --allow-data-loss"
                 )
             }
             BlockReason::PrimaryHindered { member, hindrance } => hindrance.remedy(group, member),

@@ -3,7 +3,9 @@
 use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, WEST, ago, member, redis, replica_of, without, witness};
 use primacy_core::view::{Failure, MemberRole, MemberStatus, Reach};
-use primacy_core::{ActionKey, Durability, FencePolicy, NodeId, OnNoSite, Pause, SiteName};
+use primacy_core::{
+    ActionKey, Cause, Durability, FencePolicy, NodeId, OnNoSite, Pause, Phase, SiteName, TransitionOutcome,
+};
 
 impl Scene {
     fn of_primary(&self, word: &'static str) -> ActionKey {
@@ -92,6 +94,19 @@ fn a_paused_primary_is_kept_open_unless_an_operator_fenced_it() {
         (s.role, s.min_replicas) = (MemberRole::Primary { replicas: vec![] }, 100);
     });
     assert!(scene.steps().is_empty(), "it was fenced");
+}
+
+#[test]
+fn standbys_that_a_failover_has_detached_stay_in_the_quorum_after_its_rollback() {
+    let mut scene = redis();
+    scene.in_phase(Phase::RollBack, Cause::Silence).outcome = Some(TransitionOutcome::RolledBack);
+    scene.group.history.extend(scene.group.transition.take());
+    for at in [ago(2_000), NOW] {
+        scene.answers("east", at, |s| s.role = MemberRole::Primary { replicas: vec![] });
+    }
+    assert_eq!(scene.steps(), ["set_fence east to 2, without north, west"], "they have had a second");
+    scene.view.phase_since.insert(scene.name(), ago(999));
+    assert_eq!(scene.steps(), ["set_fence east to 2"]);
 }
 
 /// `west` was replaced by `west2` in groups.toml while the group was paused.

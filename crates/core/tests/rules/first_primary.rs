@@ -1,7 +1,7 @@
 //! Which member of a new group is its first primary.
 
 use crate::rules::scene::{NOW, Scene, ago, redis, replica_of};
-use primacy_core::view::{MemberRole, MemberStatus};
+use primacy_core::view::{DataMark, MemberRole, MemberStatus};
 use primacy_core::{Block, BlockReason, WallTime, WriteObstacle};
 
 /// Servers that have just booted: they follow no primary and have no data. `west` is preferred.
@@ -70,6 +70,28 @@ fn a_primary_that_holds_the_data_becomes_the_first_primary() {
     assert_eq!(scene.steps(), [never]);
 }
 
+/// Clients have drained a queue while `west` was away.
+#[test]
+fn an_empty_primary_does_not_give_way_to_its_earlier_data() {
+    let (mut scene, east) = (new_group(), ["start none -> east (initial)"]);
+    let mark = Some(DataMark::of(redis().primary()));
+    scene.answers("east", NOW, |s| {
+        (s.keys, s.replid, s.offset_bytes, s.condition.mark) = (0, "b".to_owned(), 900, mark);
+        (s.replid2, s.second_offset_bytes) = (Some("a".to_owned()), 501);
+    });
+    for (history, offset_bytes) in [("b", 800), ("a", 500)] {
+        scene.answers("west", NOW, holds(history, offset_bytes));
+        assert_eq!(scene.steps(), east);
+    }
+    let two = "east and west hold data of different histories, and clients may write to east";
+    for (history, offset_bytes) in [("a", 501), ("c", 100)] {
+        scene.answers("west", NOW, holds(history, offset_bytes));
+        assert_eq!(scene.steps(), [format!("block: no member is primary yet: {two}")]);
+    }
+    scene.answers("east", NOW, |s| (s.keys, s.replid, s.condition.mark) = (0, "new".to_owned(), None));
+    assert_eq!(scene.steps(), ["start none -> west (initial)"], "east has never served");
+}
+
 #[test]
 fn an_operator_is_told_if_a_member_does_not_answer() {
     let mut scene = new_group();
@@ -79,6 +101,9 @@ fn an_operator_is_told_if_a_member_does_not_answer() {
     scene.answers("east", NOW, booted("east"));
     scene.answers("north", ago(501), booted("north"));
     scene.answers("west", NOW, |s| s.loading = true);
+    scene.view.leading_since = ago(3_000);
+    assert!(scene.steps().is_empty(), "the next answer of north is only late");
+    scene.answers("north", ago(3_000), booted("north"));
     scene.view.leading_since = ago(2_999);
     assert!(scene.steps().is_empty());
     scene.view.leading_since = ago(3_000);

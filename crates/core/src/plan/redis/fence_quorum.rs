@@ -11,6 +11,7 @@ use crate::plan::{Context, Step, StepKind};
 use crate::view::{FENCED_MIN_REPLICAS, MemberStatus, Reach};
 use crate::{
     ActionKey, ActionKind, Command, FencePolicy, FenceQuorum, Group, MemberName, MemberSpec, NodeId, Primary,
+    TransitionOutcome,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -264,7 +265,15 @@ fn away_too_long(c: &Context<'_>, m: &MemberSpec, status: &MemberStatus, fence: 
         return true;
     }
     let patience = if short { Duration::from_millis(c.group.spec.down_after_ms) } else { EXCLUDE_AFTER };
-    missing >= patience && !takes_a_copy(c, m) && (short || !answers(c, m))
+    // A failover detaches the standbys. After its rollback they need time to follow again.
+    let is_awaited = answers(c, m) && (!short || since_rollback(c).is_some_and(|time| time < patience));
+    missing >= patience && !takes_a_copy(c, m) && !is_awaited
+}
+
+/// None unless the last transition was rolled back under this leader.
+fn since_rollback(c: &Context<'_>) -> Option<Duration> {
+    c.group.newest_first().next().filter(|t| t.outcome == Some(TransitionOutcome::RolledBack))?;
+    Some(c.now.since(*c.view.phase_since.get(&c.group.spec.name)?))
 }
 
 fn missing_for(c: &Context<'_>, m: &MemberSpec) -> Option<Duration> {

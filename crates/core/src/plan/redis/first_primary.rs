@@ -44,7 +44,7 @@ fn may_answer_soon(c: &Context<'_>) -> bool {
         let mut seen = c.view.of(&c.group.spec.name, &m.name);
         seen.any(|(_, _, seen)| match &seen.reach {
             Reach::Down { since, .. } => c.now.since(*since) >= PATIENCE,
-            Reach::Up(_) => true,
+            Reach::Up(_) => c.now.since(seen.at) >= PATIENCE,
         })
     };
     let silent = |m: &&MemberSpec| c.view.answer(&c.group.spec.name, &m.name, c.now).is_none();
@@ -74,14 +74,26 @@ fn choose<'a>(c: &Context<'a>) -> Result<&'a MemberSpec, NoChoice> {
     if let Some(detail) = foreign_primary(&seen).filter(|_| c.group.has_served()) {
         return Err(NoChoice::Ambiguous(detail));
     }
+    if let Some(member) = ahead_of_all(&seen) {
+        return Ok(member);
+    }
     let eligible = || seen.iter().filter(|(m, _)| m.priority > 0);
-    let with_data: Vec<_> = seen.iter().filter(|(_, s)| s.keys > 0).collect();
+    // A primary with a mark has served. Its clients may have deleted the keys that another member still has.
+    let any_keys = seen.iter().any(|(_, s)| s.keys > 0);
+    let has_data =
+        |s: &MemberStatus| s.keys > 0 || (any_keys && s.is_primary() && s.condition.mark.is_some());
+    let with_data: Vec<_> = seen.iter().filter(|(_, s)| has_data(s)).collect();
     let chosen = match with_data.as_slice() {
         [] => eligible().min_by_key(|(m, s)| (s.condition.obstacle.is_some(), Reverse(m.priority))),
         [(_, first), rest @ ..] => {
             if let Some((other, _)) = rest.iter().find(|(_, s)| s.replid != first.replid) {
-                let detail =
-                    format!("{} and {} hold data of different histories", with_data[0].0.name, other.name);
+                let open = only_primary(&seen).filter(|(_, s)| !s.is_fenced());
+                let open =
+                    open.map(|(m, _)| format!(", and clients may write to {}", m.name)).unwrap_or_default();
+                let detail = format!(
+                    "{} and {} hold data of different histories{open}",
+                    with_data[0].0.name, other.name
+                );
                 return Err(NoChoice::Ambiguous(detail));
             }
             // This member may serve clients. Another choice would lose what they write until it is fenced.
@@ -114,12 +126,29 @@ fn foreign_primary(seen: &[(&MemberSpec, &MemberStatus)]) -> Option<String> {
 /// The only primary, if all other members follow it. A deployment that ran before Primacy is adopted as it
 /// is.
 fn serving<'a>(seen: &[(&'a MemberSpec, &MemberStatus)]) -> Option<&'a MemberSpec> {
-    let mut primaries = seen.iter().filter(|(_, s)| s.is_primary());
-    let (member, _) = primaries.next()?;
-    if primaries.next().is_some() || member.priority == 0 {
-        return None;
-    }
+    let (member, _) = only_primary(seen)?;
     let mut others = seen.iter().filter(|(m, _)| m.name != member.name);
     let all = others.all(|(_, s)| s.role.follows(&member.address));
-    all.then_some(*member)
+    all.then_some(member)
+}
+
+/// The only primary, if the data of the others is an earlier state of its own. It may be empty by now.
+fn ahead_of_all<'a>(seen: &[(&'a MemberSpec, &MemberStatus)]) -> Option<&'a MemberSpec> {
+    let (member, primary) = only_primary(seen)?;
+    let is_earlier = |s: &MemberStatus| {
+        let has_ended_before = primary.replid2.as_ref() == Some(&s.replid)
+            && s.reach_bytes() < primary.second_offset_bytes
+            && matches!(s.role, MemberRole::Replica { link_up: false, .. });
+        s.replid == primary.replid || has_ended_before
+    };
+    let others = || seen.iter().filter(|(m, _)| m.name != member.name).map(|(_, s)| *s);
+    (others().any(is_earlier) && others().all(|s| s.keys == 0 || is_earlier(s))).then_some(member)
+}
+
+/// None also if it may not be promoted.
+fn only_primary<'a, 's>(
+    seen: &[(&'a MemberSpec, &'s MemberStatus)],
+) -> Option<(&'a MemberSpec, &'s MemberStatus)> {
+    let mut primaries = seen.iter().copied().filter(|(_, s)| s.is_primary());
+    primaries.next().filter(|(member, _)| member.priority > 0 && primaries.next().is_none())
 }
