@@ -26,10 +26,12 @@ async fn records_of_every_kind_keep_their_offsets_and_bytes() {
     }
     for (partition, codec) in (0..).zip(codecs) {
         write(&pair.a, "r-codecs", partition, 2_000, 100, &[("compression.type", codec)]).await;
+        let tiny = [("compression.type", codec), ("batch.num.messages", "5")];
+        write(&pair.a, "r-codecs", partition, 100, 100, &tiny).await;
+        write(&pair.a, "r-append-time", 0, 100, 50, &tiny).await;
     }
     write(&pair.a, "r-large", 0, 2, 10 << 20, &[]).await;
     write(&pair.a, "r-large", 0, 20, 0, &[]).await;
-    write(&pair.a, "r-append-time", 0, 100, 50, &[]).await;
     common::write_to(&pair.a, "r-many", &(0..200).collect::<Vec<_>>(), 2_000, 50, &[]).await;
     // The source begins above zero: inside a batch in one partition, and with no records left in the other.
     for partition in 0..2 {
@@ -105,7 +107,9 @@ async fn records_of_every_kind_keep_their_offsets_and_bytes() {
 
     // Another mirror finds the saved progress, and continues from there.
     write(&pair.a, "r-codecs", 1, 100, 100, &[]).await;
+    write(&pair.a, "r-append-time", 0, 100, 50, &[]).await;
     let mirror = Mirror::start(pair.plan("r-"));
+    until_copied(&mirror, &pair.a, "r-append-time").await;
     until_copied(&mirror, &pair.a, "r-codecs").await;
     assert_same(&pair, "r-codecs").await;
 }

@@ -7,12 +7,14 @@
 use super::compression::{COMPRESSION, decompress, up_to};
 use super::rebuild::{finish, pack_as};
 use super::varint::{Varint, get_varint};
-use super::{ATTRIBUTES, BASE_TIMESTAMP, BadBatch, COUNT, HEADER_BYTES, MAX_TIMESTAMP, field, put};
+use super::{
+    ATTRIBUTES, BASE_TIMESTAMP, BadBatch, COUNT, HEADER_BYTES, LOG_APPEND_TIME, MAX_TIMESTAMP, field, put,
+};
 use bytes::{Bytes, BytesMut};
 
-/// Whether a batch has no compression, no transaction and the timestamps of its producer.
+/// Whether a batch has no compression and no transaction.
 pub(crate) fn is_plain(batch: &[u8]) -> bool {
-    attributes(batch) == 0
+    attributes(batch) & !LOG_APPEND_TIME == 0
 }
 
 /// The size of a whole batch without its compression. None if that is above `max`.

@@ -2,7 +2,7 @@
 #![allow(dead_code, unreachable_pub, clippy::print_stderr)]
 
 use primacy_kafka::{Authority, ClusterAccess, Gaps, Mirror, MirrorPlan, MirrorStatus, Patterns};
-use primacy_testbed::{KafkaCluster, KafkaOptions, Workdir};
+use primacy_testbed::{KafkaCluster, KafkaOptions, Workdir, wait_for};
 use rdkafka::admin::{
     AdminClient, AdminOptions, AlterConfig, ConfigSource, NewTopic, ResourceSpecifier, TopicReplication,
 };
@@ -119,6 +119,8 @@ pub async fn create_replicated(
         topic = topic.set(key, value);
     }
     admin(cluster).create_topics([&topic], &AdminOptions::new()).await.unwrap()[0].as_ref().unwrap();
+    // The controller answers before the brokers have applied a change.
+    wait_for("leaders", DEADLINE, async || ends_of(cluster, name, partitions).await).await.unwrap();
 }
 
 /// Sets one setting on a topic, and keeps the others.
@@ -130,6 +132,17 @@ pub async fn set_on_topic(cluster: &KafkaCluster, topic: &str, key: &str, value:
     }
     let change = change.set(key, value);
     admin(cluster).alter_configs([&change], &AdminOptions::new()).await.unwrap()[0].as_ref().unwrap();
+    wait_for("the broker to have the setting", DEADLINE, async || {
+        let now = topic_settings(cluster, topic).await;
+        // A broker shows a ratio of 0 as 0.0.
+        anyhow::ensure!(
+            now.get(key).is_some_and(|now| now == value || *now == format!("{value}.0")),
+            "{now:?}"
+        );
+        Ok(())
+    })
+    .await
+    .unwrap();
 }
 
 /// What is set on a topic itself.
@@ -390,13 +403,18 @@ pub async fn until_copied(mirror: &Mirror, cluster: &KafkaCluster, topic: &str) 
 /// The end offset of each partition.
 pub async fn ends(cluster: &KafkaCluster, topic: &str) -> BTreeMap<i32, i64> {
     let count = partitions(cluster, topic).await;
+    wait_for("the ends", DEADLINE, async || ends_of(cluster, topic, count).await).await.unwrap()
+}
+
+/// Fails while the leader of a partition is named, and does not serve yet.
+async fn ends_of(cluster: &KafkaCluster, topic: &str, partitions: i32) -> anyhow::Result<BTreeMap<i32, i64>> {
     let (config, topic) = (client(cluster), topic.to_owned());
     let ask = move || {
-        let consumer: BaseConsumer = config.create().unwrap();
-        let end = |partition| consumer.fetch_watermarks(&topic, partition, DEADLINE).unwrap().1;
-        (0..count).map(|partition| (partition, end(partition))).collect()
+        let consumer: BaseConsumer = config.create()?;
+        let end = |partition| Ok((partition, consumer.fetch_watermarks(&topic, partition, DEADLINE)?.1));
+        (0..partitions).map(end).collect()
     };
-    tokio::task::spawn_blocking(ask).await.unwrap()
+    tokio::task::spawn_blocking(ask).await?
 }
 
 /// Waits until the mirror reports the topic as unaligned. Returns the reason.

@@ -67,6 +67,11 @@ impl ProduceQueue {
         self.sent_at.len()
     }
 
+    /// When the oldest request in flight was sent.
+    pub(super) fn waits_since(&self) -> Option<Instant> {
+        self.sent_at.front().copied()
+    }
+
     /// Spreads the requests of a partition over the round trip. After a burst, the next record would wait for all of it.
     pub(super) fn next_turn(&self) -> Option<Instant> {
         Some(*self.sent_at.back()? + self.round_trip? / SENT_MAX as u32)

@@ -1,6 +1,7 @@
 //! Builds the status of a mirror from the state of its loop.
 
 use super::partition::{PartitionState, Phase};
+use super::push::ProduceQueue;
 use super::{COPYING, Engine, MirroredTopic, READING, WRITING};
 use crate::mirror::{Lag, Mode, PartitionStatus, Progress, TopicState, TopicStatus};
 use std::collections::BTreeMap;
@@ -62,7 +63,8 @@ pub(super) fn publish(engine: &mut Engine, now: Instant) {
     });
     let copyable = parts.iter().filter(|part| !part.is_blocked());
     let backlog_seconds = copyable.map(|part| part.lag(0.0, now).seconds).fold(0.0, f64::max);
-    let progress = progress(parts, meter);
+    let waits_since = engine.pushes.values().filter_map(ProduceQueue::waits_since).min();
+    let progress = progress(parts, meter, now.saturating_duration_since(waits_since.unwrap_or(now)));
     let left_out =
         parts.iter().filter(|part| engine.is_at_source(&part.place.0)).map(|part| part.left_out).sum();
     let mode = mode(parts, now);
@@ -151,7 +153,8 @@ fn moved(topic: &MirroredTopic, parts: &[PartitionState]) -> Option<TopicState> 
     })
 }
 
-fn progress(parts: &[PartitionState], meter: &Meter) -> Progress {
+/// The meter counts what is fetched. It tells no time left while the target does not answer.
+fn progress(parts: &[PartitionState], meter: &Meter, unanswered_for: Duration) -> Progress {
     let running = parts.iter().filter(|part| part.is_running());
     let (done, total) = running.fold((0, 0), |(done, total), part| {
         let end = part.source_end.unwrap_or(part.reached).max(part.reached);
@@ -162,7 +165,8 @@ fn progress(parts: &[PartitionState], meter: &Meter) -> Progress {
     let eta = if left <= 0.0 {
         Some(Duration::ZERO)
     } else {
-        (pace > 1.0).then(|| Duration::from_secs_f64((left / pace).min(1e9)))
+        (pace > 1.0 && unanswered_for.as_secs_f64() < LIVE_SECONDS)
+            .then(|| Duration::from_secs_f64((left / pace).min(1e9)))
     };
     Progress {
         done_records: done.cast_unsigned(),
@@ -176,14 +180,14 @@ fn progress(parts: &[PartitionState], meter: &Meter) -> Progress {
 /// Partitions that are not copied do not count, however far the source is ahead.
 fn mode(parts: &[PartitionState], now: Instant) -> Mode {
     let settling = parts.iter().any(|part| matches!(part.phase, Phase::Preparing));
-    let behind =
-        |part: &&PartitionState| part.is_running() && part.source_end.is_some_and(|end| end > part.reached);
+    let is_first_copy =
+        |part: &PartitionState| part.is_running() && part.first_copy && part.reached < part.catches_up_to;
     let late =
         |part: &PartitionState| part.phase != Phase::Stopped && part.lag(0.0, now).seconds >= LIVE_SECONDS;
     if parts.is_empty() || (!settling && !parts.iter().any(late)) {
         return Mode::Live;
     }
-    if parts.iter().filter(behind).any(|part| part.first_copy) { Mode::Full } else { Mode::Incremental }
+    if parts.iter().any(is_first_copy) { Mode::Full } else { Mode::Incremental }
 }
 
 #[cfg(test)]
@@ -191,20 +195,33 @@ mod tests {
     use super::*;
     use crate::batch::Producer;
 
+    fn running(end: i64, now: Instant) -> PartitionState {
+        let mut part = PartitionState::new(("orders".into(), 0), now);
+        part.run(0, 0, None, Producer { id: 1, epoch: 0 });
+        (part.first_copy, part.catches_up_to) = (true, end);
+        part.note_source_end(end, now);
+        part
+    }
+
+    #[test]
+    fn a_standby_that_stalls_after_the_first_copy_shows_no_full_copy_and_no_time_left() {
+        let now = Instant::now();
+        let mut parts = [running(0, now)];
+        parts[0].note_source_end(500, now);
+        assert_eq!(mode(&parts, now + Duration::from_secs(5)), Mode::Incremental);
+        let meter = Meter { records_per_second: 100.0, ..Meter::default() };
+        let left = [0, 5].map(|seconds| progress(&parts, &meter, Duration::from_secs(seconds)).eta);
+        assert_eq!(left, [Some(Duration::from_secs(5)), None]);
+    }
+
     #[test]
     fn a_topic_that_is_left_alone_does_not_count_as_progress() {
         let now = Instant::now();
-        let running = |end| {
-            let mut part = PartitionState::new(("orders".into(), 0), now);
-            part.run(0, 0, None, Producer { id: 1, epoch: 0 });
-            part.first_copy = true;
-            part.note_source_end(end, now);
-            part
-        };
         let later = now + Duration::from_mins(1);
-        let mut parts = [running(0), running(500)];
-        let told =
-            |parts: &[PartitionState]| (mode(parts, later), progress(parts, &Meter::default()).total_records);
+        let mut parts = [running(0, now), running(500, now)];
+        let told = |parts: &[PartitionState]| {
+            (mode(parts, later), progress(parts, &Meter::default(), Duration::ZERO).total_records)
+        };
         assert_eq!(told(&parts), (Mode::Full, 500));
         parts[1].stop();
         assert_eq!(told(&parts), (Mode::Live, 0));

@@ -19,7 +19,7 @@ use crate::calls::{OffsetSpec, ReadError, Reader, TopicPartition, ends};
 use crate::link::LinkError;
 use futures::StreamExt;
 use recent::SkipMethod;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -96,7 +96,11 @@ pub(super) async fn run(
         }
     };
     let empty = places.iter().filter(|place| known.target_log_end.get(*place) == Some(&0));
-    let unsettled = &settle(&context, &survey, empty.map(|(topic, _)| &**topic).collect()).await;
+    let topics: BTreeSet<&str> = empty.map(|(topic, _)| &**topic).collect();
+    for topic in &topics {
+        known.note_if_empty(&context, &survey, topic);
+    }
+    let unsettled = &settle(&context, &survey, topics).await;
     let (known, context, survey, answers) = (&known, &context, &survey, &answers);
     let reading = &Semaphore::new(READ_AT_ONCE);
     let each = futures::stream::iter(asked).for_each_concurrent(AT_ONCE, |asked| async move {
@@ -139,6 +143,16 @@ impl LogBounds {
             ends(&context.source, source, places, OffsetSpec::End),
         )?;
         Ok(LogBounds { source_start, source_end, target_start, target_end, target_log_end })
+    }
+
+    /// An operator, or an owner that has ended since, may have created the topic.
+    fn note_if_empty(&self, context: &Context, survey: &Survey, topic: &str) {
+        let is_empty = |number: &i32| self.target_log_end.get(&(topic.into(), *number)) == Some(&0);
+        if let Some((original, copy)) = survey.source.topics.get(topic).zip(survey.target.topics.get(topic))
+            && copy.partitions.keys().all(is_empty)
+        {
+            context.deletions.note_empty_copy(topic, original.id, copy.id);
+        }
     }
 
     fn facts(&self, survey: &Survey, asked: &PrepareRequest) -> Option<PartitionFacts> {

@@ -1,6 +1,6 @@
 //! The batches of a partition that wait for the target, and how they are joined.
 
-use super::{PartitionState, SourceRange};
+use super::{PartitionState, SENT_MAX, SourceRange};
 use crate::batch::{self, FillerKind, Producer};
 use bytes::{Bytes, BytesMut};
 use std::sync::Arc;
@@ -8,6 +8,8 @@ use tokio::sync::OwnedSemaphorePermit;
 
 /// Small batches that wait are joined up to this size, without compression. Every topic accepts it by default.
 const JOINED_BYTES_MAX: usize = 256 << 10;
+/// Up to this size, a batch is compressed again rather than kept waiting for a request of its own.
+const TINY_BYTES_MAX: usize = 2 << 10;
 
 /// A batch for the offset `base` of the target.
 #[derive(Debug)]
@@ -21,7 +23,7 @@ pub(super) struct QueuedBatch {
     /// A batch that is sent again must be unchanged.
     pub(super) was_sent: bool,
     producer: Producer,
-    /// Whether it came without compression and transaction, and with the timestamps of its producer.
+    /// Whether it came without compression and transaction.
     is_plain: bool,
     has_only_fillers: bool,
     /// Its share of the buffer. It is free again with the last batch of a fetch.
@@ -132,7 +134,11 @@ impl PartitionState {
         let may_join = self.joins && self.translation.is_none() && waiting.len() > 1;
         let Some(first) = self.queue.get(self.sent).filter(|_| may_join) else { return 0 };
         // A marker follows each small transaction, so there even compressed batches must share requests.
-        let is_cheap = |queued: &QueuedBatch| self.is_far || queued.is_plain || queued.producer.is_marked();
+        let joins_all = self.is_far || first.producer.is_marked();
+        let is_behind = waiting.len() > SENT_MAX;
+        let is_cheap = |queued: &QueuedBatch| {
+            joins_all || queued.is_plain || (is_behind && queued.bytes.len() <= TINY_BYTES_MAX)
+        };
         let candidates =
             waiting.take_while(|next| !next.was_sent && next.producer == first.producer && is_cheap(next));
         let fitting = candidates.scan(JOINED_BYTES_MAX, |left, next| {

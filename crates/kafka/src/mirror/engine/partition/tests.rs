@@ -127,6 +127,27 @@ fn small_waiting_batches_are_joined_and_stay_joined() {
 }
 
 #[test]
+fn a_backlog_of_tiny_batches_needs_one_request_with_any_codec_and_kind_of_timestamp() {
+    let requests = |attributes: i16, batches: usize, count: i32| {
+        let ((mut part, now), share) = (running(0, &[]), running(0, &[1]).0.queue[0].share.clone());
+        part.joins = true;
+        let mut plain = filler(0, count, None, 0);
+        plain[21..23].copy_from_slice(&attributes.to_be_bytes());
+        let bytes = batch::pack(&batch::first(&plain).unwrap().unwrap(), plain).unwrap();
+        for _ in 0..batches {
+            let origin = SourceRange { from: part.next, end: part.next + i64::from(count), thinned: false };
+            part.enqueue(bytes.clone(), count, origin, &share);
+        }
+        sent(&mut part, now).len()
+    };
+    let (gzip, snappy, lz4, zstd, append_time) = (1, 2, 3, 4, 8);
+    assert_eq!([gzip, snappy, lz4, zstd, lz4 | append_time].map(|kind| requests(kind, 500, 1)), [1; 5]);
+    assert_eq!(requests(append_time, 2, 2_000), 1);
+    assert_eq!(requests(lz4, 3, 1), 3, "the mirror keeps up");
+    assert_eq!(requests(lz4, 10, 2_000), SENT_MAX, "compressing them again costs more");
+}
+
+#[test]
 fn batches_of_several_fetches_are_joined_and_keep_their_shares_until_they_are_acknowledged() {
     let ((mut part, now), buffer) = (running(100, &[]), Arc::new(Semaphore::new(10)));
     part.joins = true;

@@ -46,8 +46,8 @@ const OF_STREAMS: [&str; 4] = ["-changelog", "-repartition", "-registration-topi
 /// What a mirror knows beside the pairings that the clusters store.
 #[derive(Default)]
 pub(in crate::mirror) struct DeletionState {
-    /// The copies that this owner has made or verified, by name: the ids at the source and on the target.
-    copies: Mutex<BTreeMap<String, (Uuid, Uuid)>>,
+    /// The copies that this owner has made or verified, by name.
+    copies: Mutex<BTreeMap<String, KnownCopy>>,
     /// The groups with offsets at the source, once they were read.
     readers: Mutex<Option<groups::KnownReaders>>,
     /// The target's pairings as of the last pass; none before the first. Locked during a pass.
@@ -56,15 +56,32 @@ pub(in crate::mirror) struct DeletionState {
     wake: Notify,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct KnownCopy {
+    source_id: Uuid,
+    target_id: Uuid,
+    /// As [`Pairing::began_ms`].
+    began_ms: u64,
+}
+
 impl DeletionState {
+    /// Notes that the copy into an empty topic of the target begins now.
+    pub(in crate::mirror) fn note_empty_copy(&self, name: &str, source_id: Uuid, target_id: Uuid) {
+        self.note(name, KnownCopy { source_id, target_id, began_ms: primacy_runtime::wall().0 / 1_000 });
+    }
+
     /// Notes that a topic of the target is a copy. The first original that is noted for a topic stays.
     pub(in crate::mirror) fn note_copy(&self, name: &str, source_id: Uuid, target_id: Uuid) {
+        self.note(name, KnownCopy { source_id, target_id, began_ms: 0 });
+    }
+
+    fn note(&self, name: &str, copy: KnownCopy) {
         let mut copies = self.copies.lock();
-        if !source_id.is_nil()
-            && !target_id.is_nil()
-            && copies.get(name).is_none_or(|(_, id)| *id != target_id)
+        if !copy.source_id.is_nil()
+            && !copy.target_id.is_nil()
+            && copies.get(name).is_none_or(|known| known.target_id != copy.target_id)
         {
-            copies.insert(name.to_owned(), (source_id, target_id));
+            copies.insert(name.to_owned(), copy);
             self.wake.notify_one();
         }
     }
@@ -185,10 +202,11 @@ fn pair(
     pairings: &mut Pairings,
     (source, of_source): (&Topology, &Pairings),
     target: &Topology,
-    copies: &BTreeMap<String, (Uuid, Uuid)>,
+    copies: &BTreeMap<String, KnownCopy>,
 ) {
     for (name, topic) in &target.topics {
-        let new = || Pairing::new(topic.id, primacy_runtime::wall().0 / 1_000);
+        let copy = copies.get(name).filter(|copy| copy.target_id == topic.id);
+        let new = || Pairing::new(topic.id, copy.map_or(0, |copy| copy.began_ms));
         let original = of_source
             .get(name)
             .filter(|original| original.copies.get(&cluster_key(target)) == Some(&topic.id));
@@ -199,13 +217,13 @@ fn pair(
             pairing.copies.remove(&cluster_key(target));
             pairing.copies.insert(cluster_key(source), original.id);
             pairing.readers.extend(&original.readers);
-        } else if let Some((source_id, _)) = copies.get(name).filter(|(_, id)| *id == topic.id) {
+        } else if let Some(copy) = copy {
             pairings
                 .entry(name.clone())
                 .or_insert_with(new)
                 .copies
                 .entry(cluster_key(source))
-                .or_insert(*source_id);
+                .or_insert(copy.source_id);
         }
     }
 }
@@ -260,4 +278,25 @@ fn report_unknown_topics(context: &Context, source: &Topology, target: &Topology
         )
     };
     context.report_note(STRANGERS, strangers.map(told));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::link::Topic;
+
+    #[test]
+    fn a_copy_that_is_found_with_records_does_not_count_as_new() {
+        let (state, [original, id]) = (DeletionState::default(), [1, 2].map(Uuid::from_u128));
+        let (names, mut pairings) = (["found", "new"], Pairings::new());
+        state.note_empty_copy("new", original, id);
+        for name in names {
+            state.note_copy(name, original, id);
+        }
+        let topics =
+            names.map(|name| (name.to_owned(), Topic { id, internal: false, partitions: [].into() }));
+        let target = Topology { topics: topics.into(), ..Topology::default() };
+        pair(&mut pairings, (&Topology::default(), &Pairings::new()), &target, &state.copies.lock());
+        assert_eq!(names.map(|name| pairings[name].began_ms > 0), [false, true]);
+    }
 }

@@ -178,7 +178,7 @@ async fn create(context: &Context, survey: &Survey, names: &[&str]) -> Result<Ve
         match check_created(answer) {
             Ok(()) => {
                 if let Some(source) = survey.source.topics.get(&name) {
-                    context.deletions.note_copy(&name, source.id, id);
+                    context.deletions.note_empty_copy(&name, source.id, id);
                 }
                 tracing::info!(group = context.plan.group, topic = name, "created on the standby");
                 created.push(name);
