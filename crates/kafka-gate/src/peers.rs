@@ -181,12 +181,11 @@ pub(crate) struct CoordinatorQuestions {
     /// False for `KafkaJS`, which asks before each step of a transaction.
     keeps_coordinator: bool,
     has_metadata: bool,
-    is_odd: bool,
+    asked: u64,
 }
 
 impl CoordinatorQuestions {
-    /// Every other answer is a reset: from the first one on if the client's gate is lost, else from the second. The cursor
-    /// is before the frame, and stays there.
+    /// The reset that answers this request, if any. The cursor is before the frame, and stays there.
     pub(crate) async fn reset<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         &mut self,
         request: &Request,
@@ -200,14 +199,20 @@ impl CoordinatorQuestions {
         // These versions end with the kind of the coordinator.
         let asks = matches!((request.key, request.version), (ApiKey::FindCoordinator, 1..=2))
             && pipe.peek_some(usize::MAX).await?.last() == Some(&1);
-        self.is_odd ^= asks;
         let is_lost = request.peer_port.is_some();
         let reset = if is_lost && !self.has_metadata {
             CoordinatorReset::Unlisted
         } else {
             CoordinatorReset::Unavailable
         };
-        Ok((asks && self.is_odd == is_lost).then_some(reset))
+        Ok((asks && self.next_is_reset(is_lost)).then_some(reset))
+    }
+
+    /// Every third answer is a reset: from the first one on if the client's gate is lost, else from the second. A reset
+    /// causes up to two more questions, so more frequent ones would never end.
+    fn next_is_reset(&mut self, is_lost: bool) -> bool {
+        self.asked += 1;
+        self.asked % 3 == if is_lost { 1 } else { 2 }
     }
 }
 
@@ -257,6 +262,20 @@ mod tests {
         assert!(sends_back(10, false, Some(false)), "a failover closes all gates");
         assert!(sends_back(12, true, Some(false)) && !sends_back(13, true, Some(false)));
         assert!(sends_back(14, true, Some(true)) && !sends_back(14, true, None));
+    }
+
+    #[test]
+    fn resets_of_the_coordinator_end_although_each_causes_two_questions() {
+        for (count, is_lost) in [(1, false), (1, true), (2, false), (5, false), (5, true)] {
+            let mut connections: Vec<_> = (0..count).map(|_| CoordinatorQuestions::default()).collect();
+            let (mut asked, mut resets) = (0, 0);
+            while asked < 2 * count + 2 * resets {
+                resets += usize::from(connections[asked % count].next_is_reset(is_lost));
+                asked += 1;
+                assert!(resets <= 2 * count, "{count} connections");
+            }
+            assert!(resets >= count);
+        }
     }
 
     #[test]
