@@ -51,6 +51,35 @@ impl Reliance {
     }
 }
 
+/// How much longer a node waits for vouches while it is short of CPU.
+///
+/// Its own probes would be as late as the vouches. And they cost several times more, so the node would never catch up.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Grace {
+    length: Duration,
+    until: Moment,
+}
+
+impl Grace {
+    /// The probes of so many groups overload no node.
+    const GROUPS_FEW: usize = 30;
+    const LAG_MIN: Duration = Duration::from_millis(50);
+    /// How often a probe and its vouch wait for a CPU on their way.
+    const WAITS: u32 = 8;
+    const LENGTH_MAX: Duration = Duration::from_secs(2);
+    const KEPT: Duration = Duration::from_secs(5);
+
+    /// Takes in how late a timer was at a node with so many groups. Returns the grace from now on.
+    pub fn after_lag(&mut self, lag: Duration, groups: usize, now: Moment) -> Duration {
+        let counts = lag >= Self::LAG_MIN && groups > Self::GROUPS_FEW;
+        let length = if counts { (lag * Self::WAITS).min(Self::LENGTH_MAX) } else { Duration::ZERO };
+        if length >= self.length || now >= self.until {
+            *self = Grace { length, until: now.after(Self::KEPT) };
+        }
+        self.length
+    }
+}
+
 /// One answer of a member to the node at its site, in brief.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Vouch {

@@ -1,6 +1,7 @@
 //! Probes, actions and the witness, on real servers.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod acks;
 mod common;
 mod conf;
 mod inspect;

@@ -539,3 +539,38 @@ async fn a_repeat_has_the_offset_of_a_sighting_that_still_counts() {
         }
     }
 }
+
+#[tokio::test]
+async fn long_pauses_that_end_again_and_again_add_no_probes() {
+    let dir = Workdir::create().unwrap();
+    let a = server(&dir, "a", &[]).await;
+    let mut watch = Watch::new(&open_access(), &a);
+    let (short, long) = (Duration::from_millis(900), Duration::from_millis(4_900));
+    watch.handle.set_pause(short, false);
+    watch.up().await;
+    let first = watch.until("a probe at its tick", |_| true).await;
+    let mut last = first.clone();
+    for _ in 0..3 {
+        watch.handle.set_pause(long, false);
+        watch.handle.set_pause(short, false);
+        last = watch.until("the next probe", |_| true).await;
+    }
+    assert!(last.at.since(first.at) >= Duration::from_secs(2), "{first:?}\n{last:?}");
+}
+
+#[tokio::test]
+async fn a_late_answer_is_followed_by_one_that_is_newer_than_the_silence() {
+    let dir = Workdir::create().unwrap();
+    let a = server(&dir, "a", &[]).await;
+    let mut watch = Watch::new(&open_access(), &a);
+    watch.up().await;
+    // No regular probe follows within this test.
+    let pause = Duration::from_hours(24);
+    watch.handle.set_pause(pause, true);
+    watch.until("the long pause", |s| s.pause == pause && matches!(s.reach, Reach::Up(_))).await;
+    a.freeze().unwrap();
+    watch.handle.probe_now();
+    let silent = watch.until("silence", |s| down(s, Some(LinkEnd::Unanswered), None)).await;
+    a.thaw().unwrap();
+    watch.until("a newer answer", |s| matches!(s.reach, Reach::Up(_)) && s.at > silent.at).await;
+}

@@ -2,13 +2,24 @@
 
 use super::{closed, objects, ok, person, refused, run};
 use crate::harness;
-use primacy_testbed::Cli;
+use primacy_testbed::{Cli, wait_for};
 use std::net::TcpListener;
 
 /// Makes a request that must wait, and returns the command that approves it.
 async fn waits(cli: &Cli, words: &str) -> String {
     let error = refused(cli, words, "primacy approve ").await;
     format!("approve {}", &error.split("primacy approve ").nth(1).unwrap()[..8])
+}
+
+/// Waits until the first transition of a group has ended. The group cannot be removed before that.
+async fn wait_settled(cli: &Cli, group: &str) {
+    wait_for(&format!("{group} to settle"), harness::PATIENCE, async || {
+        let history = objects(cli, &format!("history {group}")).await;
+        anyhow::ensure!(history.iter().any(|transition| transition["outcome"] == "settled"), "{history:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -58,6 +69,7 @@ async fn what_can_lose_data_waits_for_a_second_person_or_an_emergency() {
     let pruning = apply("approvals = 2\nmax_loss = \"any\"") + " --prune";
     let approval = waits(&admin, &pruning).await;
     ok(&alice, &add("payments", &services[..2])).await;
+    wait_settled(&admin, "payments").await;
     refused(&alice, &approval, "payments removed").await;
     refused(&alice, &approval, "no request").await;
     let (approval, adding) = (waits(&admin, &pruning).await, add("orders", &services[2..]));
@@ -68,6 +80,7 @@ async fn what_can_lose_data_waits_for_a_second_person_or_an_emergency() {
         groups.contains("orders") && groups.contains("payments") != (approved.status == Some(0)),
         "{groups}"
     );
+    wait_settled(&admin, "orders").await;
 
     // The key of a node is no person, and neither is its token. What it grants is an emergency.
     let config = d.cluster.node(1).unwrap().dir().join("node.toml");

@@ -89,6 +89,22 @@ pub(crate) async fn metric(cluster: &primacy_testbed::Cluster, node: u64, name: 
     lines.map(|line| Ok(line.rsplit(' ').next().unwrap().parse::<f64>()?)).sum()
 }
 
+/// Waits until that sum is at least `least`, and returns it.
+pub(crate) async fn wait_at_least(
+    cluster: &primacy_testbed::Cluster,
+    node: u64,
+    name: &str,
+    least: f64,
+) -> f64 {
+    primacy_testbed::wait_for(name, PATIENCE, async || {
+        let sum = metric(cluster, node, name).await?;
+        anyhow::ensure!(sum >= least, "{sum} is below {least}");
+        Ok(sum)
+    })
+    .await
+    .unwrap()
+}
+
 /// One connection, whose requests nothing repeats or redirects.
 fn channel(address: &str, tls: Option<Tls>) -> Channel {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap().timeout(PATIENCE);

@@ -1,4 +1,5 @@
 use super::*;
+use crate::security::wait_at_least;
 use primacy_testbed::{Signal, ports};
 
 fn reload(node: &Node, change: impl FnOnce(String) -> String) {
@@ -31,11 +32,15 @@ async fn a_reload_changes_gates_and_hooks_and_a_wrong_file_changes_nothing() {
     status_says(&d, "there is no group featurs", true).await;
     assert_eq!(ask(&mut added, "SET k v").await.unwrap(), "+OK\r\n");
 
-    // Another setting at the same address replaces that gate alone.
+    // Another setting at the same address replaces that gate alone. Its counters go on.
+    let series = format!("primacy_gate_sent_bytes_total{{group=\"{GROUP}\",listen=\"{second}\"}}");
+    ask(&mut added, &format!("SET k {}", "v".repeat(10_000))).await.unwrap();
+    let sent = wait_at_least(&d.cluster, 2, &series, 10_001.0).await;
     reload(node, |text| text.replace(&mistyped, &gate) + "connections_max = 7\n");
     status_says(&d, "stays in force", false).await;
     assert_eq!(ask(&mut added, "SET k v").await.unwrap_or_default(), "");
     writer(&second).await;
+    wait_at_least(&d.cluster, 2, &series, sent + 1.0).await;
 
     reload(node, |text| {
         text.replace(&gate, "").replace("connections_max = 7\n", "").replace("\"lan\"", "\"wan\"")

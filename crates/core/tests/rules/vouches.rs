@@ -4,7 +4,7 @@ use crate::rules::scene::{NOW, Scene, WEST, ago, member, redis, without};
 use primacy_core::detect::{Health, verdict};
 use primacy_core::tuning::{Resources, Tuning};
 use primacy_core::view::{ClusterStatus, MemberStatus, Observation, PROBE_EVERY, Reach};
-use primacy_core::vouch::{MemberWatch, Reliance, Vouch};
+use primacy_core::vouch::{Grace, MemberWatch, Reliance, Vouch};
 use primacy_core::{Cause, NodeId, Phase};
 use std::time::Duration;
 
@@ -184,4 +184,17 @@ fn growing_data_is_no_event_and_a_new_memory_limit_is() {
     };
     assert!(!with(1_000, 500).is_news_after(&with(1_000, 600)));
     assert!(with(900, 500).is_news_after(&with(1_000, 500)));
+}
+
+#[test]
+fn only_a_lagging_node_with_many_groups_waits_longer_for_vouches() {
+    let graces = |groups| {
+        let mut grace = Grace::default();
+        [(0, 49), (1, 100), (5, 60), (6, 60), (7, 9_000), (11, 0), (12, 0)].map(|(second, lag_ms)| {
+            let now = NOW.after(Duration::from_secs(second));
+            grace.after_lag(Duration::from_millis(lag_ms), groups, now).as_millis()
+        })
+    };
+    assert_eq!(graces(31), [0, 800, 800, 480, 2_000, 2_000, 0]);
+    assert_eq!(graces(30), [0; 7]);
 }

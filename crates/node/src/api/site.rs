@@ -28,7 +28,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Leader times that wait to be sent to a reporting node.
-const TIMES_MAX: usize = 2;
+const TIMES_MAX: usize = 64;
 /// A node that vouches gets this node's time once in so many batches.
 const VOUCH_BATCHES_PER_TIME: u64 = 10;
 /// Chunks of a tail that wait to be sent.
@@ -53,17 +53,28 @@ impl SiteService {
         follow: bool,
     ) -> ReceiverStream<Result<v1::TailChunk, Status>> {
         let (chunks, outgoing) = mpsc::channel(CHUNKS_MAX);
-        let mut stopping = self.0.stopping.clone();
         let sending = async move {
             tokio::select! {
                 biased;
-                _ = stopping.wait_for(|stop| *stop) => {}
                 () = chunks.closed() => {}
                 () = site::send(tail, from_bytes, follow, &chunks) => {}
             }
         };
-        spawn(sending).detach();
+        self.spawn_until_stop(sending);
         ReceiverStream::new(outgoing)
+    }
+
+    /// Runs `work` until it ends or this node stops.
+    fn spawn_until_stop(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let mut stopping = self.0.stopping.clone();
+        let running = async move {
+            tokio::select! {
+                biased;
+                _ = stopping.wait_for(|stop| *stop) => {}
+                () = work => {}
+            }
+        };
+        spawn(running).detach();
     }
 
     /// Waits until one of the requested primaries is promoted or its transition is rolled back, at most for
@@ -103,18 +114,18 @@ impl SiteService {
         take_in: impl Fn(&SiteService, B) -> Result<(), Status> + Send + 'static,
     ) -> Response<TimeStream> {
         let (times, outgoing) = mpsc::channel(TIMES_MAX);
-        let (mut stopping, service) = (self.0.stopping.clone(), SiteService(Arc::clone(&self.0)));
+        let service = SiteService(Arc::clone(&self.0));
         let receiving = async move {
             for count in 0_u64.. {
                 if count.is_multiple_of(batches_per_time) {
                     // A node that does not lead refuses the next batch. Its term must only differ from 0.
                     let term = service.0.cluster_view.read(|view| view.term.0).unwrap_or(u64::MAX);
-                    // Fails if enough times wait to be sent already.
-                    let _ = times.try_send(Ok(v1::LeaderTime { at_us: now().0, term, knows_vouches: true }));
+                    // Fails if the sender is gone, which ends the wait below.
+                    let _ =
+                        times.send(Ok(v1::LeaderTime { at_us: now().0, term, knows_vouches: true })).await;
                 }
                 let next = tokio::select! {
                     biased;
-                    _ = stopping.wait_for(|stop| *stop) => return,
                     () = times.closed() => return,
                     batch = batches.message() => batch,
                 };
@@ -128,8 +139,7 @@ impl SiteService {
                 }
             }
         };
-        // Ends with its sender, with a refusal or with this node.
-        spawn(receiving).detach();
+        self.spawn_until_stop(receiving);
         Response::new(Box::pin(ReceiverStream::new(outgoing)))
     }
 

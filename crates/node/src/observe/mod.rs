@@ -20,6 +20,7 @@ mod probe_task;
 pub(crate) mod probe_threads;
 mod recheck;
 mod report;
+mod report_window;
 mod stale_replicas;
 mod vouches;
 mod watched_group;
@@ -116,6 +117,7 @@ struct Groups {
     rechecks: Rechecks,
     /// When vouches are sent and checked next.
     vouches_at: Moment,
+    grace: vouch::Grace,
 }
 
 impl Groups {
@@ -146,7 +148,8 @@ impl Observer {
         let (sink, mut sightings) = mpsc::channel(SIGHTINGS_MAX);
         let mut revisions = self.consensus.revision_watch();
         let mut reloads = self.config.clone();
-        let mut groups = Groups { may_pause: self.cluster_view.may_pause(), ..Groups::default() };
+        let mut groups =
+            Groups { may_pause: self.cluster_view.may_pause(), vouches_at: now(), ..Groups::default() };
         let mut pace_due = sleep_until(slot_within(PACE_EVERY));
         let mut vouches_due = (groups.vouches_at, sleep_until(groups.vouches_at));
         let mut batch = Vec::with_capacity(BATCH_MAX);
@@ -251,7 +254,10 @@ impl Observer {
         let (active, at) = (groups.may_pause.then_some(groups.active.len()), now());
         let may_vouch = !self.cluster_view.is_leaving() && self.uses_vouches();
         let (mut vouches, mut members, mut next_at) = (Vec::new(), 0, slot_within(vouch::SEND_EVERY));
+        let grace = groups.grace.after_lag(at.since(groups.vouches_at), groups.all.len(), at);
+        metrics::gauge!("primacy_vouch_grace_seconds").set(grace.as_secs_f64());
         for (name, watched) in &mut groups.all {
+            watched.grace = grace;
             if may_vouch {
                 watched.vouch(name, active, at, &mut vouches);
             }

@@ -5,6 +5,7 @@
 //! of them every 100 ms.
 
 use super::News;
+use super::report_window::ReportWindow;
 use crate::observe::ClusterView;
 use crate::peers::Peers;
 use primacy_consensus::{Consensus, LeadershipView};
@@ -96,6 +97,8 @@ impl Reporter<'_> {
         // The term in which the leader keeps reports, and the one in which it has received all.
         let (mut term, mut has_all) = (0, None);
         let mut ticks = interval(BATCH_EVERY);
+        // A leader before version 0.4.0 does not answer each batch.
+        let (mut window, mut answers_each) = (ReportWindow::default(), false);
         loop {
             let is_tick = tokio::select! {
                 biased;
@@ -103,10 +106,12 @@ impl Reporter<'_> {
                 time = times.message() => match time {
                     Ok(Some(time)) => {
                         known = Some(known.map_or(ReceiverTime::new(time), |before| before.or(time)));
-                        term = time.term;
+                        (term, answers_each) = (time.term, time.knows_vouches);
                         self.cluster_view.set_may_pause(term > 0);
                         self.cluster_view.vouches.set_leader_knows_them(time.knows_vouches);
-                        if has_all == Some(term) {
+                        let was_full = window.is_full();
+                        window.note_answer();
+                        if has_all == Some(term) && !was_full {
                             continue;
                         }
                         false
@@ -117,9 +122,15 @@ impl Reporter<'_> {
                 () = self.news.heard() => false,
                 () = ticks.tick() => true,
             };
-            let (Some(time), Ok(room)) = (known, batches.try_reserve()) else { continue };
+            let (Some(time), false, Ok(room)) = (known, window.is_full(), batches.try_reserve()) else {
+                continue;
+            };
             let lacks_all = has_all.replace(term) != Some(term);
-            room.send(self.batch(time, lacks_all || (is_tick && term == 0)));
+            let batch = self.batch(time, lacks_all || (is_tick && term == 0));
+            if answers_each {
+                window.note_sent(batch.sightings.len());
+            }
+            room.send(batch);
         }
     }
 

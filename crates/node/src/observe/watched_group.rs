@@ -27,6 +27,8 @@ pub(super) struct WatchedGroup {
     reliance: Option<Reliance>,
     /// Whether a member at this site may have an answer without a vouch.
     may_have_answer: bool,
+    /// How much longer than usual this node waits for a vouch.
+    pub(super) grace: Duration,
     /// When the first vouch is late.
     pub(super) late_at: Option<Moment>,
     /// For how many members at other sites this node relies on vouches.

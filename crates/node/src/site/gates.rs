@@ -27,12 +27,12 @@ use crate::StartError;
 use crate::node::listen;
 pub(crate) use entrance::Entrance;
 use entrance::{Listeners, Relay};
-use metrics::{counter, gauge};
+use metrics::gauge;
 use parking_lot::Mutex;
 use primacy_config::NodeConfig;
 use primacy_core::{Group, GroupName, Moment, Phase, RepliesOn};
 use primacy_gate::{NewScanner, RelayMode, Upstream};
-use primacy_redis_gate::{ReadReason, Stage};
+use primacy_redis_gate::Stage;
 pub(crate) use sample::sample_gates;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -106,7 +106,8 @@ impl Gates {
             !of_group.is_empty()
         });
         for gate in gates {
-            let labels = [("group", gate.group().to_string()), ("listen", gate.config.listen.to_string())];
+            gate.record();
+            let labels = gate.labels();
             gauge!("primacy_gate_connections", &labels).set(0.0);
             gauge!("primacy_gate_held_bytes", &labels).set(0.0);
         }
@@ -119,30 +120,7 @@ impl Gates {
 
     /// Records the metrics of the gates.
     pub(crate) fn record(&self) {
-        for (group, entrances) in &*self.entrances.lock() {
-            for entrance in entrances {
-                let stats = entrance.stats();
-                let labels = [("group", group.to_string()), ("listen", entrance.config.listen.to_string())];
-                gauge!("primacy_gate_connections", &labels).set(stats.open as f64);
-                gauge!("primacy_gate_held_bytes", &labels).set(stats.held_bytes as f64);
-                counter!("primacy_gate_accepted_total", &labels).absolute(stats.accepted_total);
-                counter!("primacy_gate_refused_total", &labels).absolute(stats.refused_total);
-                counter!("primacy_gate_unreachable_total", &labels).absolute(stats.unreachable_total);
-                counter!("primacy_gate_cut_total", &labels).absolute(stats.cut_total);
-                counter!("primacy_gate_sent_bytes_total", &labels).absolute(stats.sent_bytes_total);
-                counter!("primacy_gate_received_bytes_total", &labels).absolute(stats.received_bytes_total);
-                counter!("primacy_gate_barriers_total", &labels).absolute(stats.barriers_total);
-                counter!("primacy_gate_barriers_failed_total", &labels).absolute(stats.barriers_failed_total);
-                if let Relay::Redis(gate) = &*entrance.relay() {
-                    counter!("primacy_gate_moved_total", &labels).absolute(gate.moved_total());
-                    for (reason, to, word) in ReadReason::ALL {
-                        let labels =
-                            [&labels[..], &[("to", to.to_owned()), ("reason", word.to_owned())]].concat();
-                        counter!("primacy_gate_reads_total", &labels).absolute(gate.reads_total(reason));
-                    }
-                }
-            }
-        }
+        self.entrances.lock().values().flatten().for_each(|entrance| entrance.record());
     }
 
     /// Closes the gates of a removed group.

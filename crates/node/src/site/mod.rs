@@ -39,7 +39,6 @@ use crate::reload::LatestConfig;
 use crate::telemetry::Gauges;
 use crate::timers::Timers;
 use leases::{LeaseNeed, Leases};
-use metrics::counter;
 use mirrors::Mirrors;
 use orphans::Orphan;
 use parking_lot::{Mutex, MutexGuard};
@@ -381,7 +380,7 @@ impl SiteServices {
             gauges.set("primacy_witness_attached", &labels, f64::from(u8::from(status.attached)));
             let kept_bytes = status.end_bytes - status.start_bytes;
             gauges.set("primacy_witness_tail_bytes", &labels, kept_bytes as f64);
-            counter!("primacy_witness_copies_total", &labels).absolute(status.copies);
+            witness_session.totals.record("primacy_witness_copies_total", &labels, status.copies);
             let left = self
                 .leases
                 .witness(group, Some(witness_session.epoch), at)

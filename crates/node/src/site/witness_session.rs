@@ -2,6 +2,7 @@
 
 use super::SiteServices;
 use super::leases::Leases;
+use crate::telemetry::Totals;
 use primacy_core::view::{IDLE_EVERY, WitnessReport};
 use primacy_core::{Epoch, GroupName, MemberName, Moment};
 use primacy_redis::{Links, Tail, Witness, WitnessOptions, WitnessStatus, next_tick};
@@ -19,6 +20,7 @@ pub(super) struct WitnessSession {
     pub(super) member: MemberName,
     /// The transition for which the tail was sealed.
     pub(super) sealed_for: Option<Epoch>,
+    pub(super) totals: Totals,
     witness: Arc<Witness>,
     /// Whether this module has noted that the witness will not attach again.
     ended: bool,
@@ -36,7 +38,8 @@ impl WitnessSession {
         let (group, member) = (options.group.clone(), options.member.clone());
         let witness = Arc::new(Witness::attach(links, options));
         let teller = spawn(forward_reports(services, group, epoch, witness.clone()));
-        WitnessSession { epoch, member, sealed_for: None, witness, ended: false, _teller: teller }
+        let totals = Totals::default();
+        WitnessSession { epoch, member, sealed_for: None, totals, witness, ended: false, _teller: teller }
     }
 
     /// Extends the lease.

@@ -4,18 +4,16 @@
 //! value for ever. The idea: all gauges are set in rounds. A gauge that was set in the previous round but not
 //! in this one becomes 0.
 
+use super::Series;
 use metrics::gauge;
 use std::collections::BTreeSet;
 
 /// The gauges that were set in this round and in the previous one.
 #[derive(Default)]
 pub(crate) struct Gauges {
-    said: BTreeSet<Gauge>,
-    before: BTreeSet<Gauge>,
+    said: BTreeSet<Series>,
+    before: BTreeSet<Series>,
 }
-
-/// The name and the labels of a gauge.
-type Gauge = (&'static str, Vec<(&'static str, String)>);
 
 impl Gauges {
     pub(crate) fn set(&mut self, name: &'static str, labels: &[(&'static str, String)], value: f64) {

@@ -1,8 +1,10 @@
 //! Log lines and metrics of a node. They contain no secrets: passwords have no text form.
 
 mod gauges;
+mod totals;
 
 pub(crate) use gauges::Gauges;
+pub(crate) use totals::{Totals, count_rise};
 
 use metrics::{Unit, describe_counter, describe_gauge, describe_histogram, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
@@ -13,6 +15,9 @@ use tracing_subscriber::fmt::format::FmtSpan;
 
 /// Lines that may wait to be written: those of a thousand failovers. The queue takes its memory at the start.
 const LINES_MAX: usize = 32_768;
+
+/// The name and the labels of a metric.
+type Series = (&'static str, Vec<(&'static str, String)>);
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,8 +34,9 @@ pub enum LogFormat {
 #[error("cannot set up logging: {0}")]
 pub struct LogError(String);
 
-/// The default filter: all lines of our own crates, and only problems of others.
-const FILTER: &str = "info,openraft=error,sled=warn,h2=warn,hyper=warn,tower=warn,tonic=warn,redis=warn";
+/// The default filter: all lines of our own crates, and only problems of others. `raft_inner` would log an error for each
+/// request that meets an orderly stop. Its callers get those errors, and Raft logs a failure of its own elsewhere.
+const FILTER: &str = "info,openraft=error,openraft::raft::raft_inner=off,sled=warn,h2=warn,hyper=warn,tower=warn,tonic=warn,redis=warn";
 
 /// Log lines are written as long as this exists. Dropping it writes the lines that still wait.
 #[must_use = "dropping it ends the log"]
@@ -168,6 +174,11 @@ fn describe_recovery() {
     describe_gauge!(
         "primacy_members_vouched",
         "Members for which this node relies on the node at their site."
+    );
+    describe_gauge!(
+        "primacy_vouch_grace_seconds",
+        Unit::Seconds,
+        "How much later this node may find silence, because it is short of CPU."
     );
     describe_gauge!("primacy_site_delay_seconds", Unit::Seconds, "The round trip to the node of a site.");
     describe_gauge!("primacy_link_delay_seconds", Unit::Seconds, "The delay from the primary to a standby.");

@@ -10,6 +10,7 @@
 
 mod dial;
 mod record;
+mod redials;
 pub(crate) mod replies;
 mod requests;
 mod session;
@@ -25,6 +26,7 @@ use crate::Access;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_core::{Address, GroupName, MemberName};
 use primacy_runtime::{Inbox, Stream};
+use redials::Redials;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
@@ -79,6 +81,7 @@ pub struct Link {
     address: Address,
     access: Mutex<Arc<Access>>,
     store_id: StoreId,
+    pub(crate) redials: Arc<Redials>,
     session: Mutex<Option<Arc<Session>>>,
     /// Locked while a session is being opened, so that there is one attempt at a time.
     opening: tokio::sync::Mutex<()>,
@@ -88,11 +91,12 @@ pub struct Link {
 }
 
 impl Link {
-    fn new(address: Address, access: Access, store_id: StoreId) -> Self {
+    fn new(address: Address, access: Access, store_id: StoreId, redials: Arc<Redials>) -> Self {
         Link {
             address,
             access: Mutex::new(Arc::new(access)),
             store_id,
+            redials,
             session: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
             turn: Mutex::default(),
@@ -203,6 +207,7 @@ type AccessFor = dyn Fn(&GroupName) -> Access + Send + Sync;
 pub struct Links {
     access_for: Arc<AccessFor>,
     store_id: StoreId,
+    redials: Arc<Redials>,
     registry: Arc<Mutex<Registry>>,
 }
 
@@ -210,7 +215,12 @@ impl Links {
     /// `access_for` returns the access to the members of a group. It is called once for each link, and
     /// again by [`Links::renew_access`].
     pub fn new(access_for: impl Fn(&GroupName) -> Access + Send + Sync + 'static) -> Self {
-        Links { access_for: Arc::new(access_for), store_id: Arc::default(), registry: Arc::default() }
+        Links {
+            access_for: Arc::new(access_for),
+            store_id: Arc::default(),
+            redials: Arc::default(),
+            registry: Arc::default(),
+        }
     }
 
     /// Shows the store id of this node's data directory on each server that it controls.
@@ -238,7 +248,8 @@ impl Links {
         if links.len().is_power_of_two() {
             links.retain(|_, link| link.strong_count() > 0);
         }
-        let link = Arc::new(Link::new(address.clone(), (self.access_for)(group), self.store_id.clone()));
+        let access = (self.access_for)(group);
+        let link = Arc::new(Link::new(address.clone(), access, self.store_id.clone(), self.redials.clone()));
         links.insert(key, Arc::downgrade(&link));
         link
     }

@@ -28,6 +28,13 @@ pub(crate) struct PackedCommands {
     commands: usize,
 }
 
+impl PackedCommands {
+    /// Commands of which the server answers only one.
+    pub(crate) fn with_one_reply(pipeline: &redis::Pipeline) -> PackedCommands {
+        PackedCommands { commands: 1, ..pipeline.into() }
+    }
+}
+
 impl From<&redis::Pipeline> for PackedCommands {
     fn from(pipeline: &redis::Pipeline) -> PackedCommands {
         PackedCommands { bytes: pipeline.get_packed_pipeline().into(), commands: pipeline.len() }

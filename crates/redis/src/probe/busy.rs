@@ -98,8 +98,10 @@ impl BusyWatch {
         let task = spawn(async move {
             let sought = address.clone();
             // The uptime in a claim is wrong once the clock of the host was stepped.
-            let claimed = move || claim.as_ref().and_then(exit::locate);
-            let find = move || claimed().or_else(|| exit::find(&sought));
+            let find = move || {
+                let uptime_s = claim.as_ref().map_or(0, |claim| claim.uptime_s);
+                claim.as_ref().and_then(exit::locate).or_else(|| exit::find(&sought, uptime_s))
+            };
             let Ok(Some(pid)) = primacy_runtime::blocking(find).await else { return };
             // One check is enough: if this connection succeeds, no firewall hides the server.
             let taken =

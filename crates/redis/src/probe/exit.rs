@@ -24,6 +24,8 @@ use tokio::io::unix::AsyncFd;
 /// The kernel's unit of process times: 1/100 s on every architecture that Redis is built for.
 const TICKS_A_SECOND: u32 = 100;
 const START_TOLERANCE_S: u64 = 2;
+/// How long a list of the servers on this host is used at most.
+const LIST_KEPT: Duration = Duration::from_secs(1);
 
 /// What a server reports about its process.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,32 +74,32 @@ pub(super) fn locate(claim: &Claim) -> Option<u32> {
 
 /// The process of a local server, found without an answer of it. Redis titles its process
 /// `redis-server 127.0.0.1:6379`, and every user may read that. None if several servers have that port.
-pub(super) fn find(address: &Address) -> Option<u32> {
+pub(super) fn find(address: &Address, uptime_s: u64) -> Option<u32> {
     if !is_here(address) {
         return None;
     }
-    let titles = titles();
-    let servers = titles.iter().filter(|(pid, title)| is_title(title, address.port) && has_our_ports(*pid));
-    let mut servers = servers.map(|(pid, _)| *pid);
-    servers.next().filter(|_| servers.next().is_none())
+    let all = servers(Duration::from_secs(uptime_s.saturating_sub(START_TOLERANCE_S)).min(LIST_KEPT));
+    let listed = all.iter().filter(|(_, port)| *port == address.port).map(|(pid, _)| *pid);
+    let mut running = listed.filter(|pid| port_in(&title(*pid)) == Some(address.port) && has_our_ports(*pid));
+    running.next().filter(|_| running.next().is_none())
 }
 
-/// The id and the title of each process.
-type Titles = Arc<[(u32, String)]>;
+/// The process id and the port of each server.
+type Servers = Arc<[(u32, u16)]>;
 
-/// Reads all titles. Callers that wait for another caller share the next reading: when many servers fall silent
-/// at once, a reading for each would take the CPU from all of them.
-fn titles() -> Titles {
-    static LAST: Mutex<Option<(Moment, Titles)>> = Mutex::new(None);
+/// Lists at least the servers that have run for `age`. Callers share a list that is not older: when many servers
+/// fall silent at once, reading all titles for each would take the CPU from all of them.
+fn servers(age: Duration) -> Servers {
+    static LAST: Mutex<Option<(Moment, Servers)>> = Mutex::new(None);
     let called_at = now();
     let mut last = LAST.lock();
-    if let Some((_, titles)) = last.as_ref().filter(|(began, _)| *began >= called_at) {
-        return titles.clone();
+    if let Some((_, servers)) = last.as_ref().filter(|(began, _)| began.after(age) >= called_at) {
+        return servers.clone();
     }
     let began = now();
     let entries = std::fs::read_dir("/proc").into_iter().flatten();
     let pids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
-    last.insert((began, pids.map(|pid| (pid, title(pid))).collect())).1.clone()
+    last.insert((began, pids.filter_map(|pid| Some((pid, port_in(&title(pid))?))).collect())).1.clone()
 }
 
 /// The id of a process in its container; none if it runs in none.
@@ -118,11 +120,11 @@ fn title(pid: u32) -> String {
     std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default()
 }
 
-/// Whether that is the title of a server at the port, and not of a child process that saves its data.
-fn is_title(title: &str, port: u16) -> bool {
+/// The port in the title of a server. None for any other process, such as a child that saves its data.
+fn port_in(title: &str) -> Option<u16> {
     let mut words = title.split(['\0', ' ']);
-    let is_server = words.next().is_some_and(|program| program.ends_with("-server"));
-    is_server && words.next().and_then(|at| at.rsplit_once(':')).is_some_and(|(_, of)| of.parse() == Ok(port))
+    words.next().filter(|program| program.ends_with("-server"))?;
+    words.next()?.rsplit_once(':')?.1.parse().ok()
 }
 
 /// Waits until the process has exited, and returns true. Returns false at once if it is not a process of this
@@ -149,7 +151,8 @@ fn open(claim: &Claim) -> Option<(u32, OwnedFd)> {
     if claim.pid == 0 || !is_here(&claim.address) {
         return None;
     }
-    let contained = || find(&claim.address).filter(|pid| contained_as(*pid) == Some(claim.pid));
+    let contained =
+        || find(&claim.address, claim.uptime_s).filter(|pid| contained_as(*pid) == Some(claim.pid));
     open_as(claim, claim.pid).or_else(|| open_as(claim, contained()?))
 }
 
@@ -226,9 +229,9 @@ mod tests {
     #[test]
     fn a_server_is_found_by_the_title_of_its_process() {
         let titles = ["/usr/bin/redis-server 127.0.0.1:6379", "valkey-server *:6379 [cluster]\0\0"];
-        assert!(titles.iter().all(|title| is_title(title, 6379) && !is_title(title, 6380)));
+        assert_eq!(titles.map(port_in), [Some(6379); 2]);
         for other in ["redis-rdb-bgsave *:6379", "redis-cli -p 6379", "redis-server /etc/redis.conf", ""] {
-            assert!(!is_title(other, 6379), "{other}");
+            assert_eq!(port_in(other), None, "{other}");
         }
     }
 

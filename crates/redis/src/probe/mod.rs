@@ -8,6 +8,7 @@
 //! This module must not know what the sightings mean for the group.
 
 mod accept_queue;
+mod acks;
 mod ask;
 mod busy;
 mod condition;
@@ -22,7 +23,7 @@ pub use exit::{ServerProcess, end_process};
 
 use crate::Links;
 use busy::BusyCheck;
-use primacy_core::view::{MemberStatus, Reach};
+use primacy_core::view::{IDLE_EVERY, MemberStatus, Reach};
 use primacy_core::{Address, GroupName, MemberName, Moment};
 use primacy_runtime::Task;
 use std::sync::Arc;
@@ -106,18 +107,23 @@ impl ProberHandle {
 
     /// Asks the member now instead of at the next interval.
     pub fn probe_now(&self) {
+        self.orders.is_urgent.store(true, Ordering::Relaxed);
         self.orders.ask_now.notify_one();
     }
 
     /// Makes the interval longer by `pause`. If that is shorter than the last pause, the member is asked now.
+    /// After a pause of over a second it is asked only once the new interval has passed since the last question.
     /// A probe counts as silence no earlier than the next one is due, or after a second.
     /// With a pause and `may_skip`, a primary that stands still is asked for its status once a second. The probes
     /// in between only ask for its role, and give no sighting. Without `may_skip` they give repeats.
     pub fn set_pause(&self, pause: Duration, may_skip: bool) {
         self.orders.may_skip.store(may_skip, Ordering::Relaxed);
         let pause_us = pause.as_micros() as u64;
-        if self.orders.pause_us.swap(pause_us, Ordering::Relaxed) > pause_us {
-            self.probe_now();
+        let before = Duration::from_micros(self.orders.pause_us.swap(pause_us, Ordering::Relaxed));
+        if before > pause {
+            // Under load vouches end and begin all the time. A probe at each end would add to that load.
+            self.orders.is_urgent.fetch_or(before <= IDLE_EVERY, Ordering::Relaxed);
+            self.orders.ask_now.notify_one();
         }
     }
 }
@@ -126,6 +132,8 @@ impl ProberHandle {
 #[derive(Debug, Default)]
 struct Orders {
     ask_now: Notify,
+    /// Whether a recent question does not satisfy `ask_now`.
+    is_urgent: AtomicBool,
     pause_us: AtomicU64,
     may_skip: AtomicBool,
     unsure_until_us: AtomicU64,

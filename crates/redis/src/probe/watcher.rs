@@ -3,6 +3,7 @@
 mod quiet;
 mod report;
 
+use super::acks::AckRequests;
 use super::ask::{self, FullProbeValues, Scope, Unusable};
 use super::exit::{self, Claim};
 use super::paused::PauseCheck;
@@ -46,7 +47,6 @@ enum Event {
 
 /// A question that waits for its answer.
 struct Question {
-    asked_at: Moment,
     /// Whether the question already counts as silence. A late answer is still used.
     given_up: bool,
     scope: Scope,
@@ -86,6 +86,8 @@ pub(super) struct Watcher {
     /// The run id of the process whose configuration is watched.
     boot: Option<(String, BootWatch)>,
     question: Option<Question>,
+    /// When the last question was asked.
+    asked_at: Moment,
     known: Option<FullProbeValues>,
     /// When `known` was asked for.
     known_at: Moment,
@@ -106,11 +108,14 @@ pub(super) struct Watcher {
     up: bool,
     /// Since when the member is down; only valid while it is.
     down_since: Moment,
+    /// When the member was last reported as down.
+    reported_at: Moment,
     /// Whether a connection was refused since the last one was open.
     refused: bool,
     last_up: Option<(Moment, Arc<MemberStatus>)>,
     rate: RatePeak,
     paused: PauseCheck,
+    acks: AckRequests,
     owed: Option<Sighting>,
 }
 
@@ -142,6 +147,7 @@ impl Watcher {
             pid: None,
             boot: None,
             question: None,
+            asked_at: at,
             known: None,
             known_at: at,
             mark_at: at,
@@ -155,10 +161,12 @@ impl Watcher {
             down: Down { detail: "not probed yet".to_owned(), ..Down::default() },
             up: false,
             down_since: at,
+            reported_at: at,
             refused: false,
             last_up: None,
             rate: RatePeak::default(),
             paused: PauseCheck::default(),
+            acks: AckRequests::default(),
             owed: None,
         }
     }
@@ -235,7 +243,7 @@ impl Watcher {
     /// When the open question becomes silence.
     fn silence_at(&self) -> Option<Moment> {
         let waiting = self.question.as_ref().filter(|q| !q.given_up);
-        waiting.map(|q| q.asked_at.after(self.silence()))
+        waiting.map(|_| self.asked_at.after(self.silence()))
     }
 
     /// How long a question may stay unanswered before it counts as silence.
@@ -259,8 +267,8 @@ impl Watcher {
             self.dial();
         }
         if at >= self.tick_at {
-            self.pause = self.ordered_pause();
             let scope = self.scope(at);
+            self.pause = self.ordered_pause();
             self.tick_at = next_tick(&self.group, at, self.every + self.pause);
             let stands_still = self.still.is_some_and(|(_, until)| at < until) && self.skips();
             self.ask(at, if stands_still && scope == Scope::Brief { Scope::Role } else { scope });
@@ -275,14 +283,12 @@ impl Watcher {
     fn give_up_waiting(&mut self, at: Moment) {
         let Some(question) = &mut self.question else { return };
         question.given_up = true;
-        let asked_at = question.asked_at;
         self.down.ended = Some(self.judged(LinkEnd::Unanswered));
         (self.down.connect, self.down.access) = (None, None);
         self.down.detail = format!("no answer for {} ms", self.silence().as_millis());
-        self.go_down(asked_at);
+        self.go_down(self.asked_at);
         self.report(at);
-        // Where many members are slow at once, a new connection to each would make them slower.
-        self.dial_soon(at.after(self.pause));
+        self.dial_soon(at.after(self.pause + self.link.redials.take_turn(at)));
     }
 
     fn on_ended(&mut self, end: LinkEnd) {
@@ -389,7 +395,10 @@ impl Watcher {
             let soon = now().after(self.every + self.pause);
             (self.tick_at, self.dial_at) = (self.tick_at.min(soon), self.dial_at.map(|at| at.min(soon)));
         }
+        let is_urgent = self.orders.is_urgent.swap(false, Ordering::Relaxed);
+        let due = self.asked_at.after(self.every + self.pause);
         match self.question {
+            _ if !is_urgent && now() < due => self.tick_at = self.tick_at.min(due),
             Some(_) => self.again = true,
             None => self.ask(now(), self.scope(now())),
         }
@@ -412,8 +421,8 @@ impl Watcher {
             self.known_at = at;
         }
         let answer = session.send(ask::questions(scope, self.known.as_ref()));
-        self.again = false;
-        self.question = Some(Question { asked_at: at, given_up: false, scope, answer });
+        (self.again, self.asked_at) = (false, at);
+        self.question = Some(Question { given_up: false, scope, answer });
     }
 
     fn on_answered(&mut self, replies: Option<Vec<Value>>) {
@@ -421,9 +430,9 @@ impl Watcher {
         let (Some(question), Some(replies)) = (self.question.take(), replies) else { return };
         let at = now();
         if question.scope == Scope::Role {
-            self.on_role(&replies, question.asked_at, at);
+            self.on_role(&replies, self.asked_at, at);
         } else {
-            self.on_replies(&replies, question.asked_at, at);
+            self.on_replies(&replies, self.asked_at, at);
         }
         if self.again {
             self.ask(at, self.scope(at));
@@ -482,8 +491,18 @@ impl Watcher {
             self.idle_timeout = Some(Duration::from_secs(known.idle_timeout_s)).filter(|t| !t.is_zero());
         }
         self.watch_end(at);
+        if self.pause > IDLE_EVERY {
+            // The node that vouches for the member asks for them.
+            self.acks = AckRequests::default();
+        } else {
+            self.acks.follow(&self.link, &self.group, &status, at);
+        }
         let untold = IDLE_EVERY.saturating_sub(self.every + self.pause);
-        let still = Standstill::of(&status).filter(|_| !self.pause.is_zero() && !untold.is_zero());
+        // A late answer has the time of its question. The leader keeps the newer report of silence until the next one.
+        let is_late = at < self.reported_at;
+        self.again |= is_late;
+        let still =
+            Standstill::of(&status).filter(|_| !is_late && !self.pause.is_zero() && !untold.is_zero());
         let lasts = self.still.is_some_and(|(before, until)| at < until && before.lasts(still));
         // A repeat must not take the place of a sighting that waits.
         let is_repeat = lasts && !self.orders.may_skip() && self.owed.is_none();
@@ -537,6 +556,7 @@ impl Watcher {
         if self.up {
             (self.up, self.still) = (false, None);
             self.down_since = since;
+            self.acks = AckRequests::default();
         }
     }
 }

@@ -3,7 +3,7 @@
 
 mod copy;
 mod history;
-mod parts;
+pub(crate) mod parts;
 mod rescue;
 mod tls;
 mod write_access;

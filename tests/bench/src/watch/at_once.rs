@@ -26,14 +26,22 @@ pub(super) async fn figure(fleet: &Fleet) -> Result<Figure> {
     let mut directory = DirectoryClient::connect(address).await?;
     let mut events = directory.watch(v1::WatchRequest::default()).await?.into_inner();
     let [one, site, ..] = &fleet.light[..] else { bail!("the fleet has no light servers") };
-    let others = fleet.groups().len() - 1;
+    // The light servers share a thread. If the setup has kept the CPU from it, some groups have failed over already.
+    let groups = directory.list_groups(v1::ListGroupsRequest::default()).await?.into_inner().groups;
+    let first_site = fleet.cluster.node(1)?.site();
+    let has_stayed =
+        |group: &&v1::GroupSummary| group.primary.as_ref().is_some_and(|p| p.site() == first_site);
+    ensure!(groups.first().as_ref().is_some_and(has_stayed), "the first group failed over during the setup");
+    let others = groups.iter().skip(1).filter(has_stayed).count();
+    let moved = fleet.groups().len() - 1 - others;
     let single = timeout(DEADLINE, fail_over(one, 1, &mut events)).await.context("one failover")??;
     let all = timeout(DEADLINE, fail_over(site, others, &mut events)).await.context("all failovers")??;
     ensure!(all.elections == 0, "{} elections during the failovers", all.elections);
     let title = format!("{others} primaries killed at once: time to the last first write");
 
     let note = format!(
-        "one alone: {:.0} ms; the tenth with a higher priority: {:.0} ms; half of all: {:.0} ms; no election",
+        "one alone: {:.0} ms; the tenth with a higher priority: {:.0} ms; half of all: {:.0} ms; no election; \
+         {moved} groups had failed over during the setup",
         single.last_ms, all.urgent_ms, all.half_ms
     );
     Ok(Figure {

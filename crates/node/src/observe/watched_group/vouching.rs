@@ -55,7 +55,7 @@ impl WatchedGroup {
         let member = self.members.get_mut(name).filter(|member| member.other_site.as_ref() == Some(from));
         let Some(member) = member else { return false };
         let (was_vouched_for, mut is_written) = (member.watch.vouched_until().is_some(), false);
-        if let Some(seen) = member.watch.rely(vouch, self.pace.every_max(name), pause, at)
+        if let Some(seen) = member.watch.rely(vouch, self.pace.every_max(name), pause, at.before(self.grace))
             && let Some(status) = seen.status()
         {
             cluster_view.note_vouched(group, name, seen);
@@ -75,10 +75,11 @@ impl WatchedGroup {
         at: Moment,
     ) {
         if has_changed || self.late_at.is_some_and(|late_at| late_at <= at) {
-            self.members.values_mut().for_each(|member| member.watch.expire(at));
+            self.members.values_mut().for_each(|member| member.watch.expire(at.before(self.grace)));
             self.set_pace(active, at);
         }
-        self.late_at = self.members.values().filter_map(|member| member.watch.vouched_until()).min();
+        let first = self.members.values().filter_map(|member| member.watch.vouched_until()).min();
+        self.late_at = first.map(|until| until.after(self.grace));
     }
 
     /// The pause for a member with vouches; none while this node must probe every member itself. After an event that

@@ -12,9 +12,8 @@ mod program;
 pub use program::find;
 
 use super::SiteServices;
-use crate::telemetry::Gauges;
+use crate::telemetry::{Gauges, count_rise};
 use futures::future::OptionFuture;
-use metrics::counter;
 use primacy_canary_protocol::{Mark, PathId, Reading, Target};
 use primacy_core::view::{CanaryFailure, CanaryMeasure, CanaryPath, CanaryReport};
 use primacy_core::{CanaryMode, Epoch, GroupName, GroupSpec, Moment, canary};
@@ -130,8 +129,7 @@ impl Canaries<'_> {
                 ("primacy_canary_errors_total", reading.errors_total, before.errors_total),
                 ("primacy_canary_lost_writes_total", reading.lost_total, before.lost_total),
             ] {
-                // A total that falls belongs to new clients.
-                counter!(name, &labels).increment(total.checked_sub(before).unwrap_or(total));
+                count_rise(name, &labels, before, total);
             }
             *before = reading;
         }

@@ -2,12 +2,14 @@
 
 use super::{kafka, redis};
 use crate::StartError;
+use crate::telemetry::Totals;
+use metrics::gauge;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_config::{GateConfig, NodeConfig};
 use primacy_core::{Group, GroupName, Moment};
 use primacy_gate::{Gate, GateOptions, GateStats, RelayMode, Upstream};
 use primacy_kafka_gate::KafkaGate;
-use primacy_redis_gate::RedisGate;
+use primacy_redis_gate::{ReadReason, RedisGate};
 use primacy_runtime::watch;
 use std::collections::BTreeMap;
 use std::io;
@@ -37,6 +39,7 @@ pub(crate) struct Entrance {
     /// Copies of its listeners, for a gate that replaces it at the same address. Empty once it drains.
     listeners: Mutex<Listeners>,
     is_ended: AtomicBool,
+    totals: Totals,
 }
 
 pub(super) type Listeners = BTreeMap<SocketAddr, Arc<std::net::TcpListener>>;
@@ -74,7 +77,8 @@ impl Entrance {
             }
         };
         let (config, relay, listeners) = (config.clone(), Mutex::new(relay), Mutex::new(own));
-        Ok(Entrance { config, reported: Once::new(), relay, listeners, is_ended: AtomicBool::new(false) })
+        let (is_ended, totals) = (AtomicBool::new(false), Totals::default());
+        Ok(Entrance { config, reported: Once::new(), relay, listeners, is_ended, totals })
     }
 
     pub(crate) fn group(&self) -> &GroupName {
@@ -169,6 +173,32 @@ impl Entrance {
             Relay::Tcp(tcp) => tcp.gate.is_closed(),
             Relay::Redis(gate) => gate.is_closed(),
             Relay::Kafka(gate) => gate.is_closed(),
+        }
+    }
+
+    pub(super) fn labels(&self) -> [(&'static str, String); 2] {
+        [("group", self.group().to_string()), ("listen", self.config.listen.to_string())]
+    }
+
+    /// Records its metrics.
+    pub(super) fn record(&self) {
+        let (stats, labels) = (self.stats(), self.labels());
+        gauge!("primacy_gate_connections", &labels).set(stats.open as f64);
+        gauge!("primacy_gate_held_bytes", &labels).set(stats.held_bytes as f64);
+        self.totals.record("primacy_gate_accepted_total", &labels, stats.accepted_total);
+        self.totals.record("primacy_gate_refused_total", &labels, stats.refused_total);
+        self.totals.record("primacy_gate_unreachable_total", &labels, stats.unreachable_total);
+        self.totals.record("primacy_gate_cut_total", &labels, stats.cut_total);
+        self.totals.record("primacy_gate_sent_bytes_total", &labels, stats.sent_bytes_total);
+        self.totals.record("primacy_gate_received_bytes_total", &labels, stats.received_bytes_total);
+        self.totals.record("primacy_gate_barriers_total", &labels, stats.barriers_total);
+        self.totals.record("primacy_gate_barriers_failed_total", &labels, stats.barriers_failed_total);
+        if let Relay::Redis(gate) = &*self.relay() {
+            self.totals.record("primacy_gate_moved_total", &labels, gate.moved_total());
+            for (reason, to, word) in ReadReason::ALL {
+                let labels = [&labels[..], &[("to", to.to_owned()), ("reason", word.to_owned())]].concat();
+                self.totals.record("primacy_gate_reads_total", &labels, gate.reads_total(reason));
+            }
         }
     }
 

@@ -7,8 +7,9 @@ use primacy_core::view::{IDLE_EVERY, Reach};
 use tokio::sync::mpsc;
 
 impl Watcher {
-    /// Sends a sighting of the present state.
+    /// Sends a sighting of a member that is down.
     pub(super) fn report(&mut self, at: Moment) {
+        self.reported_at = at;
         self.send(self.sighting(at));
     }
 

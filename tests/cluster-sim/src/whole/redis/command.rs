@@ -238,6 +238,10 @@ impl Server {
                 self.acknowledged(id, offset.parse().unwrap_or(0));
                 return CommandResult::Silent;
             }
+            ("getack", [_]) => {
+                self.acknowledge();
+                return CommandResult::Silent;
+            }
             ("listening-port", [port]) => client.announced.1 = port.parse().unwrap_or(0),
             ("ip-address", [host]) => (*host).clone_into(&mut client.announced.0),
             _ => {}
