@@ -172,14 +172,16 @@ fn assigned_by(config: &mut ClientConfig, topic: &str) -> BaseConsumer {
     consumer
 }
 
-/// Adds the next record to `records`, if one comes soon. Returns the partition whose end it has reached instead.
-fn read(consumer: &BaseConsumer, records: &mut Records) -> Option<i32> {
+/// Adds the next record to `records`, if one comes soon. Returns a partition of which it has read all that was
+/// written until `until_ms`.
+fn read(consumer: &BaseConsumer, records: &mut Records, until_ms: u64) -> Option<i32> {
     match consumer.poll(Duration::from_secs(1))? {
         Ok(record) => {
             let value = String::from_utf8_lossy(record.payload().unwrap_or_default()).into_owned();
             let before = records.insert((record.partition(), record.offset()), value);
             assert_eq!(before, None, "it was read twice");
-            None
+            // librdkafka reports an end only after an empty fetch, which never comes while a producer writes.
+            (record.timestamp().to_millis()? > until_ms as i64).then_some(record.partition())
         }
         Err(KafkaError::PartitionEOF(partition)) => Some(partition),
         Err(_) => None,
@@ -198,9 +200,10 @@ async fn read_all(bootstrap: &str, topic: &str) -> Records {
 
 fn read_to_the_end(consumer: &BaseConsumer) -> Records {
     let (started, mut records, mut ended) = (Instant::now(), Records::new(), BTreeSet::new());
+    let until_ms = now_ms();
     while ended.len() < PARTITIONS as usize {
-        assert!(started.elapsed() < PATIENCE, "the topic cannot be read to its end");
-        ended.extend(read(consumer, &mut records));
+        assert!(started.elapsed() < PATIENCE, "only {ended:?} have ended, after {} records", records.len());
+        ended.extend(read(consumer, &mut records, until_ms));
     }
     records
 }

@@ -115,9 +115,9 @@ async fn a_commit_waits_for_its_records_and_offsets_and_an_open_transaction_is_n
     let reader = assigned_by(client(&gates).set("isolation.level", "read_uncommitted"), TOPIC);
     let (started, mut seen) = (Instant::now(), Records::new());
     while seen.len() < 60 && started.elapsed() < PATIENCE {
-        block_in_place(|| read(&reader, &mut seen));
+        block_in_place(|| read(&reader, &mut seen, now_ms()));
     }
-    read(&reader, &mut seen);
+    read(&reader, &mut seen, now_ms());
     assert_eq!(seen, records(&d.west, TOPIC).await);
     assert!(!behind.is_finished());
     next.abort_transaction(PATIENCE).unwrap();
