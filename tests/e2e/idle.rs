@@ -6,20 +6,12 @@ use primacy_testbed::{Deployment, wait_for};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-/// How often a member has executed a command.
-async fn calls(d: &Deployment, member: &str, command: &str) -> anyhow::Result<u64> {
-    let mut connection = d.group.member(member)?.connection().await?;
-    let stats: String = redis::cmd("INFO").arg("commandstats").query_async(&mut connection).await?;
-    let calls =
-        stats.split_once(&format!("cmdstat_{command}:calls=")).and_then(|(_, rest)| rest.split(',').next());
-    Ok(calls.unwrap_or("0").parse()?)
-}
-
 /// How often a member executes a command in a second.
 pub(crate) async fn rate(d: &Deployment, member: &str, command: &str) -> anyhow::Result<f64> {
-    let (before, began) = (calls(d, member, command).await?, Instant::now());
+    let server = d.group.member(member)?;
+    let (before, began) = (server.command_count(command, "calls").await?, Instant::now());
     tokio::time::sleep(Duration::from_secs(2)).await;
-    Ok((calls(d, member, command).await? - before) as f64 / began.elapsed().as_secs_f64())
+    Ok((server.command_count(command, "calls").await? - before) as f64 / began.elapsed().as_secs_f64())
 }
 
 /// Waits until the three nodes together probe a standby fewer than ten times a second. At the full pace each of

@@ -194,11 +194,7 @@ async fn a_gate_ends_tls_and_a_tail_is_rescued_over_tls() {
     assert_eq!(servers.through_gate(3, "LLEN jobs", false).await, "");
     wait_for("a read of the standby", PATIENCE, async || {
         assert_eq!(servers.through_gate(3, "LLEN jobs", true).await, "1\n");
-        let stats: String = redis::cmd("INFO")
-            .arg("commandstats")
-            .query_async(&mut servers.members[2].connection().await?)
-            .await?;
-        ensure!(stats.contains("cmdstat_llen"));
+        ensure!(servers.members[2].command_count("llen", "calls").await? > 0);
         Ok(())
     })
     .await

@@ -9,19 +9,12 @@ async fn tell(server: &RedisServer, command: &str) -> String {
     crate::witness::parts::tell(server, &command.split(' ').collect::<Vec<_>>()).await.unwrap()
 }
 
-/// A field of the server's statistics of `REPLCONF`.
-async fn replconf(server: &RedisServer, field: &str) -> u64 {
-    let stats = tell(server, "INFO commandstats").await;
-    let line = stats.lines().find_map(|line| line.strip_prefix("cmdstat_replconf:")).unwrap_or_default();
-    line.split(',').find_map(|part| part.strip_prefix(field)).map_or(0, |count| count.parse().unwrap())
-}
-
 /// Writes until the primary has more acknowledgements than the standby's timer can have sent.
 async fn acks_are_frequent(primary: &RedisServer) {
-    let (start, before) = (Instant::now(), replconf(primary, "calls=").await);
+    let (start, before) = (Instant::now(), primary.command_count("replconf", "calls").await.unwrap());
     wait_for("more than one acknowledgement a second", 2 * DEADLINE, async || {
         tell(primary, "INCR counter").await;
-        let acks = replconf(primary, "calls=").await - before;
+        let acks = primary.command_count("replconf", "calls").await.unwrap() - before;
         ensure!(acks > start.elapsed().as_secs() + 3, "{acks} in {:?}", start.elapsed());
         Ok(())
     })
@@ -64,5 +57,5 @@ async fn a_refusal_or_a_vouch_ends_the_requests_for_acknowledgements() {
     acks_are_frequent(&a).await;
     tell(&b, "ACL SETUSER default -replconf").await;
     requests_end(&a, &b, "INCR counter").await;
-    assert_eq!(replconf(&b, "rejected_calls=").await, 1);
+    assert_eq!(b.command_count("replconf", "rejected_calls").await.unwrap(), 1);
 }

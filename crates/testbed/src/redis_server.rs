@@ -179,6 +179,15 @@ impl RedisServer {
         self.info().await?.remove(field).ok_or_else(|| anyhow!("{} has no field {field} in INFO", self.name))
     }
 
+    /// A counter of a command in `INFO commandstats`, such as `calls`. It is 0 for a command that never came.
+    pub async fn command_count(&self, command: &str, counter: &str) -> Result<u64> {
+        let text: String =
+            redis::cmd("INFO").arg("commandstats").query_async(&mut self.connection().await?).await?;
+        let Some(line) = info_fields(&text).remove(&format!("cmdstat_{command}")) else { return Ok(0) };
+        let count = line.split(',').find_map(|part| part.strip_prefix(counter)?.strip_prefix('='));
+        Ok(count.with_context(|| format!("{line} has no {counter}"))?.parse()?)
+    }
+
     /// Its place in the replication stream.
     pub async fn replication(&self) -> Result<Replication> {
         let info = self.info().await?;
