@@ -18,6 +18,8 @@ use std::time::Duration;
 const NAME: &str = "primacy-acks";
 const EVERY: Duration = Duration::from_millis(500);
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+/// After a refused login. A reload may bring the right password.
+const LOGIN_AGAIN_WITHIN: Duration = Duration::from_secs(10);
 /// A shorter burst, such as the mark of a new primary, is not worth a connection.
 const WRITTEN_FOR_MIN: Duration = Duration::from_secs(2);
 
@@ -49,7 +51,8 @@ async fn request_acks(link: Arc<Link>, group: GroupName) {
     let request =
         PackedCommands::with_one_reply(redis::pipe().cmd("REPLCONF").arg("GETACK").arg("*").cmd("PING"));
     loop {
-        if let Ok(session) = log_in(link.address(), &link.access(), NAME, ANSWER_WITHIN).await {
+        let session = log_in(link.address(), &link.access(), NAME, ANSWER_WITHIN).await;
+        if let Ok(session) = &session {
             while let Ok(Ok(replies)) = timeout(ANSWER_WITHIN, session.send(request.clone())).await {
                 if let [Value::ServerError(error)] = &replies[..] {
                     tracing::debug!(%group, address = %link.address(), ?error, "the standby refuses to acknowledge");
@@ -58,6 +61,7 @@ async fn request_acks(link: Arc<Link>, group: GroupName) {
                 sleep_until(next_tick(&group, now(), EVERY)).await;
             }
         }
-        sleep_until(next_tick(&group, now(), EVERY)).await;
+        let is_refused = session.is_err_and(|error| error.access().is_some());
+        sleep_until(next_tick(&group, now(), if is_refused { LOGIN_AGAIN_WITHIN } else { EVERY })).await;
     }
 }
