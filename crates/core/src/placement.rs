@@ -16,8 +16,9 @@
 //!
 //! An evacuated site may be switched off at any moment. So the leader leaves it in any case, and never moves there for a better place.
 
-use crate::detect::{Health, verdict};
+use crate::detect::{Health, known_since, verdict};
 use crate::view::{Observation, View};
+use crate::vouch::FULL_PACE_GROUPS;
 use crate::{BlockReason, Group, GroupName, MemberName, Moment, NodeId, Phase, SiteName, State};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -39,7 +40,8 @@ pub fn better_leader(state: &State, view: &View, now: Moment) -> Option<NodeId> 
     }
     let site = view.nodes.get(&view.me)?;
     let elsewhere = view.nodes.values().filter(|at| *at != site).count();
-    let stays = elsewhere * 2 <= view.nodes.len() && !view.is_evacuated(site);
+    let is_in_every_majority = elsewhere * 2 <= view.nodes.len();
+    let stays = !view.is_evacuated(site) && (is_in_every_majority || many_have_moved(state, view, now));
     // A run would wait for the leases of this leader.
     if stays || state.admin.journal.progress.run.is_some() {
         return None;
@@ -52,6 +54,15 @@ pub fn better_leader(state: &State, view: &View, now: Moment) -> Option<NodeId> 
     let better = better.filter(|((is_evacuated, ..), id)| !is_evacuated && !view.leaving.contains(id));
     let (_, best) = better.filter(|(_, id)| view.is_heard(*id, now) && sees_as_much(view, *id)).min()?;
     state.groups.values().all(|group| is_calm(group, view, now)).then_some(best)
+}
+
+/// Whether many groups have just changed their primary. Nodes and clients are then still catching up with this
+/// leader, although every transition has ended. No client waits for the first primary of a group.
+fn many_have_moved(state: &State, view: &View, now: Moment) -> bool {
+    let has_moved = |group: &&Group| {
+        now < known_since(group, view).after(STAYS) && group.history.iter().any(|ended| ended.from.is_some())
+    };
+    state.groups.values().filter(has_moved).count() > FULL_PACE_GROUPS
 }
 
 /// A node that can act where this leader cannot. The leader misses a member that it has to open or to fence,

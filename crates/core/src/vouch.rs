@@ -19,6 +19,8 @@ use std::time::Duration;
 pub const SEND_EVERY: Duration = PROBE_EVERY;
 /// How often a node probes a Redis member while it relies on vouches.
 pub const PATH_EVERY: Duration = Duration::from_secs(5);
+/// So many groups can be probed at the full pace without overloading a node.
+pub const FULL_PACE_GROUPS: usize = 30;
 /// How long after a probe its vouch may arrive. That covers [`SEND_EVERY`] and a round trip between sites.
 const ARRIVES_WITHIN: Duration = Duration::from_millis(300);
 /// A shorter `down_after` has no room for a late vouch and then an unanswered probe.
@@ -61,8 +63,6 @@ pub struct Grace {
 }
 
 impl Grace {
-    /// The probes of so many groups overload no node.
-    const GROUPS_FEW: usize = 30;
     const LAG_MIN: Duration = Duration::from_millis(50);
     /// How often a probe and its vouch wait for a CPU on their way.
     const WAITS: u32 = 8;
@@ -71,7 +71,7 @@ impl Grace {
 
     /// Takes in how late a timer was at a node with so many groups. Returns the grace from now on.
     pub fn after_lag(&mut self, lag: Duration, groups: usize, now: Moment) -> Duration {
-        let counts = lag >= Self::LAG_MIN && groups > Self::GROUPS_FEW;
+        let counts = lag >= Self::LAG_MIN && groups > FULL_PACE_GROUPS;
         let length = if counts { (lag * Self::WAITS).min(Self::LENGTH_MAX) } else { Duration::ZERO };
         if length >= self.length || now >= self.until {
             *self = Grace { length, until: now.after(Self::KEPT) };

@@ -1,11 +1,13 @@
 //! Where the leader moves, and when it stays.
 
 use crate::common;
+use crate::rules::scene;
 use primacy_core::placement::{STAYS, better_leader};
 use primacy_core::view::{MemberRole, MemberStatus, Observation, Reach, View};
+use primacy_core::vouch::FULL_PACE_GROUPS;
 use primacy_core::{
-    Block, BlockReason, Epoch, FenceQuorum, Group, GroupKind, GroupName, Lineage, MemberName, MemberSpec,
-    Moment, NodeId, Position, Primary, Probe, Revision, SiteName, State, WallTime,
+    Block, BlockReason, Cause, Epoch, FenceQuorum, Group, GroupKind, GroupName, Lineage, MemberName,
+    MemberSpec, Moment, NodeId, Phase, Position, Primary, Probe, Revision, SiteName, State, WallTime,
 };
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -228,6 +230,24 @@ fn a_leader_moves_only_to_a_node_that_reaches_each_member() -> Result {
     };
     assert_eq!(sees_north(3, false), Some(NodeId(2)), "west is cut off from north");
     assert_eq!(sees_north(1, false), Some(NodeId(3)), "no other node sees more");
+    Ok(())
+}
+
+#[test]
+fn a_leader_stays_for_a_while_after_many_failovers() -> Result {
+    let (mut state, mut view) = (State::default(), view()?);
+    let failover = scene::redis().in_phase(Phase::Settle, Cause::Death).clone();
+    for n in 0..=FULL_PACE_GROUPS {
+        let name = add(&mut state, &mut view, &format!("g{n}"), &[("east", 90), ("west", 100)])?;
+        view.primary_since.insert(name.clone(), NOW);
+        assert_eq!(better_leader(&state, &view, NOW), Some(NodeId(3)), "{n} failovers and a first primary");
+        state.groups.get_mut(&name).ok_or("it was just added")?.history.push_back(failover.clone());
+    }
+    assert_eq!(better_leader(&state, &view, NOW), None);
+    let evacuated = View { evacuated: ["east".to_owned()].into(), ..view.clone() };
+    assert_eq!(better_leader(&state, &evacuated, NOW), Some(NodeId(3)), "its site may be switched off");
+    view.primary_since.insert(GroupName::new("g0")?, NOW.before(STAYS));
+    assert_eq!(better_leader(&state, &view, NOW), Some(NodeId(3)));
     Ok(())
 }
 

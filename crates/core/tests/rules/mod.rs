@@ -22,7 +22,7 @@ mod outlook;
 mod refound;
 mod repeated;
 mod restart;
-mod scene;
+pub(crate) mod scene;
 mod sync_standby;
 mod tail;
 mod transitions;

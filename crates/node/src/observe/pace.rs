@@ -5,6 +5,7 @@
 //! an idle group is probed seldom, and every event brings the full pace back for a while.
 
 use primacy_core::view::{IDLE_EVERY, PROBE_EVERY};
+use primacy_core::vouch::FULL_PACE_GROUPS;
 use primacy_core::{Durability, Group, MemberName, Moment};
 use primacy_redis::Writes;
 use std::time::Duration;
@@ -14,8 +15,6 @@ const IDLE_AFTER: Duration = Duration::from_secs(5);
 /// How often the primary of an idle group is probed at least, and how often within `down_after`.
 const PRIMARY_EVERY: Duration = Duration::from_millis(500);
 const PROBES_IN_DOWN_AFTER: u32 = 4;
-/// So many groups can be probed at the full pace. With more of them the intervals grow in proportion.
-pub(super) const FULL_PACE_GROUPS: usize = 30;
 
 /// What the pace of one group depends on.
 #[derive(Default)]
@@ -88,7 +87,7 @@ impl Pace {
         (self.down_after / PROBES_IN_DOWN_AFTER).min(PRIMARY_EVERY).saturating_sub(PROBE_EVERY)
     }
 
-    /// The pause between two probes of a member, while `active` groups are not idle.
+    /// The pause between two probes of a member, while `active` groups are not idle. It grows with them.
     pub(super) fn pause(&self, member: &MemberName, active: usize, at: Moment) -> Duration {
         let slowest = match self.is_primary(member) {
             _ if self.holds_for_site => PROBE_EVERY,
