@@ -77,7 +77,7 @@ fn reads(consumer: &BaseConsumer, so_far: &mut Records, wanted: &[Seen]) {
     for seen in wanted {
         while so_far.get(&(seen.partition, seen.offset)) != Some(&seen.value) {
             assert!(started.elapsed() < PATIENCE, "librdkafka has not read {seen:?}");
-            read(consumer, so_far);
+            read(consumer, so_far, now_ms());
         }
     }
 }
