@@ -181,7 +181,7 @@ fn read(consumer: &BaseConsumer, records: &mut Records, until_ms: u64) -> Option
             let before = records.insert((record.partition(), record.offset()), value);
             assert_eq!(before, None, "it was read twice");
             // librdkafka reports an end only after an empty fetch, which never comes while a producer writes.
-            (record.timestamp().to_millis()? > until_ms as i64).then_some(record.partition())
+            (record.timestamp().to_millis()? > until_ms.cast_signed()).then_some(record.partition())
         }
         Err(KafkaError::PartitionEOF(partition)) => Some(partition),
         Err(_) => None,
