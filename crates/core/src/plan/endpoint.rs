@@ -103,7 +103,7 @@ fn fail_over(c: &Context<'_>, primary: &Primary) -> Option<(&'static str, Comman
                 block(c, BlockReason::ManualFailover { member: primary.member.clone() })
             } else if let Some(best) = detect::candidates(c.group, c.view, c.now).first() {
                 if repeated::must_wait(c) {
-                    return None;
+                    return Some((RULE, unblock(c)?));
                 }
                 let origin = Origin::by_rule(Cause::Silence);
                 let intent = start(c, Some(primary), best.member, origin);

@@ -123,7 +123,7 @@ fn watch(c: &Context<'_>, primary: &Primary) -> Option<(&'static str, Command)> 
         Health::Suspected | Health::Unseen => None,
         Health::Up | Health::Silent | Health::Busy | Health::Dead | Health::Restarted | Health::Demoted => {
             match fail_over(c, primary) {
-                Ok(_) if repeated::must_wait(c) => None,
+                Ok(_) if repeated::must_wait(c) => unblock(c),
                 Ok(start) => return Some(("fail_over", Command::StartTransition(Box::new(start)))),
                 Err(why) => {
                     c.wait(why, verdict.since.unwrap_or(c.now), None);

@@ -3,7 +3,7 @@
 use crate::common;
 use crate::rules::scene::{NOW, Scene, WALL, ago, of, redis};
 use primacy_core::plan::failover_pause;
-use primacy_core::{Cause, Command, GroupKind, Phase, TransitionOutcome};
+use primacy_core::{Block, BlockReason, Cause, Command, GroupKind, Phase, TransitionOutcome};
 use std::time::Duration;
 
 /// Gives the group a history of these causes, `apart_s` seconds apart. Its primary has served for `served_ms`.
@@ -53,6 +53,17 @@ fn a_dead_primary_is_replaced_when_the_pause_is_over() {
         assert_eq!(wait.reason, "the group has failed over 4 times in a row, so the next failover pauses");
         assert_eq!(wait.until, Some(NOW.after(Duration::from_millis(1))));
         assert_eq!(served_for(4_000).rule, "fail_over");
+    }
+}
+
+#[test]
+fn a_block_ends_when_only_the_pause_delays_the_failover() {
+    for kind in [common::redis(), GroupKind::Endpoint] {
+        let mut scene = after(of(kind), &[Cause::Death; 4], 10, 2_000);
+        scene.dead("east", ago(1_100));
+        let reason = BlockReason::NoCandidate { detail: "north does not answer".to_owned() };
+        scene.group.blocked = Some(Block { reason, since: WALL });
+        assert!(matches!(scene.proposed(), Command::Unblock { .. }));
     }
 }
 

@@ -29,6 +29,7 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
         Decision::Start(start) => Some(Command::StartTransition(start)),
         Decision::Block(reason) => block(c, reason),
         Decision::Healthy => say_who_keeps_it_shut(c),
+        Decision::Pause => unblock(c),
         Decision::Wait => None,
     };
     step.map(|command| Step { rule: RULE, kind: StepKind::Propose(command) }).into_iter().collect()
@@ -61,6 +62,8 @@ enum Decision {
     Block(BlockReason),
     /// The primary answers as it should.
     Healthy,
+    /// The failover starts after a pause, and needs no operator.
+    Pause,
     /// Nothing is certain yet.
     Wait,
 }
@@ -131,7 +134,7 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
     // A silent primary is fenced first and the transition pauses then, so that the pause adds nothing to the loss.
     let is_waited_out = verdict.health == Health::Silent && proof.is_none();
     if !is_waited_out && repeated::must_wait(c) {
-        return Decision::Wait;
+        return Decision::Pause;
     }
     let origin = Origin::by_rule(cause);
     Decision::Start(Box::new(start(c, primary, best, verdict, proof, estimate, origin)))
