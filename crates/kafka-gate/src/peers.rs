@@ -216,6 +216,17 @@ impl CoordinatorQuestions {
     }
 }
 
+/// Whether this is the request in which the Java client names itself. The cursor is before the frame, and stays there.
+pub(crate) async fn is_from_java<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
+    request: &Request,
+    pipe: &mut Pipe<R, W>,
+) -> io::Result<bool> {
+    // The first byte is the length of the field.
+    const SOFTWARE: &[u8] = b"\x12apache-kafka-java";
+    Ok(request.key == ApiKey::ApiVersions
+        && pipe.peek_some(usize::MAX).await?.windows(SOFTWARE.len()).any(|field| field == SOFTWARE))
+}
+
 /// Whether a client must stay at this gate. The canary reports on the gate of its own node.
 pub(crate) fn stays(client_id: &str) -> bool {
     matches!(client_id, "primacy-canary" | "primacy-replay")

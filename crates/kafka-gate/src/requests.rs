@@ -35,7 +35,7 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
 ) -> io::Result<()> {
     let connected_at = now();
     let mut bare_tokens = 0;
-    let peer_port =
+    let mut peer_port =
         connection.port.and_then(|port| connection.session.gate.peers.lock().peer_port(port)).map(Arc::new);
     let mut questions = CoordinatorQuestions::default();
     while pipe.begin().await? {
@@ -55,6 +55,11 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         } else {
             let mut request = header(pipe.peek().await?)?;
             request.peer = connection.peer();
+            if peer_port.is_some() && peers::is_from_java(&request, &mut pipe).await? {
+                // Java asks a listed port that it is connected to before any other gate. If this gate falls silent,
+                // that costs it further timeouts, and its records expire.
+                peer_port = None;
+            }
             request.peer_port.clone_from(&peer_port);
             request.reset = questions.reset(&request, &mut pipe).await?;
             let is_answered =
@@ -86,7 +91,7 @@ pub(crate) struct Request {
     pub(crate) peer: Option<Arc<GateAddresses>>,
     /// Whether the client must not learn of other gates.
     pub(crate) stays: bool,
-    /// The peer port that it came to.
+    /// The peer port that it came to, if that must stay among the brokers of its client.
     pub(crate) peer_port: Option<Arc<MetadataResponseBroker>>,
     pub(crate) reset: Option<CoordinatorReset>,
     /// Whether it asks for the producer of a transactional id.

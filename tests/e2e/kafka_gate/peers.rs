@@ -2,9 +2,9 @@
 
 use super::*;
 
-/// The addresses of the brokers that a client of `bootstrap` learns, by id: the real one first.
-fn brokers(bootstrap: &str, client_id: &str) -> anyhow::Result<Vec<String>> {
-    let asking: BaseConsumer = client(bootstrap).set("client.id", client_id).create()?;
+/// The addresses of the brokers that a client learns, by id: the real one first.
+fn brokers(config: &ClientConfig) -> anyhow::Result<Vec<String>> {
+    let asking: BaseConsumer = config.create()?;
     let metadata = asking.fetch_metadata(Some(TOPIC), PATIENCE)?;
     let by_id = metadata.brokers().iter().map(|b| (b.id(), format!("{}:{}", b.host(), b.port())));
     Ok(by_id.collect::<BTreeMap<_, _>>().into_values().collect())
@@ -13,10 +13,10 @@ fn brokers(bootstrap: &str, client_id: &str) -> anyhow::Result<Vec<String>> {
 /// Waits until a gate announces both others, and these send its clients back to it.
 pub(super) async fn announced_by(gate: &str) {
     wait_for("the gates to announce each other", PATIENCE, async || {
-        let (all, own) = (brokers(gate, "shop")?, brokers(gate, "primacy-canary")?);
+        let (all, own) = (brokers(&client(gate))?, brokers(client(gate).set("client.id", "primacy-canary"))?);
         ensure!(all.len() == 3 && own == all[..1], "{all:?}, and for the canary {own:?}");
         for peer in &all[1..] {
-            ensure!(brokers(peer, "shop")? == all, "{peer} keeps the clients");
+            ensure!(brokers(&client(peer))? == all, "{peer} keeps the clients");
         }
         Ok(())
     })
@@ -54,7 +54,17 @@ async fn a_client_of_one_gate_is_sent_back_to_it_and_moves_when_it_is_lost() {
     })
     .await
     .unwrap();
+    let peer_port = brokers(&client(&gate)).unwrap().pop().unwrap();
     d.nodes.node(2).unwrap().kill().unwrap();
     send_all(&producer, TOPIC, "after", 9).await;
     transaction(&billing, TOPIC, "second", 9, true).await;
+
+    wait_for("the peer port to be no broker for Java", PATIENCE, async || {
+        let listed = brokers(client(&peer_port).set("client.software.name", "apache-kafka-java"))?;
+        ensure!(listed.len() == 2 && !listed.contains(&peer_port), "{listed:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    assert!(brokers(&client(&peer_port)).unwrap().contains(&peer_port));
 }
