@@ -74,6 +74,13 @@ class Hosts(unittest.TestCase):
         on("east", "zcat /usr/share/man/man1/primacy-serve.1.gz | grep -q SIGHUP; east/setup")
         writer = self.writer()
 
+        # The watchdog restarts only the node that is frozen.
+        east, north = pid("east"), pid("north")
+        on("north", "systemctl kill --signal STOP primacy")
+        wait_for("the watchdog", lambda: pid("north") != north, 30)
+        whole(primacy)
+        self.assertEqual(pid("east"), east)
+
         on("east", "systemctl restart primacy")
         whole(primacy)
         on("east", "systemctl restart redis-server")
@@ -110,7 +117,7 @@ class Hosts(unittest.TestCase):
         on("east", f"dpkg -i {DEB.name}; cmp good.toml /etc/primacy/node.toml")
         self.assertNotEqual(pid("east"), before)
         whole(primacy)
-        writer.finish("restarts, reloads, a lost data directory, a reboot and an upgrade")
+        writer.finish("a frozen node, restarts, reloads, a lost data directory, a reboot and an upgrade")
 
         on("east", "apt remove -y primacy; test -f /etc/primacy/node.toml -a -d /var/lib/primacy/log")
         self.assertEqual(on("east", "pgrep -x primacy", check=False).stdout, "")

@@ -11,6 +11,7 @@ use primacy_node::{Node, Reloader};
 use sd_notify::NotifyState;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
+use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Runs a node
@@ -99,7 +100,7 @@ async fn serve(args: &ServeArgs, config: &NodeConfig, hang_up: Signal) -> Result
     let mut stop_again = Stop::listen()?;
     let beside = async move {
         let groups = groups_file::follow(config, reloader.problems());
-        tokio::join!(reload(args, reloader, hang_up), groups, rejoin::join(config));
+        tokio::join!(reload(args, reloader, hang_up), groups, rejoin::join(config), feed_watchdog());
         std::future::pending::<()>().await;
     };
     let asked = async move {
@@ -164,6 +165,15 @@ fn log_warnings(config: &NodeConfig) {
 
 fn in_one_line(failure: &Failure) -> String {
     failure.message.lines().map(str::trim).collect::<Vec<_>>().join("; ")
+}
+
+/// Keeps systemd from restarting this process, if its unit has `WatchdogSec`.
+async fn feed_watchdog() {
+    let mut limit_us = 0;
+    while sd_notify::watchdog_enabled(false, &mut limit_us) {
+        notify(NotifyState::Watchdog);
+        tokio::time::sleep(Duration::from_micros(limit_us / 4)).await;
+    }
 }
 
 /// Tells systemd, if it has started this process.
