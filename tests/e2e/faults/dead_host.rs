@@ -152,6 +152,8 @@ async fn a_size_that_would_block_is_named_beforehand_and_the_remedy_works() {
     let _writer = bulk(&d, "east-a", 300_000).await;
     let outlook = outlook_is(&d, "a warning", |o| o["would_block"].to_string().contains("up to")).await;
     assert!(outlook["forecasts"][2]["ms"].is_null(), "{outlook}");
+    let outlook = outlook_is(&d, "no time for a frozen process", |o| o["forecasts"][1]["ms"].is_null()).await;
+    assert!(outlook["forecasts"][0]["ms"].is_number(), "{outlook}");
     assert!(d.apply().await.unwrap().stdout.contains("max_loss is 1 MiB; set max_loss = \"auto\""));
     wait_for("the metric", PATIENCE, async || {
         let leader = d.cluster.node(d.cluster.leader().await?)?;

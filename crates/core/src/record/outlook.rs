@@ -136,6 +136,14 @@ impl Outlook {
         let mut forecasts = forecast::faults(spec, standbys, &times.timings, times.rtt(), loses_leader);
         let would_block =
             check::lost_host(group, view, forecast::election(&times.timings, loses_leader), now);
+        // A silent process blocks as its host does, but causes no election. Only Redis is ever certainly dead.
+        if let Some(block) =
+            would_block.as_ref().and_then(|_| check::lost_host(group, view, Duration::ZERO, now))
+        {
+            for silent in forecasts.iter_mut().skip(usize::from(spec.is_redis())) {
+                (silent.ms, silent.remedy) = (None, block.remedy.clone());
+            }
+        }
         let stops = would_block
             .as_ref()
             .map(|block| block.remedy.clone())
