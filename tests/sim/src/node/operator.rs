@@ -124,7 +124,13 @@ impl World {
                 let durability = self.dice.pick(&[Durability::Async, Durability::Local, Durability::Site]);
                 match &mut spec.kind {
                     GroupKind::Redis(redis) => redis.durability = durability,
-                    GroupKind::Kafka(kafka) => kafka.durability = durability,
+                    GroupKind::Kafka(kafka) => {
+                        kafka.durability = durability;
+                        // `max_lag = "any"` would waive what the invariants check.
+                        if durability == Durability::Site {
+                            kafka.mirror.max_lag = primacy_core::LagBudget::Auto;
+                        }
+                    }
                     GroupKind::Endpoint if durability == Durability::Async => {}
                     GroupKind::Endpoint => return false,
                 }
