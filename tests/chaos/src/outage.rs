@@ -71,6 +71,11 @@ pub(crate) async fn measure(
     }
     let window = began..Instant::now();
     let stalls = meter.stop().await?;
+    if !all_write() {
+        // Later rounds may replace the leader, and its log with it.
+        let said = world.d.cli(["--timeout", "5s", "status", GROUP]).await?;
+        record.note("status without writes", None, said.stdout + &said.stderr);
+    }
     let logs = gates.iter().map(|(site, pulse)| gate_log(world, *site, pulse));
     let logs = logs.chain([direct_log(clients, step.fault)]);
     Ok(logs.map(|log| Outage::longest(log, forecast, &window, &stalls)).collect())
