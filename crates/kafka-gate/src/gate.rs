@@ -4,7 +4,7 @@ use crate::commits::Commits;
 use crate::connection::{self, BrokerConnection};
 use crate::context::GateContext;
 use crate::fillers::FillerBudget;
-use crate::peers::GateAddresses;
+use crate::peers::{GateAddresses, PEER_LOST_AFTER};
 use crate::session::{Session, Stage};
 use crate::switchover::Switchover;
 use parking_lot::Mutex;
@@ -82,6 +82,8 @@ struct GateState {
     ended: Mutex<Vec<Weak<Session>>>,
     room: Arc<FillerBudget>,
     last: Mutex<Option<LastCluster>>,
+    /// Until then the gate ends each connection, so that its client asks another gate.
+    lost_until: watch::Sender<Moment>,
 }
 
 /// The cluster that the gate led to last.
@@ -102,6 +104,7 @@ impl KafkaGate {
             ended: Mutex::default(),
             room: Arc::default(),
             last: Mutex::default(),
+            lost_until: watch::Sender::default(),
         });
         let listeners = brokers.into_iter().enumerate().map(|(port, listener)| (Some(port), listener));
         let accepting = listeners.chain([(None, bootstrap)]).map(|(port, listener)| {
@@ -156,8 +159,8 @@ impl KafkaGate {
     }
 
     /// Tells this gate, which is on the node `me`, which gates of its group another node has now.
-    pub fn note_peers(&self, me: NodeId, node: NodeId, gates: Vec<GateAddresses>) {
-        let KafkaGateOptions { announce, ports, .. } = &*self.shared.options;
+    pub fn note_peers(&self, me: NodeId, reaches_cluster: bool, node: NodeId, gates: Vec<GateAddresses>) {
+        let KafkaGateOptions { group, announce, ports, .. } = &*self.shared.options;
         let session = self.shared.session.borrow().clone().filter(|session| session.is_open());
         let broker_ports = session.as_ref().map(|session| {
             session.learn_brokers_early();
@@ -174,11 +177,25 @@ impl KafkaGate {
             node: me,
             host: announce.clone(),
             ports: ports.clone(),
-            is_open: session.is_some(),
+            is_open: session.is_some() && reaches_cluster,
             broker_ports: broker_ports.unwrap_or_default(),
             peer_ports: BTreeMap::new(),
         };
-        self.shared.context.peers.lock().note(own, node, gates, now());
+        let (mut peers, at) = (self.shared.context.peers.lock(), now());
+        peers.note(own, node, gates, at);
+        let is_lost = peers.is_own_lost(at);
+        self.shared.lost_until.send_if_modified(|until| {
+            if is_lost && *until <= at {
+                tracing::warn!(
+                    group,
+                    reaches_cluster,
+                    "the Kafka gate cannot serve, and leaves its clients to other gates"
+                );
+            }
+            // It expires, because a reload may end these calls.
+            *until = if is_lost { at.after(PEER_LOST_AFTER) } else { at };
+            is_lost
+        });
     }
 
     /// What other gates need to announce this one, as of the last [`KafkaGate::note_peers`].
@@ -258,7 +275,12 @@ impl GateState {
 
     /// Ends by itself: without a broker after [`CONNECTS_MAX`], else with the session at the latest.
     async fn serve(self: Arc<Self>, client: TcpStream, port: Option<usize>, _slot: ConnectionSlot) {
-        let (session, broker) = match timeout(CONNECTS_MAX, self.connect(port)).await {
+        let connected = tokio::select! {
+            biased;
+            () = self.is_lost() => Ok(None),
+            connected = timeout(CONNECTS_MAX, self.connect(port)) => connected,
+        };
+        let (session, broker) = match connected {
             Ok(Some(connected)) => connected,
             Ok(None) => return add(&self.counters.refused, 1),
             Err(_) => return add(&self.counters.unreachable, 1),
@@ -267,8 +289,15 @@ impl GateState {
         tokio::select! {
             biased;
             () = session.is_over() => add(&self.counters.cut, 1),
+            () = self.is_lost() => add(&self.counters.cut, 1),
             () = connection::serve(client, broker, port, &session) => {}
         }
+    }
+
+    /// Returns when this gate counts as lost.
+    async fn is_lost(&self) {
+        // The gate itself holds the sender.
+        let _ = self.lost_until.subscribe().wait_for(|until| now() < *until).await;
     }
 
     /// Connects to a broker of the active cluster, also if that changes meanwhile. None if the gate stays closed.

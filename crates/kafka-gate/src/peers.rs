@@ -26,7 +26,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// A gate counts as lost when its node has not answered for so long, or when it has been closed for so long while
-/// this one was open.
+/// another one was open.
 pub const PEER_LOST_AFTER: Duration = Duration::from_secs(3);
 
 /// The broker ids of peer ports begin here. The Java client takes those from 2^30 on for its coordinators.
@@ -41,7 +41,7 @@ pub struct GateAddresses {
     pub host: String,
     /// Its ports for brokers and peers.
     pub ports: RangeInclusive<u16>,
-    /// Whether it has a lease.
+    /// Whether it has a lease, and its node reaches the active cluster.
     pub is_open: bool,
     /// The port of each broker that it knows.
     pub broker_ports: BTreeMap<i32, u16>,
@@ -78,6 +78,8 @@ pub(crate) struct Peers {
     own: Option<Arc<GateAddresses>>,
     /// Each other gate, and when it was last open or this one closed.
     others: Vec<(Arc<GateAddresses>, Moment)>,
+    /// Since when this gate has been closed while another one was open.
+    closed_alone_since: Option<Moment>,
     /// The ports that brokers of any cluster have had. Clients may still know them as such.
     of_brokers: BTreeSet<u16>,
     /// The ports that other gates have had.
@@ -103,6 +105,8 @@ impl Peers {
             let served_at = known.filter(|_| own.is_open && !gate.is_open).map_or(now, |(_, at)| *at);
             self.others.push((Arc::new(gate), served_at));
         }
+        let is_closed_alone = !own.is_open && self.living(now).any(|gate| gate.is_open);
+        self.closed_alone_since = is_closed_alone.then(|| self.closed_alone_since.unwrap_or(now));
         self.of_brokers.extend(own.broker_ports.values());
         own.peer_ports = self.own.as_ref().map(|before| before.peer_ports.clone()).unwrap_or_default();
         own.peer_ports.retain(|name, port| {
@@ -121,6 +125,11 @@ impl Peers {
         }
         self.of_gates.extend(own.peer_ports.values());
         self.own = Some(Arc::new(own));
+    }
+
+    /// Whether the other gates keep the clients of this one.
+    pub(crate) fn is_own_lost(&self, now: Moment) -> bool {
+        self.closed_alone_since.is_some_and(|since| now.since(since) >= PEER_LOST_AFTER)
     }
 
     /// A port as a broker, if only the clients of other gates were told of it. Ports count from zero.
@@ -273,6 +282,21 @@ mod tests {
         assert!(sends_back(10, false, Some(false)), "a failover closes all gates");
         assert!(sends_back(12, true, Some(false)) && !sends_back(13, true, Some(false)));
         assert!(sends_back(14, true, Some(true)) && !sends_back(14, true, None));
+    }
+
+    #[test]
+    fn a_gate_gives_its_clients_up_only_while_another_one_is_open() {
+        let mut peers = Peers::default();
+        let mut is_lost = |second: u64, is_open: bool, other: GateAddresses| {
+            let now = Moment(second * 1_000_000);
+            peers.note(gate(2, is_open, &[]), other.node, vec![other], now);
+            peers.is_own_lost(now)
+        };
+        let (open, closed) = (|| gate(1, true, &[]), || gate(3, false, &[]));
+        assert!(!is_lost(0, false, open()));
+        assert!(!is_lost(3, false, closed()), "the open gate has fallen silent with the active cluster");
+        assert!(!is_lost(10, false, open()) && !is_lost(12, false, open()));
+        assert!(is_lost(13, false, open()) && !is_lost(13, true, open()));
     }
 
     #[test]

@@ -1,10 +1,13 @@
 //! Gates announce each other.
 
 use super::*;
+use primacy_wan::{Wan, WanOptions};
+use std::io::{Read, Write};
+use std::net::TcpStream;
 
-/// The addresses of the brokers that a client learns, by id: the real one first.
-fn brokers(config: &ClientConfig) -> anyhow::Result<Vec<String>> {
-    let asking: BaseConsumer = config.create()?;
+/// The addresses of the brokers that a client of `bootstrap` learns, by id: the real one first.
+fn brokers(bootstrap: &str, client_id: &str) -> anyhow::Result<Vec<String>> {
+    let asking: BaseConsumer = client(bootstrap).set("client.id", client_id).create()?;
     let metadata = asking.fetch_metadata(Some(TOPIC), PATIENCE)?;
     let by_id = metadata.brokers().iter().map(|b| (b.id(), format!("{}:{}", b.host(), b.port())));
     Ok(by_id.collect::<BTreeMap<_, _>>().into_values().collect())
@@ -13,10 +16,10 @@ fn brokers(config: &ClientConfig) -> anyhow::Result<Vec<String>> {
 /// Waits until a gate announces both others, and these send its clients back to it.
 pub(super) async fn announced_by(gate: &str) {
     wait_for("the gates to announce each other", PATIENCE, async || {
-        let (all, own) = (brokers(&client(gate))?, brokers(client(gate).set("client.id", "primacy-canary"))?);
+        let (all, own) = (brokers(gate, "shop")?, brokers(gate, "primacy-canary")?);
         ensure!(all.len() == 3 && own == all[..1], "{all:?}, and for the canary {own:?}");
         for peer in &all[1..] {
-            ensure!(brokers(&client(peer))? == all, "{peer} keeps the clients");
+            ensure!(brokers(peer, "shop")? == all, "{peer} keeps the clients");
         }
         Ok(())
     })
@@ -54,17 +57,64 @@ async fn a_client_of_one_gate_is_sent_back_to_it_and_moves_when_it_is_lost() {
     })
     .await
     .unwrap();
-    let peer_port = brokers(&client(&gate)).unwrap().pop().unwrap();
+    let peer_port = brokers(&gate, "shop").unwrap().pop().unwrap();
     d.nodes.node(2).unwrap().kill().unwrap();
     send_all(&producer, TOPIC, "after", 9).await;
     transaction(&billing, TOPIC, "second", 9, true).await;
 
     wait_for("the peer port to be no broker for Java", PATIENCE, async || {
-        let listed = brokers(client(&peer_port).set("client.software.name", "apache-kafka-java"))?;
-        ensure!(listed.len() == 2 && !listed.contains(&peer_port), "{listed:?}");
+        ensure!(!lists_itself(&peer_port, "apache-kafka-java"), "it lists itself");
         Ok(())
     })
     .await
     .unwrap();
-    assert!(brokers(&client(&peer_port)).unwrap().contains(&peer_port));
+    assert!(lists_itself(&peer_port, "librdkafka"));
+}
+
+/// Whether a port is in its own metadata. A library could ask another port.
+fn lists_itself(address: &str, software: &str) -> bool {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    let mut ask = |key: u8, version: u8, body: &[u8]| {
+        let header = [0, 0, 0, u8::try_from(10 + body.len()).unwrap(), 0, key, 0, version, 0, 0, 0, 1, 0, 0];
+        stream.write_all(&[&header, body].concat()).unwrap();
+        let mut length = [0; 4];
+        stream.read_exact(&mut length).unwrap();
+        let mut answer = vec![0; u32::from_be_bytes(length) as usize];
+        stream.read_exact(&mut answer).unwrap();
+        answer
+    };
+    let (api_versions, metadata, all_topics) = (18, 3, (-1_i32).to_be_bytes());
+    let length = u8::try_from(software.len() + 1).unwrap();
+    ask(api_versions, 3, &[&[0, length], software.as_bytes(), &[2, b'1', 0]].concat());
+    let (host, port) = address.split_once(':').unwrap();
+    let broker = [host.as_bytes(), &port.parse::<u32>().unwrap().to_be_bytes()].concat();
+    ask(metadata, 1, &all_topics).windows(broker.len()).any(|bytes| bytes == broker)
+}
+
+#[test]
+fn clients_leave_a_gate_that_alone_is_cut_off_from_the_active_cluster() {
+    Wan::run(&WanOptions::with_rtt(Duration::from_millis(20)), async |wan| {
+        let d = deployment(|options| options.place_at(wan.hosts())).await;
+        let gate = d.gates(&[2]).unwrap();
+        announced_by(&gate).await;
+        let writer = Writer::start(&gate);
+        let java = Application::start("java-4.1", d.dir.path(), (&gate, TOPIC), 5).unwrap();
+        java.goes_on(PATIENCE).await.unwrap();
+        writer.goes_on().await;
+
+        wan.cut("north", "east").unwrap();
+        // The answers that were under way count for the first round.
+        for _ in 0..2 {
+            java.goes_on(PATIENCE).await.unwrap();
+            writer.goes_on().await;
+        }
+        assert_eq!(java.given_up().unwrap(), 0);
+
+        wan.heal_all();
+        announced_by(&gate).await;
+        let written = [writer.stop().await, java.written().unwrap()].concat();
+        assert_eq!(missing(&written, &records(&d.east, TOPIC).await), Vec::<&Seen>::new());
+    })
+    .unwrap();
 }

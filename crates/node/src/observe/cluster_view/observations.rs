@@ -1,7 +1,7 @@
 //! This node's own observations of members, and what the leader gets of them.
 
 use super::{ClusterView, StateReader};
-use primacy_core::view::Observation;
+use primacy_core::view::{ConnectFailure, Observation, Reach};
 use primacy_core::{GroupName, MemberName, Moment};
 
 impl ClusterView {
@@ -55,6 +55,13 @@ impl ClusterView {
         seen: &Observation,
     ) {
         self.lock().own.update(&(group.clone(), member.clone()), seen.clone());
+    }
+
+    /// Whether this node's last probe of a member had no answer. A refused login is an answer.
+    pub(crate) fn misses(&self, group: &GroupName, member: &MemberName) -> bool {
+        self.lock().own.get(&(group.clone(), member.clone())).is_some_and(
+            |seen| matches!(seen.reach, Reach::Down { connect, .. } if connect != Some(ConnectFailure::Protocol)),
+        )
     }
 
     /// Forgets members that this node no longer observes.

@@ -2,7 +2,7 @@
 
 use super::entrance::Relay;
 use crate::site::SiteServices;
-use primacy_core::NodeId;
+use primacy_core::{GroupName, NodeId};
 use primacy_kafka_gate::{GateAddresses, KafkaGate, KnownProducer, PEER_LOST_AFTER};
 use primacy_runtime::{Task, interval, spawn, timeout};
 use primacy_wire::v1;
@@ -35,7 +35,8 @@ impl SiteServices {
     pub(crate) fn kafka_gates(&self) -> v1::KafkaGates {
         let mut gates = Vec::new();
         self.for_each_announced(|gate, group, tls| {
-            gates.extend(gate.addresses().map(|own| to_wire(&own, gate.producer_news(), group, tls)));
+            gates
+                .extend(gate.addresses().map(|own| to_wire(&own, gate.producer_news(), group.as_str(), tls)));
         });
         v1::KafkaGates { gates }
     }
@@ -49,16 +50,23 @@ impl SiteServices {
             answer.ok().and_then(Result::ok).map(|answer| answer.into_inner().gates).unwrap_or_default();
         self.for_each_announced(|gate, group, tls| {
             // A client speaks TLS to all its brokers, or to none.
-            let alike = told.iter().filter(|other| other.group == group && other.tls == tls);
+            let alike = told.iter().filter(|other| other.group == group.as_str() && other.tls == tls);
             for producer in alike.clone().flat_map(|other| &other.producers) {
                 gate.learn_producer(producer_from_wire(producer));
             }
-            gate.note_peers(self.me, node, alike.filter_map(|other| from_wire(other, node)).collect());
+            let gates = alike.filter_map(|other| from_wire(other, node)).collect();
+            gate.note_peers(self.me, self.reaches_active_cluster(group), node, gates);
         });
     }
 
+    fn reaches_active_cluster(&self, group: &GroupName) -> bool {
+        let active =
+            self.consensus.read(|state| Some(state.groups.get(group)?.primary.as_ref()?.member.clone()));
+        active.is_some_and(|member| !self.cluster_view.misses(group, &member))
+    }
+
     /// Visits each gate that takes part, with its group and whether its clients speak TLS.
-    fn for_each_announced(&self, mut visit: impl FnMut(&KafkaGate, &str, bool)) {
+    fn for_each_announced(&self, mut visit: impl FnMut(&KafkaGate, &GroupName, bool)) {
         let node = self.latest();
         for config in
             node.gates.iter().filter(|gate| gate.kafka.as_ref().is_some_and(|kafka| kafka.announce_peers))
@@ -67,7 +75,7 @@ impl SiteServices {
             if let Some(entrance) = open.find(|open| config.is_same_gate(&open.config) && !open.is_draining())
                 && let Relay::Kafka(gate) = &*entrance.relay()
             {
-                visit(gate, config.group.as_str(), config.tls.is_some());
+                visit(gate, &config.group, config.tls.is_some());
             }
         }
     }
