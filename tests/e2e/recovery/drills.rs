@@ -102,8 +102,17 @@ async fn the_record_and_the_alerts_of_a_failover_outlast_the_loss_of_all_nodes()
     let cli = d.cluster.cli();
     report_when(&cli, "the record to begin", |report| report["groups"][0]["availability"]["ratio"] == 1.0)
         .await;
-    let problems = json(&cli, "status").await.unwrap()["groups"][0]["outlook"]["problems"].to_string();
-    assert!(problems.contains("set may_kill = true") && problems.contains("set durability"), "{problems}");
+    // A new group has no forecast for a frozen primary before its fence is in force.
+    wait_for("both remedies", PATIENCE, async || {
+        let problems = json(&cli, "status").await?["groups"][0]["outlook"]["problems"].to_string();
+        ensure!(
+            problems.contains("set may_kill = true") && problems.contains("set durability"),
+            "{problems}"
+        );
+        Ok(())
+    })
+    .await
+    .unwrap();
 
     harness::at_rest(&d).await;
     harness::loss_is_known(&d).await;
