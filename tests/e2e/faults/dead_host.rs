@@ -166,6 +166,7 @@ async fn a_size_that_would_block_is_named_beforehand_and_the_remedy_works() {
 
     freeze_host(&d, "east-a");
     assert!(wait_state(&d, "blocked").await.to_string().contains("budget 1 MiB"));
+    outlook_is(&d, "no time while it is blocked", |o| o["forecasts"][0]["ms"].is_null()).await;
     let file = d.groups_toml().unwrap();
     std::fs::write(&file, d.group.toml(&[])).unwrap();
     assert!(ok(&d, &format!("apply -f {}", file.display())).await.contains("max_loss: 1 MiB -> auto"));

@@ -134,22 +134,23 @@ impl Outlook {
         let loses_leader = primary.site == times.site;
         let standbys = links.iter().filter(|link| link.processing.is_some()).count();
         let mut forecasts = forecast::faults(spec, standbys, &times.timings, times.rtt(), loses_leader);
+        if group.blocked.is_some() {
+            need_operator(&mut forecasts, "end the present block");
+        }
         let would_block =
             check::lost_host(group, view, forecast::election(&times.timings, loses_leader), now);
         // A silent process blocks as its host does, but causes no election. Only Redis is ever certainly dead.
         if let Some(block) =
             would_block.as_ref().and_then(|_| check::lost_host(group, view, Duration::ZERO, now))
         {
-            for silent in forecasts.iter_mut().skip(usize::from(spec.is_redis())) {
-                (silent.ms, silent.remedy) = (None, block.remedy.clone());
-            }
+            need_operator(forecasts.iter_mut().skip(usize::from(spec.is_redis())), &block.remedy);
         }
         let stops = would_block
             .as_ref()
             .map(|block| block.remedy.clone())
             .or_else(|| sync_standby::stops_after_failover(spec));
-        if let Some((lost_site, remedy)) = forecasts.last_mut().zip(stops) {
-            (lost_site.ms, lost_site.remedy) = (None, remedy);
+        if let Some(remedy) = stops {
+            need_operator(forecasts.last_mut(), &remedy);
         }
         let pause =
             plan::failover_pause(group, view, now).filter(|_| spec.failover == FailoverMode::Automatic);
@@ -276,6 +277,12 @@ fn late(forecast: &Forecast, rto_ms: u64) -> Option<String> {
     let problem =
         format!("rto {} would be missed: {} {takes}; {}", time(rto_ms), forecast.fault, forecast.remedy);
     forecast.ms.is_none_or(|ms| ms > rto_ms).then_some(problem)
+}
+
+fn need_operator<'a>(forecasts: impl IntoIterator<Item = &'a mut Forecast>, remedy: &str) {
+    for forecast in forecasts {
+        (forecast.ms, forecast.remedy) = (None, remedy.to_owned());
+    }
 }
 
 /// Why more is at risk now than the objective allows.
