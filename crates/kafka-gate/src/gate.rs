@@ -186,11 +186,10 @@ impl KafkaGate {
         let is_lost = peers.is_own_lost(at);
         self.shared.lost_until.send_if_modified(|until| {
             if is_lost && *until <= at {
-                tracing::warn!(
-                    group,
-                    reaches_cluster,
-                    "the Kafka gate cannot serve, and leaves its clients to other gates"
-                );
+                let lacks = if reaches_cluster { "a lease" } else { "a way to the active cluster" };
+                tracing::warn!(group, lacks, "the Kafka gate leaves its clients to other gates");
+            } else if !is_lost && *until > at {
+                tracing::info!(group, "the Kafka gate accepts clients again");
             }
             // It expires, because a reload may end these calls.
             *until = if is_lost { at.after(PEER_LOST_AFTER) } else { at };
