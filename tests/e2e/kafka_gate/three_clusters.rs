@@ -54,14 +54,7 @@ async fn clients_follow_through_three_clusters_and_both_standbys_get_every_recor
     all_have(&d, &acknowledged).await.unwrap();
 
     d.east.kill().unwrap();
-    let cli = d.nodes.cli();
-    wait_for("a failover", PATIENCE, async || {
-        cli.run(["failover", GROUP, "--to", "north", "--allow-data-loss"]).await?;
-        ensure!(d.status().await?["primary"]["member"] == "north", "not yet");
-        Ok(())
-    })
-    .await
-    .unwrap();
+    fail_over_to_north(&d).await;
     let producer: FutureProducer = client(&gates).set("enable.idempotence", "true").create().unwrap();
     acknowledged.extend(send_all(&producer, TOPIC, "since", 30).await);
     d.east.restart().await.unwrap();
@@ -97,4 +90,47 @@ async fn after_the_loss_of_a_site_gates_wait_for_the_third_cluster_without_a_new
     d.switch_to(third.name()).await.unwrap();
     d.east.restart().await.unwrap();
     d.wait_checks("east").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_cluster_becomes_a_standby_of_the_cluster_that_it_had_replaced() {
+    let mut options = KafkaDeploymentOptions::new(BINARY).unwrap();
+    let _north = options.start_north().await.unwrap();
+    let mut d = KafkaDeployment::start(options).await.unwrap();
+    let gates = d.gates(&[1, 2, 3]).unwrap();
+    let write = async |bootstrap: &str, value: &str| {
+        let producer: FutureProducer = client(bootstrap).create().unwrap();
+        send_all(&producer, TOPIC, value, 9).await
+    };
+    create(&gates, TOPIC).await;
+    write(&gates, "east").await;
+    d.switch_to("west").await.unwrap();
+    tokio::try_join!(d.wait_checks("east"), d.wait_checks("north")).unwrap();
+
+    for id in 1..=3 {
+        d.nodes.node(id).unwrap().kill().unwrap();
+    }
+    write(&d.west.bootstrap().join(","), "uncopied").await;
+    d.west.kill().unwrap();
+    for id in 1..=3 {
+        d.nodes.node_mut(id).unwrap().respawn().unwrap();
+    }
+    fail_over_to_north(&d).await;
+    let since = write(&gates, "north").await;
+    d.switch_to("east").await.unwrap();
+
+    d.west.restart().await.unwrap();
+    d.wait_checks("west").await.unwrap();
+    assert_eq!(missing(&since, &records_of_both(&d, TOPIC).await), Vec::<&Seen>::new());
+}
+
+async fn fail_over_to_north(d: &KafkaDeployment) {
+    let cli = d.nodes.cli();
+    wait_for("a failover", PATIENCE, async || {
+        cli.run(["failover", GROUP, "--to", "north", "--allow-data-loss"]).await?;
+        ensure!(d.status().await?["primary"]["member"] == "north", "not yet");
+        Ok(())
+    })
+    .await
+    .unwrap();
 }

@@ -60,8 +60,8 @@ pub(in crate::mirror) fn inherit(
 }
 
 /// For a target that has missed several changes of the active cluster, so that [`inherit`] finds nothing. If both topics
-/// belong to the group, they are compared from their start.
-pub(in crate::mirror) fn from_the_start(
+/// belong to the group, they are compared from their start, or from where the target last copied this source.
+pub(in crate::mirror) fn after_several_changes(
     (source_id, target_id): (Uuid, Uuid),
     at_source: Option<&SavedProgress>,
     own: Option<&SavedProgress>,
@@ -70,7 +70,11 @@ pub(in crate::mirror) fn from_the_start(
     at_source.filter(|saved| saved.target_id == source_id)?;
     let own = own.filter(|saved| saved.target_id == target_id);
     let start = SavedProgress { source_id, target_id, offset: 0, moved: None, first: 0 };
-    own.map_or(was_active, |own| own.source_id != source_id).then_some(InheritedProgress::Equal(start))
+    let equal = match own {
+        Some(own) if own.source_id != source_id => Some(start),
+        own => was_active.then(|| own.cloned().unwrap_or(start)),
+    };
+    equal.map(InheritedProgress::Equal)
 }
 
 #[cfg(test)]
@@ -106,6 +110,14 @@ mod tests {
             );
         }
         assert_eq!(inherit((B, A), Some(&forward), Some(&saved(B, A, 101))), None);
+    }
+
+    #[test]
+    fn a_former_active_cluster_is_compared_when_its_earlier_source_is_active_again() {
+        let (at_source, own) = (saved(C, A, 90), saved(A, B, 40));
+        assert_eq!(inherit((A, B), Some(&at_source), Some(&own)), None);
+        let of = |was_active| after_several_changes((A, B), Some(&at_source), Some(&own), was_active);
+        assert_eq!([true, false].map(of), [Some(InheritedProgress::Equal(saved(A, B, 40))), None]);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use crate::link::{LinkError, TopicSelection, Topology};
 use crate::mirror::context::Context;
 use crate::mirror::metadata::deletions::deleted_at_source;
 use crate::mirror::metadata::topics::is_compacted_at_source;
-use crate::mirror::progress::inherit::{InheritedProgress, from_the_start, inherit};
+use crate::mirror::progress::inherit::{InheritedProgress, after_several_changes, inherit};
 use crate::mirror::progress::saved::SavedProgress;
 use crate::mirror::records::{Records, SaveError, unread};
 use crate::mirror::{Exports, progress, with_remedy};
@@ -146,7 +146,7 @@ impl<'c> Comparison<'c> {
             let ids = source.map(|source| (source.id, target_id));
             let (theirs, own) = (at_source.get(&place), saved.get(&place));
             let inherited = ids.and_then(|ids| {
-                inherit(ids, theirs, own).or_else(|| from_the_start(ids, theirs, own, !is_counted))
+                inherit(ids, theirs, own).or_else(|| after_several_changes(ids, theirs, own, !is_counted))
             });
             let is_inherited = inherited.is_some();
             match inherited {
