@@ -34,8 +34,8 @@ pub use loss::residue;
 pub(crate) use loss::{estimate, last_turn_time, was_lost_at_once};
 pub use readiness::why_unready;
 pub use rescue::{
-    Tail, Until, copied_to, copy, copy_node_is_missing, expected_loss, tail, witness_is_silent,
-    witness_saw_the_end, witness_stalls,
+    Tail, Until, copied_to, copy, copy_node_is_missing, expected_loss, present_block, tail,
+    witness_is_silent, witness_saw_the_end, witness_stalls,
 };
 pub(crate) use silence::answered;
 

@@ -1,9 +1,9 @@
 //! How much of the tail a candidate can read from the witness, or from a copy at another site; and what a
 //! failover loses with it.
 
-use super::{CURRENT_WITHIN, Candidate, Health, Verdict, busy, fence, loss};
+use super::{CURRENT_WITHIN, Candidate, Health, Verdict, busy, candidates, fence, loss, verdict};
 use crate::view::{LinkEnd, View};
-use crate::{Estimate, Group, MemberName, Moment, NodeId};
+use crate::{BlockReason, Estimate, Group, MemberName, Moment, NodeId};
 use std::cmp::Reverse;
 use std::time::Duration;
 
@@ -147,6 +147,23 @@ impl Until {
             Until::Gone(verdict.since.unwrap_or(now))
         }
     }
+}
+
+/// Why a group is blocked, with the present estimate of the loss. The committed one is that of the block's first moment,
+/// and a silent primary may have accepted writes since.
+pub fn present_block(group: &Group, view: &View, now: Moment) -> Option<BlockReason> {
+    let mut reason = group.blocked.as_ref()?.reason.clone();
+    if let BlockReason::LossOverBudget { loss, .. } = &mut reason
+        && group.transition.is_none()
+        && group
+            .primary
+            .as_ref()
+            .is_some_and(|p| verdict(group, &p.member, view, now).health == Health::Silent)
+        && let Some(best) = candidates(group, view, now).first()
+    {
+        *loss = expected_loss(group, view, best, Until::Notices, now).lost;
+    }
+    Some(reason)
 }
 
 /// What a failover to `candidate` loses after the candidate has read the tail.

@@ -4,7 +4,7 @@
 use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, WEST, ago, member, reads_to, redis, without, witness};
 use primacy_core::detect::{
-    Until, can_be_waited_out, candidates, expected_loss, expired, expires_at, to_take_away,
+    Until, can_be_waited_out, candidates, expected_loss, expired, expires_at, present_block, to_take_away,
 };
 use primacy_core::plan::StepKind;
 use primacy_core::view::{
@@ -187,6 +187,17 @@ fn the_fence_expires_with_the_lease_or_the_passive_bound() {
 fn lost(scene: &Scene) -> Loss {
     let candidates = candidates(&scene.group, &scene.view, NOW);
     expected_loss(&scene.group, &scene.view, &candidates[0], Until::Notices, NOW).lost
+}
+
+#[test]
+fn a_block_shows_the_present_estimate_until_a_transition_has_its_own() {
+    let mut scene = silent_primary();
+    let over = |loss| BlockReason::LossOverBudget { loss, budget: LossBudget::Bytes(0) };
+    scene.group.blocked = Some(Block { reason: over(Loss::AtMost(1)), since: WALL });
+    assert_ne!(lost(&scene), Loss::AtMost(1));
+    assert_eq!(present_block(&scene.group, &scene.view, NOW), Some(over(lost(&scene))));
+    scene.in_phase(Phase::Rescue, Cause::Silence);
+    assert_eq!(present_block(&scene.group, &scene.view, NOW), Some(over(Loss::AtMost(1))));
 }
 
 #[test]

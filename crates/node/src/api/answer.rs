@@ -47,16 +47,20 @@ pub(crate) fn summary(
     });
     let standbys =
         group.spec.members.iter().filter(|m| group.primary.as_ref().is_none_or(|p| p.member != m.name));
-    let hindered = seen.and_then(|(view, at)| hindrance(group, view, at));
+    let block = seen.and_then(|(view, at)| {
+        let committed =
+            detect::present_block(group, view, at).filter(|_| group.state() == GroupState::Blocked);
+        committed.or_else(|| hindrance(group, view, at))
+    });
     let pauses = seen.and_then(|(view, at)| pauses(group, view, at));
     let otherwise = if pauses.is_some() { GroupState::Switching } else { group.state() };
     v1::GroupSummary {
         group: group.spec.name.to_string(),
         kind: v1::GroupKind::from(&group.spec.kind).into(),
         primary: group.primary.as_ref().map(|_| primary(group, revision, fresh)),
-        state: state(if hindered.is_some() { GroupState::Blocked } else { otherwise }).into(),
-        reason: hindered.as_ref().map(ToString::to_string).or(pauses).or_else(|| reason(group)),
-        remedy: hindered.as_ref().map(|why| why.remedy(&group.spec.name)).or_else(|| remedy(group)),
+        state: state(if block.is_some() { GroupState::Blocked } else { otherwise }).into(),
+        reason: block.as_ref().map(ToString::to_string).or(pauses).or_else(|| reason(group)),
+        remedy: block.as_ref().map(|why| why.remedy(&group.spec.name)).or_else(|| remedy(group)),
         standbys_ready: ready,
         standbys_total: standbys.count() as u32,
         last_transition: group.history.back().map(Into::into),

@@ -101,6 +101,7 @@ impl GroupView<'_> {
             .iter()
             .map(|m| (m, detect::verdict(group, &m.name, self.view, self.at)))
             .collect();
+        let block_reason = detect::present_block(group, self.view, self.at);
         v1::GroupStatus {
             summary: Some(answer::summary(group, revision, fresh, Some((self.view, self.at)))),
             spec: Some((&group.spec).into()),
@@ -112,10 +113,10 @@ impl GroupView<'_> {
                 reason: p.reason.clone(),
                 at_us: p.at.0,
             }),
-            blocked: group.blocked.as_ref().map(|b| v1::BlockStatus {
-                code: b.reason.code().to_owned(),
-                reason: b.reason.to_string(),
-                remedy: b.reason.remedy(&group.spec.name),
+            blocked: group.blocked.as_ref().zip(block_reason).map(|(b, reason)| v1::BlockStatus {
+                code: reason.code().to_owned(),
+                reason: reason.to_string(),
+                remedy: reason.remedy(&group.spec.name),
                 since_us: b.since.0,
             }),
             notes: self.notes(&verdicts),
