@@ -243,6 +243,11 @@ impl KafkaGate {
             && ended.iter().all(|session| session.strong_count() == 0)
     }
 
+    /// Whether it ends each connection, so that its clients move to other gates.
+    pub fn is_lost(&self) -> bool {
+        now() < *self.shared.lost_until.borrow()
+    }
+
     /// What the gate has counted so far.
     pub fn stats(&self) -> GateStats {
         self.shared.counters.snapshot()
@@ -276,7 +281,7 @@ impl GateState {
     async fn serve(self: Arc<Self>, client: TcpStream, port: Option<usize>, _slot: ConnectionSlot) {
         let connected = tokio::select! {
             biased;
-            () = self.is_lost() => Ok(None),
+            () = self.until_lost() => Ok(None),
             connected = timeout(CONNECTS_MAX, self.connect(port)) => connected,
         };
         let (session, broker) = match connected {
@@ -288,13 +293,12 @@ impl GateState {
         tokio::select! {
             biased;
             () = session.is_over() => add(&self.counters.cut, 1),
-            () = self.is_lost() => add(&self.counters.cut, 1),
+            () = self.until_lost() => add(&self.counters.cut, 1),
             () = connection::serve(client, broker, port, &session) => {}
         }
     }
 
-    /// Returns when this gate counts as lost.
-    async fn is_lost(&self) {
+    async fn until_lost(&self) {
         // The gate itself holds the sender.
         let _ = self.lost_until.subscribe().wait_for(|until| now() < *until).await;
     }

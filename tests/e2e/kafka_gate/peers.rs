@@ -92,6 +92,22 @@ fn lists_itself(address: &str, software: &str) -> bool {
     ask(metadata, 1, &all_topics).windows(broker.len()).any(|bytes| bytes == broker)
 }
 
+/// Waits until the metrics and the status say this of the gate of n2.
+async fn shown_as_lost(d: &KafkaDeployment, is_lost: bool) {
+    wait_for("the state of the gate to be shown", PATIENCE, async || {
+        let metrics = primacy_testbed::http::get(d.nodes.node(2)?.http(), "/metrics", PATIENCE).await?.body;
+        let gauge = metrics.lines().find(|line| line.starts_with("primacy_gate_lost{"));
+        ensure!(gauge.map(|line| line.ends_with(" 1")) == Some(is_lost), "{gauge:?}");
+        let notes = d.status().await?["notes"].to_string();
+        // A leader at east does not hear n2 during the cut.
+        let is_named = is_lost && d.nodes.leader().await? != 1;
+        ensure!(notes.contains("of n2 leaves its clients") == is_named, "{notes}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
+
 #[test]
 fn clients_leave_a_gate_that_alone_is_cut_off_from_the_active_cluster() {
     Wan::run(&WanOptions::with_rtt(Duration::from_millis(20)), async |wan| {
@@ -110,9 +126,11 @@ fn clients_leave_a_gate_that_alone_is_cut_off_from_the_active_cluster() {
             writer.goes_on().await;
         }
         assert_eq!(java.given_up().unwrap(), 0);
+        shown_as_lost(&d, true).await;
 
         wan.heal_all();
         announced_by(&gate).await;
+        shown_as_lost(&d, false).await;
         let written = [writer.stop().await, java.written().unwrap()].concat();
         assert_eq!(missing(&written, &records(&d.east, TOPIC).await), Vec::<&Seen>::new());
     })

@@ -32,6 +32,7 @@ impl Api {
                     let wait = plan::wait(group, view, at, wall).filter(|_| leads);
                     let mut status = GroupView { group, view, at }.status(state.revision, fresh);
                     status.gates = self.gates(&group.spec.name, view);
+                    status.notes.extend(status.gates.iter().filter_map(kafka::lost_gate_note));
                     let facts = Facts { state, view, now: at, wall };
                     let outlook = Outlook::of(&facts, group, &times, &trends).filter(|_| leads);
                     let outage = outlook.as_ref().and_then(|outlook| outlook.outage.as_ref());
@@ -58,7 +59,7 @@ impl Api {
         let mut gates = self.neighbours.gates.of(group.as_str());
         for gate in &mut gates {
             let report = view.gates.get(&(group.clone(), primacy_core::NodeId(gate.node_id)));
-            gate.open = report.map_or(gate.open, |report| report.open);
+            gate.open = !gate.lost && report.map_or(gate.open, |report| report.open);
         }
         gates
     }

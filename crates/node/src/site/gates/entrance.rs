@@ -176,6 +176,10 @@ impl Entrance {
         }
     }
 
+    pub(super) fn is_lost(&self) -> bool {
+        matches!(&*self.relay(), Relay::Kafka(gate) if gate.is_lost())
+    }
+
     pub(super) fn labels(&self) -> [(&'static str, String); 2] {
         [("group", self.group().to_string()), ("listen", self.config.listen.to_string())]
     }
@@ -185,6 +189,7 @@ impl Entrance {
         let (stats, labels) = (self.stats(), self.labels());
         gauge!("primacy_gate_connections", &labels).set(stats.open as f64);
         gauge!("primacy_gate_held_bytes", &labels).set(stats.held_bytes as f64);
+        gauge!("primacy_gate_lost", &labels).set(u8::from(self.is_lost()));
         self.totals.record("primacy_gate_accepted_total", &labels, stats.accepted_total);
         self.totals.record("primacy_gate_refused_total", &labels, stats.refused_total);
         self.totals.record("primacy_gate_unreachable_total", &labels, stats.unreachable_total);

@@ -23,6 +23,7 @@ pub(crate) async fn sample_gates(services: Arc<SiteServices>, neighbours: Arc<Ne
                 node_id: services.me.0,
                 listen: gate.config.listen.to_string(),
                 open: !gate.is_closed(),
+                lost: gate.is_lost(),
                 connections: stats.open as u64,
                 latency_us: held_us.checked_div(stats.holds_total.saturating_sub(before.holds_total)),
             }

@@ -19,6 +19,16 @@ pub(super) fn cluster(status: &MemberStatus) -> Option<v1::ClusterMemberStatus> 
     Some(v1::ClusterMemberStatus { cluster_id: status.run_id.clone(), answer: Some(answer) })
 }
 
+pub(super) fn lost_gate_note(gate: &v1::GateStatus) -> Option<String> {
+    let v1::GateStatus { listen, node_id, .. } = gate;
+    gate.lost.then(|| {
+        format!(
+            "the gate {listen} of n{node_id} leaves its clients to other gates; check that n{node_id} reaches the \
+             active cluster and the leader"
+        )
+    })
+}
+
 impl GroupView<'_> {
     /// The status of the mirror into a member.
     pub(super) fn mirror(&self, m: &MemberSpec) -> Option<v1::MirrorStatus> {
