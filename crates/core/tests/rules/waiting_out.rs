@@ -191,7 +191,8 @@ fn lost(scene: &Scene) -> Loss {
 
 #[test]
 fn a_block_shows_the_present_estimate_until_a_transition_has_its_own() {
-    let mut scene = silent_primary();
+    let mut scene = redis();
+    scene.silent("east", ago(2_000));
     let over = |loss| BlockReason::LossOverBudget { loss, budget: LossBudget::Bytes(0) };
     scene.group.blocked = Some(Block { reason: over(Loss::AtMost(1)), since: WALL });
     assert_ne!(lost(&scene), Loss::AtMost(1));
