@@ -430,10 +430,11 @@ impl View {
         now: Moment,
     ) -> bool {
         let Some(seen) = self.seen.get(&(group.clone(), member.clone())) else { return false };
-        let misses =
-            |o: &Observation| matches!(o.reach, Reach::Down { since, .. } if now.since(since) > patience);
-        let reaches = |o: &Observation| matches!(o.reach, Reach::Up(_)) && now.since(o.at) <= patience;
-        seen.get(&node).is_some_and(misses) && seen.values().any(reaches)
+        let Some(&Reach::Down { since, .. }) = seen.get(&node).map(|o| &o.reach) else { return false };
+        // Nodes notice a failure at different times. An answer from just after `since` may be the member's last one.
+        let not_before = now.before(patience).max(since.after(patience / 2));
+        let reaches = |o: &Observation| matches!(o.reach, Reach::Up(_)) && o.at >= not_before;
+        now.since(since) > patience && seen.values().any(reaches)
     }
 
     /// The answer of the group's present primary with the highest offset in its lineage, if there is one.

@@ -116,6 +116,12 @@ fn a_leader_that_misses_a_redis_primary_moves_to_a_node_that_reaches_it() -> Res
         group.spec.kind = common::redis();
     }
     assert_eq!(better_leader(&state, &view, NOW), Some(NodeId(2)));
+    let mut late = view.clone();
+    let seen = late.seen.get_mut(&(a.clone(), MemberName::new("north")?)).ok_or("never seen")?;
+    for answer in seen.values_mut().filter(|seen| seen.status().is_some()) {
+        answer.at = Moment(NOW.0 - 1_900_000);
+    }
+    assert_eq!(better_leader(&state, &late, NOW), None, "the others have not reported its death yet");
     miss(&mut view, 2, &b, "west")?;
     assert_eq!(better_leader(&state, &view, NOW), Some(NodeId(3)), "node 2 would miss another one");
     miss(&mut view, 3, &a, "north")?;
