@@ -10,8 +10,8 @@ use primacy_runtime::{Task, now, spawn, timeout_at};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// How often an unchanged state is reported again: a report counts only for a moment. That of an attached
-/// witness counts for [`IDLE_EVERY`] longer, unless the leader has an earlier version.
+/// How often an unchanged state is reported to a leader of an earlier version, which lets a report count only for a
+/// moment. Other leaders get it each [`IDLE_EVERY`].
 const TOLD_EVERY: Duration = Duration::from_millis(250);
 
 /// A witness of one primary under one epoch. Dropping it closes the connection and seals the tail.
@@ -110,7 +110,7 @@ async fn forward_reports(
             services.notify_followers();
         }
         attached = status.attached;
-        let every = if attached && services.cluster_view.may_pause() { IDLE_EVERY } else { TOLD_EVERY };
+        let every = if services.cluster_view.may_pause() { IDLE_EVERY } else { TOLD_EVERY };
         drop(services);
         if let Ok(Err(_)) = timeout_at(next_tick(&group, now(), every), changes.changed()).await {
             return;

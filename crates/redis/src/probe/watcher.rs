@@ -94,6 +94,8 @@ pub(super) struct Watcher {
     mark_at: Moment,
     dial_at: Option<Moment>,
     dial_pause: Duration,
+    /// How long the next connection waits for its turn, because many members refuse theirs.
+    turn: Duration,
     tick_at: Moment,
     /// How much longer than `every` the time until `tick_at` may be.
     pause: Duration,
@@ -153,6 +155,7 @@ impl Watcher {
             mark_at: at,
             dial_at: Some(at),
             dial_pause: Duration::ZERO,
+            turn: Duration::ZERO,
             pause: Duration::ZERO,
             tick_at: at.after(every),
             still: None,
@@ -251,10 +254,22 @@ impl Watcher {
         (self.every * 3).max(IDLE_EVERY.min(self.every + self.pause)).max(SILENCE_MIN)
     }
 
-    /// The pause that the owner has set, unless the server would close a connection as idle in that time.
+    /// The pause that the owner has set, unless the server would close a connection as idle in that time. A member
+    /// that refuses connections has no news before its turn.
     fn ordered_pause(&self) -> Duration {
         let every_max = self.idle_timeout.map_or(Duration::MAX, |timeout| IDLE_EVERY.max(timeout / 4));
-        self.orders.pause().min(every_max.saturating_sub(self.every))
+        let pause = self.orders.pause();
+        let pause = if pause.is_zero() || pause > IDLE_EVERY { pause } else { pause + self.turn };
+        pause.min(every_max.saturating_sub(self.every))
+    }
+
+    /// Lets a pause that has become shorter take effect now.
+    fn shorten_pause(&mut self, at: Moment) {
+        if self.ordered_pause() < self.pause {
+            self.pause = self.ordered_pause();
+            let soon = at.after(self.every + self.pause);
+            (self.tick_at, self.dial_at) = (self.tick_at.min(soon), self.dial_at.map(|at| at.min(soon)));
+        }
     }
 
     fn on_woken(&mut self) {
@@ -288,7 +303,7 @@ impl Watcher {
         self.down.detail = format!("no answer for {} ms", self.silence().as_millis());
         self.go_down(self.asked_at);
         self.report(at);
-        self.dial_soon(at.after(self.pause + self.link.redials.take_turn(at)));
+        self.dial_soon(at.after(self.pause + self.link.redials.silent.take(at)));
     }
 
     fn on_ended(&mut self, end: LinkEnd) {
@@ -344,8 +359,9 @@ impl Watcher {
             Err(error) => {
                 // The first pauses are short: a server that restarts is back soon. Those of many groups would take
                 // the CPU from their failovers.
-                let longest = self.every + self.pause;
                 let is_slowed = error == DialError::Refused && !self.ordered_pause().is_zero();
+                self.turn = if is_slowed { self.link.redials.refused.take(at) } else { Duration::ZERO };
+                let longest = self.every + if is_slowed { self.ordered_pause() } else { self.pause };
                 let shortest = if is_slowed { longest } else { longest / 8 };
                 self.dial_pause = (self.dial_pause * 2).clamp(shortest, longest);
                 self.dial_at = Some(at.after(self.dial_pause));
@@ -377,7 +393,8 @@ impl Watcher {
             return;
         }
         self.waits.begin(Wait::Ended, session.wait_end().map(Rare::Ended));
-        self.refused = false;
+        (self.refused, self.turn) = (false, Duration::ZERO);
+        self.shorten_pause(at);
         self.session = Some(session);
         self.dial_at = None;
         self.waits.cancel(Wait::Dialed);
@@ -390,11 +407,7 @@ impl Watcher {
 
     fn on_asked_now(&mut self) {
         self.wait_asked_now();
-        if self.ordered_pause() < self.pause {
-            self.pause = self.ordered_pause();
-            let soon = now().after(self.every + self.pause);
-            (self.tick_at, self.dial_at) = (self.tick_at.min(soon), self.dial_at.map(|at| at.min(soon)));
-        }
+        self.shorten_pause(now());
         let is_urgent = self.orders.is_urgent.swap(false, Ordering::Relaxed);
         let due = self.asked_at.after(self.every + self.pause);
         match self.question {

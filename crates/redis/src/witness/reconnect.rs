@@ -6,7 +6,7 @@ use super::attach::{self, Begin};
 use super::socket::Socket;
 use super::tail::Tail;
 use super::wire::Wire;
-use crate::link::{Link, Quiet};
+use crate::link::{DialError, Link, Quiet};
 use crate::pace::{Writes, next_tick};
 use futures::FutureExt;
 use futures::future::{FusedFuture, OptionFuture};
@@ -39,13 +39,13 @@ const LASTING: Duration = Duration::from_secs(1);
 /// Why the witness has no stream.
 struct Off {
     detail: String,
-    /// Whether the primary had begun to send a full copy.
-    in_copy: bool,
+    /// How much longer than usual the next attempt waits.
+    wait: Duration,
 }
 
 impl From<String> for Off {
     fn from(detail: String) -> Self {
-        Off { detail, in_copy: false }
+        Off { detail, wait: Duration::ZERO }
     }
 }
 
@@ -83,10 +83,10 @@ async fn attach_for_ever(shared: &Shared, link: &Link) {
                     pauses = Pauses::default();
                 }
             }
-            Err(Off { detail, in_copy }) => {
+            Err(Off { detail, wait }) => {
                 shared.failed(detail);
-                if in_copy {
-                    sleep(PAUSE_AFTER_COPY).await;
+                if !wait.is_zero() {
+                    sleep(wait).await;
                 }
             }
         }
@@ -111,8 +111,10 @@ impl Pauses {
 
 async fn attach_and_stream(shared: &Shared, link: &Link) -> Result<LinkEnd, Off> {
     let options = &shared.options;
-    let opened = link.open_raw(CONNECT_WITHIN).await;
-    let opened = opened.map_err(|e| format!("{e}; {}", e.remedy()))?;
+    let opened = link.open_raw(CONNECT_WITHIN).await.map_err(|e| Off {
+        detail: format!("{e}; {}", e.remedy()),
+        wait: if e == DialError::Refused { link.redials.refused.take(now()) } else { Duration::ZERO },
+    })?;
     if !shared.socket.install(opened) {
         return Err(closed());
     }
@@ -128,7 +130,8 @@ async fn attach_and_stream(shared: &Shared, link: &Link) -> Result<LinkEnd, Off>
         shared.copying();
         wire.be_patient_for(COPY_SILENCE_MAX);
         let copied = attach::discard_copy(&mut wire).await;
-        copied.map_err(|e| Off { detail: format!("a full copy was cut off: {e}"), in_copy: true })?;
+        copied
+            .map_err(|e| Off { detail: format!("a full copy was cut off: {e}"), wait: PAUSE_AFTER_COPY })?;
     }
     tail.append(tail.end(), &wire.rest()).map_err(|_| closed())?;
     if !shared.socket.pour_into(tail.clone()) {
