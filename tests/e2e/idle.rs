@@ -27,17 +27,21 @@ async fn wait_idle(d: &Deployment, standby: &str) {
     .unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_idle_group_is_probed_seldom_shown_as_well_and_failed_over() {
-    let d = deployment().await;
-    wait_idle(&d, "north-a").await;
+async fn wait_standstill(d: &Deployment, primary: &str) {
     wait_for("most probes of the primary to ask only for its role", PATIENCE, async || {
-        let (roles, pings) = tokio::try_join!(rate(&d, "east-a", "role"), rate(&d, "east-a", "ping"))?;
+        let (roles, pings) = tokio::try_join!(rate(d, primary, "role"), rate(d, primary, "ping"))?;
         ensure!(roles > pings, "{roles:.0} ROLE and {pings:.0} PING a second");
         Ok(())
     })
     .await
     .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_group_is_probed_seldom_shown_as_well_and_failed_over() {
+    let d = deployment().await;
+    wait_idle(&d, "north-a").await;
+    wait_standstill(&d, "east-a").await;
     at_rest(&d).await;
     wait_for("every site to reach every member", PATIENCE, async || {
         let status: Value = serde_json::from_str(&ok(&d, &format!("status {GROUP} -o json")).await)?;
@@ -53,6 +57,8 @@ async fn an_idle_group_is_probed_seldom_shown_as_well_and_failed_over() {
     wait_other(&d, "east-a").await;
     let t = last_transition(&d, 2).await;
     assert_eq!((&t["cause"], &t["outcome"]), (&"death".into(), &"settled".into()), "{t}");
+    // The dead member is outside the fence quorum, so it does not keep the group from being idle.
+    wait_standstill(&d, t["to"].as_str().unwrap()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

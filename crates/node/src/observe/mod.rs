@@ -236,8 +236,11 @@ impl Observer {
     }
 
     fn uses_vouches(&self) -> bool {
-        self.cluster_view.vouches.leader_knows_them()
-            && self.consensus.staleness().is_some_and(|age| age <= LEADER_HEARD_WITHIN)
+        self.cluster_view.vouches.leader_knows_them() && self.hears_leader()
+    }
+
+    fn hears_leader(&self) -> bool {
+        self.consensus.staleness().is_some_and(|age| age <= LEADER_HEARD_WITHIN)
     }
 
     fn rely(&self, from: &SiteName, vouches: &[NamedVouch], groups: &mut Groups) {

@@ -10,6 +10,7 @@ use primacy_core::view::{Observation, Reach};
 use primacy_core::{Group, GroupName, MemberName, MemberSpec, Moment, SiteName};
 use primacy_redis::Links;
 use primacy_runtime::spawn;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tracing::{debug, warn};
 
@@ -22,13 +23,15 @@ const OVERDUE: Duration = Duration::from_millis(1_500);
 pub(super) struct Replicas {
     primary: MemberSpec,
     others: Vec<MemberSpec>,
+    /// The primary refuses the other members as replicas.
+    quorum: BTreeSet<MemberName>,
     silent: StaleReplicas,
     /// The last moment at which the primary worked on one long command. It reads what its replicas sent
     /// meanwhile only afterwards, and its first answer belongs to an earlier question.
     busy_until: Moment,
     /// The pause between the probes after the last answer. A prober reports each new ping.
     pause: Duration,
-    /// Whether a member is not attached. Its silence does not show in the answers, so each of them is needed.
+    /// Whether a member that may attach is not attached. Its silence does not show in the answers, so each of them is needed.
     pub(super) has_detached: bool,
 }
 
@@ -36,12 +39,21 @@ impl Replicas {
     /// `None` unless the group has such a primary. Keeps what was known `before`.
     pub(super) fn of(group: &Group, site: &SiteName, before: Option<Replicas>) -> Option<Replicas> {
         let fenced = group.spec.has_fence_quorum();
-        let primary =
-            group.spec.member(&group.primary.as_ref()?.member).filter(|m| fenced && m.site == *site)?;
+        let committed = group.primary.as_ref()?;
+        let primary = group.spec.member(&committed.member).filter(|m| fenced && m.site == *site)?;
+        let quorum = committed.fence.replicas.clone();
         let others = group.spec.members.iter().filter(|m| m.name != primary.name).cloned().collect();
         let (silent, busy_until, pause) =
             before.map(|b| (b.silent, b.busy_until, b.pause)).unwrap_or_default();
-        Some(Replicas { primary: primary.clone(), others, silent, busy_until, pause, has_detached: true })
+        Some(Replicas {
+            primary: primary.clone(),
+            others,
+            quorum,
+            silent,
+            busy_until,
+            pause,
+            has_detached: true,
+        })
     }
 
     /// Takes in an observation of the primary, whose probes pause for `pause_max` at most. Returns whether a replica is overdue.
@@ -65,7 +77,10 @@ impl Replicas {
         let at = seen.at.max(self.busy_until);
         let before =
             std::mem::replace(&mut self.pause, seen.pause.min(pause_max)).min(at.since(self.busy_until));
-        self.has_detached = self.others.iter().any(|member| !status.counts(&member.address));
+        // A member is committed into the quorum before it may attach. A node without the leader may not know that.
+        let may_attach = |member: &MemberSpec| self.quorum.contains(&member.name) || !observer.hears_leader();
+        self.has_detached =
+            self.others.iter().any(|member| !status.counts(&member.address) && may_attach(member));
         let heard = |member: &MemberName| observer.cluster_view.own_answer(group, member).map(|(at, _)| at);
         for replica in
             self.silent.to_close(&self.others, status, (at, Pauses { before, after: self.pause }), heard)
