@@ -145,6 +145,7 @@ impl Engine {
                     executor,
                     cluster_view,
                     probe_requests,
+                    neighbours: neighbours.clone(),
                     services: services.clone(),
                     recovery: recovery.clone(),
                 }

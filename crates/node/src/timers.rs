@@ -10,8 +10,8 @@ pub(crate) struct Timers {
 }
 
 impl Timers {
-    /// Replaces the timer of a group; `None` removes it.
-    pub(crate) fn set(&mut self, group: &GroupName, at: Option<Moment>) {
+    /// Replaces the timer of a group; `None` removes it. Returns the replaced one.
+    pub(crate) fn set(&mut self, group: &GroupName, at: Option<Moment>) -> Option<Moment> {
         let before = match at {
             Some(at) => self.of.insert(group.clone(), at),
             None => self.of.remove(group),
@@ -20,6 +20,7 @@ impl Timers {
             self.ordered.remove(&(before, group.clone()));
         }
         self.ordered.extend(at.map(|at| (at, group.clone())));
+        before
     }
 
     pub(crate) fn has(&self, group: &GroupName) -> bool {

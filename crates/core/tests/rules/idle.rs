@@ -1,9 +1,9 @@
 //! An idle group: the nodes pause between their probes, and their observations count for that much longer.
 
 use crate::rules::scene::{NOW, Scene, ago, member, redis};
-use primacy_core::NodeId;
 use primacy_core::detect::{Health, candidates, verdict};
 use primacy_core::view::{LinkEnd, Reach};
+use primacy_core::{Cause, NodeId, Phase};
 use std::time::Duration;
 
 /// The standbys answered that long ago. Each node announced its pauses.
@@ -89,4 +89,18 @@ fn the_lag_of_a_standby_is_that_at_its_answer() {
     }
     let beside = |ms| scene.view.offset_beside(&scene.name(), ago(ms), 9_000);
     assert_eq!([beside(850), beside(50)], [6_000, 9_000]);
+}
+
+#[test]
+fn a_group_serves_while_its_open_primary_answers_every_node_and_accepts_writes() {
+    let serves = |change: fn(&mut Scene)| {
+        let mut scene = redis();
+        change(&mut scene);
+        scene.view.serves(&scene.group, NOW)
+    };
+    assert!(serves(|_| {}));
+    assert!(serves(|scene| scene.dead("west", ago(100))));
+    assert!(!serves(|scene| scene.misses(3, "east", 100)));
+    assert!(!serves(|scene| scene.answers("east", NOW, |status| status.min_replicas = 9)));
+    assert!(!serves(|scene| _ = scene.in_phase(Phase::Fence, Cause::Silence)));
 }

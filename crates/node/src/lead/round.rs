@@ -10,10 +10,10 @@ use super::fault::{self, Place, command_word};
 use super::recovery::{Recovery, RecoveryRounds};
 use super::starts::Starts;
 use super::verdicts::Verdicts;
-use crate::observe::{ClusterView, ProbeRequests, learners, until, voters};
+use crate::observe::{ClusterView, Neighbours, ProbeRequests, learners, until, voters};
 use crate::site::SiteServices;
 use crate::timers::Timers;
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, FutureExt, join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 use metrics::{counter, gauge, histogram};
 use primacy_consensus::{CommitResult, Consensus, ProposeError};
@@ -37,6 +37,8 @@ const NODES_EVERY: Duration = Duration::from_millis(200);
 /// [`SOON`].
 const PLANS_APART: Duration = Duration::from_micros(500);
 const SOON: Duration = Duration::from_millis(400);
+/// While transitions wait for their turn, a group that serves gets a plan without news only this often.
+const SERVING_EVERY: Duration = Duration::from_secs(2);
 /// So many groups are planned before other tasks of the thread may run.
 const PLANS_AT_ONCE: usize = 16;
 
@@ -47,6 +49,7 @@ pub(crate) struct Lead {
     pub(crate) executor: ActionExecutor,
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) probe_requests: Arc<ProbeRequests>,
+    pub(crate) neighbours: Arc<Neighbours>,
     pub(crate) services: Arc<SiteServices>,
     pub(crate) recovery: Arc<Recovery>,
 }
@@ -183,6 +186,17 @@ impl<'a> Round<'a> {
                 () = std::future::ready(()), if has_more => {}
                 () = until(wake_at) => {}
             }
+            self.take_in_results();
+        }
+    }
+
+    /// Takes in all proposals and actions that have ended. One at a time, each would wait for a round of plans.
+    fn take_in_results(&mut self) {
+        while let Some(Some(proposed)) = self.proposals.next().now_or_never() {
+            self.on_proposed(proposed);
+        }
+        while let Some(done) = self.actions.next().now_or_never() {
+            self.on_done(done);
         }
     }
 
@@ -195,7 +209,7 @@ impl<'a> Round<'a> {
         self.nodes_at = Moment(0);
     }
 
-    /// Reads the voting nodes again: only their observations count in a verdict.
+    /// Reads the nodes and their distance again. Only the observations of voters count in a verdict.
     fn refresh_nodes(&mut self) {
         let at = now();
         self.lead.cluster_view.heard_myself(at);
@@ -203,6 +217,7 @@ impl<'a> Round<'a> {
             return;
         }
         self.nodes_at = at.after(NODES_EVERY);
+        self.starts.note_round_trip(self.lead.neighbours.round_trip_max());
         self.lead.cluster_view.set_nodes(voters(&self.lead.consensus), learners(&self.lead.consensus));
         let heard = self.lead.cluster_view.read(|view| {
             view.nodes.keys().copied().filter(|node| view.is_heard(*node, at)).collect::<BTreeSet<_>>()
@@ -302,30 +317,26 @@ impl<'a> Round<'a> {
 
     fn plan_group(&mut self, group: GroupName, priority: u32) {
         let (lead, at, stamp) = (self.lead, now(), wall());
-        let verdicts = &mut self.verdicts;
+        let (verdicts, has_queue) = (&mut self.verdicts, self.starts.has_queue());
         let planned = lead.cluster_view.read_in_step(&lead.consensus, &group, |state, view| {
             verdicts.follow(state, &group, view, at);
             // A fence or a kill may wait for a server that does not answer, which is no work.
             let running = view.running.range(ActionKey::first(&group)..).take_while(|key| key.group == group);
             let acts = running.map(|key| key.word).any(|word| !matches!(word, "fence" | "kill"));
-            (plan::plan_group(state, &group, view, at, stamp), acts)
+            let can_wait = has_queue && state.groups.get(&group).is_some_and(|group| view.serves(group, at));
+            (plan::plan_group(state, &group, view, at, stamp), acts, can_wait)
         });
-        let Some((mut plan, acts)) = planned else { return };
+        let Some((mut plan, acts, can_wait)) = planned else { return };
         let starts = |step: &Step| matches!(step.kind, StepKind::Propose(Command::StartTransition(_)));
         if plan.steps.first().is_some_and(starts) && !self.starts.ask(&group, priority, at) {
             lead.cluster_view.set_queued(&group, Some(at));
             plan = Plan { steps: vec![], wake_at: None, wait: Some(plan::Wait::for_turn(at)), ..plan };
         } else if plan.steps.is_empty() && !acts {
-            self.starts.give_back(&group);
+            self.starts.give_back(&group, at);
         }
         self.log.wait(&group, plan.wait);
-        if plan.wake_at.is_some_and(|wake| wake.since(at) < SOON) {
-            self.hurried.insert(group.clone());
-        } else {
-            self.hurried.remove(&group);
-        }
-        let earliest = at.after((PLANS_APART * self.hurried.len() as u32).min(SOON));
-        self.wake_at.set(&group, plan.wake_at.map(|wake| wake.max(earliest)));
+        let not_before = if can_wait { at.after(SERVING_EVERY) } else { at };
+        self.wake_later(&group, plan.wake_at.map(|wake| wake.max(not_before)), at);
         for step in plan.steps {
             counter!("primacy_plan_steps_total", "rule" => step.rule).increment(1);
             match step.kind {
@@ -337,6 +348,17 @@ impl<'a> Round<'a> {
                 StepKind::Perform(action) => self.perform(step.rule, action),
             }
         }
+    }
+
+    /// Sets when a group gets its next plan without news.
+    fn wake_later(&mut self, group: &GroupName, wanted_at: Option<Moment>, at: Moment) {
+        if wanted_at.is_some_and(|wake| wake.since(at) < SOON) {
+            self.hurried.insert(group.clone());
+        } else {
+            self.hurried.remove(group);
+        }
+        let earliest = at.after((PLANS_APART * self.hurried.len() as u32).min(SOON));
+        self.wake_at.set(group, wanted_at.map(|wake| wake.max(earliest)));
     }
 
     fn perform(&mut self, rule: &'static str, action: Action) {
@@ -433,7 +455,7 @@ impl<'a> Round<'a> {
     fn rest(&mut self, group: Option<&GroupName>) {
         let until = Some(now().after(REST));
         match group {
-            Some(group) => self.rest_until.set(group, until),
+            Some(group) => drop(self.rest_until.set(group, until)),
             None => self.all_rest_until = until,
         }
     }

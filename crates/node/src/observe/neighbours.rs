@@ -73,6 +73,11 @@ impl Neighbours {
         ClusterTimes { timings: self.config.cluster.timings, site: self.config.node.site.clone(), delays }
     }
 
+    /// The longest round trip that this node has measured.
+    pub(crate) fn round_trip_max(&self) -> Option<Duration> {
+        self.known.lock().round_trips.values().map(|trend| Duration::from_micros(trend.us())).max()
+    }
+
     /// The other nodes that listen for clients of Sentinel.
     pub(crate) fn sentinels(&self) -> Vec<primacy_sentinel::Node> {
         let one = |(id, (facts, at)): (&NodeId, &(v1::NodeFacts, Moment))| {

@@ -10,7 +10,12 @@ use primacy_core::{Command, Draft, GroupName, Moment, StartTransition};
 use primacy_redis::Links;
 use primacy_runtime::{Task, now, spawn, wall};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
+
+/// A round delays all plans, and takes long while many groups fail over. The next one waits so many times as long.
+const REST_PER_WORK: u32 = 20;
+const REST_MAX: Duration = Duration::from_secs(2);
 
 pub(crate) struct RecoveryRounds<'a> {
     recovery: &'a Recovery,
@@ -62,8 +67,8 @@ impl<'a> RecoveryRounds<'a> {
         };
         let Some((draft, effects)) = self.decide() else { return vec![] };
         // The recorder counts its pause from a later moment than `at`.
-        self.next_at =
-            now().after(if draft.progress.run.is_some() { Runner::EVERY } else { self.recorder.pause() });
+        let rest = (now().since(at) * REST_PER_WORK).min(REST_MAX).max(self.recorder.pause());
+        self.next_at = now().after(if draft.progress.run.is_some() { Runner::EVERY } else { rest });
         if let Some(command) = self.recovery.command(draft) {
             self.write(command, writing);
         }
