@@ -10,8 +10,8 @@ use primacy_runtime::{Task, now, spawn, timeout_at};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// How often an unchanged state is reported to a leader of an earlier version, which lets a report count only for a
-/// moment. Other leaders get it each [`IDLE_EVERY`].
+/// How often a closed witness is reported again: the next one waits for a report that is newer than its last lease.
+/// An open one is reported each [`IDLE_EVERY`], unless the leader has an earlier version.
 const TOLD_EVERY: Duration = Duration::from_millis(250);
 
 /// A witness of one primary under one epoch. Dropping it closes the connection and seals the tail.
@@ -110,7 +110,8 @@ async fn forward_reports(
             services.notify_followers();
         }
         attached = status.attached;
-        let every = if services.cluster_view.may_pause() { IDLE_EVERY } else { TOLD_EVERY };
+        let is_open = status.closed_at.is_none();
+        let every = if is_open && services.cluster_view.may_pause() { IDLE_EVERY } else { TOLD_EVERY };
         drop(services);
         if let Ok(Err(_)) = timeout_at(next_tick(&group, now(), every), changes.changed()).await {
             return;
