@@ -7,7 +7,9 @@ use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, member, reads_to, redis}
 use primacy_core::check::{Request, switchover};
 use primacy_core::plan::StepKind;
 use primacy_core::view::{MemberRole, MemberStatus, Observation, Reach};
-use primacy_core::{Cause, Command, Durability, NodeId, Phase, StartTransition, TransitionOutcome};
+use primacy_core::{
+    BlockReason, Cause, Command, Durability, NodeId, Phase, StartTransition, TransitionOutcome,
+};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -220,4 +222,43 @@ fn an_answer_outweighs_an_older_report_of_death() {
     };
     assert_eq!(died(600, 100), ["start east -> north (death)"], "their clocks may be so far apart");
     assert!(died(601, 100).is_empty());
+}
+
+/// The primary died three seconds ago. Its next process has run for `uptime_s`, and has answered all nodes but the leader.
+fn restarted_unseen_by_the_leader(uptime_s: u64) -> Scene {
+    let mut scene = redis();
+    scene.dead("east", ago(3_000));
+    let key = (scene.name(), member("east"));
+    let refused = scene.view.seen[&key][&scene.view.me].clone();
+    scene.answers("east", NOW, |status| (status.run_id, status.uptime_s) = ("next".to_owned(), uptime_s));
+    scene.view.seen.get_mut(&key).unwrap().insert(scene.view.me, refused);
+    scene
+}
+
+#[test]
+fn a_refusal_from_before_a_restart_blocks_no_failover() {
+    assert_eq!(restarted_unseen_by_the_leader(5).intent().cause, Cause::Death);
+    let lasting = restarted_unseen_by_the_leader(6).proposed();
+    assert!(
+        matches!(lasting, Command::Block { reason: BlockReason::FenceUnproven { .. }, .. }),
+        "{lasting:?}"
+    );
+}
+
+#[test]
+fn the_outage_of_a_restarted_primary_begins_when_its_standby_lost_the_link() {
+    let detected_at = |unlinked_ms| {
+        let mut scene = restarted_unseen_by_the_leader(0);
+        for (name, at) in
+            [("north", ago(unlinked_ms)), ("west", ago(unlinked_ms)), ("north", NOW), ("west", NOW)]
+        {
+            scene.answers(name, at, |status| {
+                let MemberRole::Replica { link_up, .. } = &mut status.role else { panic!("{name}") };
+                (*link_up, status.rtt_us) = (false, 0);
+            });
+        }
+        scene.intent().detected_at
+    };
+    assert_eq!(detected_at(2_900), WALL.before(Duration::from_millis(2_900)));
+    assert_eq!(detected_at(3_100), WALL, "the primary has answered since");
 }

@@ -7,7 +7,8 @@ use super::write_access;
 use crate::detect::{self, Candidate, Health, Tail, Until, Verdict};
 use crate::plan::block::{block, unblock, why_no_candidate};
 use crate::plan::{Context, Origin, Step, StepKind, repeated};
-use crate::view::Observation;
+use crate::view::{ConnectFailure, Observation, Reach};
+use crate::vouch::PATH_EVERY;
 use crate::{
     BlockReason, Cause, Command, Durability, Estimate, FailoverMode, FencePolicy, MaxLoss, MemberName,
     Moment, Position, Primary, Proof, RepliesOn, StartTransition, TransitionOutcome, WallTime,
@@ -168,7 +169,14 @@ fn out_of_reach(c: &Context<'_>, primary: &Primary) -> bool {
     // A leader that relies on vouches has not asked for some time.
     let is_missed =
         |seen: &&Observation| seen.status().is_none() || !c.view.is_current(c.view.me, seen, c.now);
-    let answered = mine.filter(is_missed).map(|seen| detect::answered(seen, c.view));
+    // A refusal may be older than the process. Among many refused members, the next connection waits for its turn.
+    let next = c.view.freshest(&key.0, &key.1);
+    let is_new = next.is_some_and(|(_, next)| Duration::from_secs(next.uptime_s) <= PATH_EVERY);
+    let is_outdated = |seen: &&Observation| {
+        is_new && matches!(seen.reach, Reach::Down { connect: Some(ConnectFailure::Refused), .. })
+    };
+    let answered =
+        mine.filter(|seen| is_missed(seen) && !is_outdated(seen)).map(|seen| detect::answered(seen, c.view));
     answered.is_some_and(|at| c.now.since(at) > Duration::from_millis(c.group.spec.down_after_ms))
 }
 
@@ -233,19 +241,24 @@ pub(crate) fn start(
         lost: estimate.lost,
         lost_time: estimate.time,
         loss_accepted: origin.loss_accepted,
-        detected_at: c.view.failed_at(c.group, wall_of(c, down_since(c, primary, verdict))),
+        detected_at: c
+            .view
+            .failed_at(c.group, wall_of(c, down_since(c, primary, &best.member.name, verdict))),
         at: c.wall,
     }
 }
 
-/// A restarted primary has been down at least since its next process began. That can be long ago after a pause.
-fn down_since(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Moment {
+/// A restarted primary has been down at least since its next process began, and since `to` lost its link after the
+/// last answer. That can be long ago, after a pause or a wait for other groups.
+fn down_since(c: &Context<'_>, primary: &Primary, to: &MemberName, verdict: &Verdict) -> Moment {
     let since = verdict.since.unwrap_or(c.now);
     let next =
         c.view.freshest(&c.group.spec.name, &primary.member).filter(|_| verdict.health == Health::Restarted);
     let Some(((_, next), (heard_at, _))) = next.zip(c.view.last_of_primary(c.group)) else { return since };
     // Redis counts whole seconds, so its uptime can be one too high.
-    since.before(Duration::from_secs(next.uptime_s.saturating_sub(1))).max(heard_at).min(since)
+    let began = since.before(Duration::from_secs(next.uptime_s.saturating_sub(1))).max(heard_at).min(since);
+    let unlinked = c.view.unlinked_since(&c.group.spec.name, to, c.now).filter(|at| *at >= heard_at);
+    unlinked.map_or(began, |at| at.min(began))
 }
 
 /// The leader's wall clock at a moment of its monotonic clock.
