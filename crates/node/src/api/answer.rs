@@ -1,5 +1,6 @@
 //! Converts the replicated state into messages of the API.
 
+use primacy_core::detect::Health;
 use primacy_core::record::{OutageCause, PresentOutage};
 use primacy_core::view::View;
 use primacy_core::{BlockReason, Group, GroupName, GroupState, Moment, Revision};
@@ -67,13 +68,23 @@ pub(crate) fn summary(
     }
 }
 
-/// Says so if the primary is gone, and only the pause after repeated failovers keeps the next one from starting.
+/// Says so if the primary is gone, and only other groups or the pause after repeated failovers delay the next one.
 fn pauses(group: &Group, view: &View, at: Moment) -> Option<String> {
     let primary = &group.primary.as_ref().filter(|_| group.state() == GroupState::Serving)?.member;
-    let pause = plan::failover_pause(group, view, at)?;
-    let health = detect::verdict(group, primary, view, at).health;
-    matches!(health, detect::Health::Dead | detect::Health::Restarted | detect::Health::Demoted)
-        .then(|| format!("{primary} is down, and the failover pauses after {} in a row", pause.failovers))
+    let queued = view.queued.get(&group.spec.name);
+    let why = match queued {
+        Some(since) => plan::Wait::for_turn(*since).reason,
+        None => {
+            format!("the failover pauses after {} in a row", plan::failover_pause(group, view, at)?.failovers)
+        }
+    };
+    let is_down = match detect::verdict(group, primary, view, at).health {
+        Health::Dead | Health::Restarted | Health::Demoted => true,
+        // A pause begins only after the fence of a silent primary.
+        Health::Silent => queued.is_some(),
+        Health::Up | Health::Suspected | Health::Busy | Health::Unseen => false,
+    };
+    is_down.then(|| format!("{primary} is down, and {why}"))
 }
 
 /// Why the primary does not serve although the committed state says so, as this node sees it. An operator
