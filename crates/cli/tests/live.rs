@@ -210,7 +210,11 @@ async fn the_history_explains_a_failover() {
     let history = ok(&deployment, "history features --last 1").await;
     // Long cells are wrapped.
     let words = history.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(words.contains("east-a -> ") && words.contains("detached: process"), "{history}");
+    // A node may see the end of the connection before or after the exit of the process.
+    let has_proof =
+        ["process", "connection"].iter().any(|first| words.contains(&format!("detached: {first}")));
+    assert!(words.contains("east-a -> ") && has_proof, "{history}");
+    assert!(words.contains("east-a refuses connections"), "{history}");
     assert!(words.contains("connection to east-a ended by EOF"), "{history}");
     let status = ok(&deployment, "status features").await;
     assert!(status.contains("  dead  "), "{status}");
