@@ -163,6 +163,8 @@ impl Observer {
                 // First what slows the probers down: a node that is short of CPU always has sightings.
                 biased;
                 () = &mut pace_due => {
+                    // A leader of 0.3.0 lets a report count for a shorter time than a turn may take.
+                    self.links.spread_refused(self.cluster_view.vouches.leader_knows_them());
                     groups.set_paces(self.cluster_view.may_pause(), now());
                     pace_due = sleep_until(slot_within(PACE_EVERY));
                 }
