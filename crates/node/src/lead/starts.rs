@@ -26,7 +26,7 @@ pub(super) struct Starts {
     turns: Timers,
     /// How many turns there are beyond the fewest.
     more: usize,
-    /// The round trip to the farthest site. The lowest measurement counts, because load adds to the others.
+    /// The round trip to the farthest site. While turns are taken only a lower measurement counts, because their load adds to it.
     round_trip: Option<Duration>,
     waiting: BTreeSet<(Reverse<u32>, GroupName)>,
 }
@@ -47,7 +47,8 @@ impl Starts {
     }
 
     pub(super) fn note_round_trip(&mut self, measured: Option<Duration>) {
-        self.round_trip = self.round_trip.into_iter().chain(measured).min();
+        let earlier = self.round_trip.filter(|_| self.turns.next().is_some());
+        self.round_trip = earlier.into_iter().chain(measured).min();
     }
 
     pub(super) fn has_turn(&self, group: &GroupName) -> bool {
@@ -133,10 +134,11 @@ mod tests {
     #[test]
     fn quick_turns_make_more_turns_and_slow_ones_fewer() {
         let at = Moment(1);
-        let mut starts = full(at);
-        for ms in [None, Some(50), Some(300)] {
-            starts.note_round_trip(ms.map(Duration::from_millis));
-        }
+        let mut starts = Starts::default();
+        starts.note_round_trip(Some(Duration::from_millis(1)));
+        starts.note_round_trip(Some(Duration::from_millis(50)));
+        assert!((0..16).all(|n| starts.ask(&group(n), 0, at)));
+        starts.note_round_trip(Some(Duration::from_millis(300)));
         assert!((20..40).all(|n| !starts.ask(&group(n), 0, at)));
         let admitted = [(0, 800), (1, 800), (2, 801), (3, 801), (4, 801)].map(|(n, ms)| {
             let at = at.after(Duration::from_millis(ms));
