@@ -7,7 +7,7 @@
 
 use super::{Context, Step};
 use crate::check::{self, Request};
-use crate::detect::{self, HomeFault};
+use crate::detect::{self, Health, HomeFault};
 use crate::view::Facts;
 use crate::{Cause, Command, Group, MemberSpec, Moment, StartTransition, TransitionOutcome, WallTime};
 use std::time::Duration;
@@ -50,7 +50,17 @@ pub fn away<'a>(facts: &Facts<'_>, group: &'a Group) -> Option<Away<'a>> {
         None if facts.view.is_evacuated(&home.site) => {
             Failback::Waits(crate::run::evacuated_words(home.site.as_str()))
         }
-        None => Failback::Off,
+        None => match detect::verdict(group, &home.name, facts.view, facts.now).health {
+            health @ (Health::Silent | Health::Dead) => {
+                Failback::Waits(format!("{} is {}", home.name, health.word()))
+            }
+            Health::Up
+            | Health::Suspected
+            | Health::Busy
+            | Health::Unseen
+            | Health::Restarted
+            | Health::Demoted => Failback::Off,
+        },
         Some(after) => decide(facts, group, home, after).unwrap_or_else(Failback::Waits),
     };
     Some(Away { home, failback })

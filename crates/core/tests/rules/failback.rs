@@ -82,6 +82,14 @@ fn a_group_returns_by_a_switchover_when_its_home_has_been_healthy_for_long_enoug
 }
 
 #[test]
+fn without_the_key_no_return_to_a_dead_home_is_suggested() {
+    let mut scene = healthy_for(50_000);
+    scene.group.spec.policy.failback_ms = None;
+    scene.dead("north", ago(900));
+    assert_eq!(scene.failback(), "north is dead");
+}
+
+#[test]
 fn without_the_key_a_group_stays_and_is_away_only_from_a_higher_priority() {
     let mut scene = healthy_for(50_000);
     scene.group.spec.policy.failback_ms = None;
