@@ -29,7 +29,8 @@ fn change(spec: &GroupSpec, kind: v1::ChangeKind, lines: Vec<String>) -> v1::Cha
 }
 
 fn removed(group: &Group) -> v1::Change {
-    let lines = group.primary.iter().map(|p| format!("{} goes on serving, but no node watches it", p.member));
+    let lines =
+        group.primary.iter().map(|p| format!("{} stays the primary, but no node watches it", p.member));
     change(&group.spec, v1::ChangeKind::Removed, lines.collect())
 }
 
