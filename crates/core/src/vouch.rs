@@ -9,7 +9,7 @@
 use crate::view::{
     Condition, IDLE_EVERY, MemberRole, MemberStatus, Observation, PROBE_EVERY, Reach, StreamRate,
 };
-use crate::{Address, Durability, Group, GroupKind, Moment, NodeId, Phase};
+use crate::{Address, Durability, Group, GroupKind, Moment, NodeId};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::discriminant;
 use std::sync::Arc;
@@ -38,8 +38,7 @@ pub struct Reliance {
 impl Reliance {
     /// None if every node must probe the group itself.
     pub fn of(group: &Group, node: NodeId) -> Option<Reliance> {
-        let is_open = group.transition.as_ref().is_none_or(|t| t.phase == Phase::Settle);
-        let primary = group.primary.as_ref().filter(|_| is_open)?;
+        let primary = group.open_primary()?;
         let pause = match group.spec.kind {
             // That node acknowledges its copy only by the answers that it gets itself.
             GroupKind::Redis(_) if primary.copy_node == Some(node) => None,

@@ -2,9 +2,7 @@
 
 use crate::detect;
 use crate::view::{SafetyTimes, View};
-use crate::{
-    Estimate, FailoverMode, Group, GroupKind, GroupSpec, LagBudget, LossTime, MaxLoss, Moment, Phase,
-};
+use crate::{Estimate, FailoverMode, Group, GroupKind, GroupSpec, LagBudget, LossTime, MaxLoss, Moment};
 use std::fmt;
 use std::time::Duration;
 
@@ -26,11 +24,9 @@ impl fmt::Display for WouldBlock {
 /// None if the group would fail over by itself, or is not meant to. `election` is the time without a leader that the
 /// same fault causes.
 pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) -> Option<WouldBlock> {
-    let (spec, primary) = (&group.spec, group.primary.as_ref()?);
-    let is_open =
-        group.blocked.is_none() && group.transition.as_ref().is_none_or(|t| t.phase == Phase::Settle);
+    let (spec, primary) = (&group.spec, group.open_primary()?);
     let answers = || view.answer(&spec.name, &primary.member, now).is_some();
-    if spec.failover == FailoverMode::Manual || !is_open || !answers() {
+    if spec.failover == FailoverMode::Manual || group.blocked.is_some() || !answers() {
         return None;
     }
     let Some((to, estimate)) = detect::if_host_is_lost(group, view, election, now) else {

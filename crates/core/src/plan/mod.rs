@@ -21,7 +21,7 @@ pub use failback::{Away, Failback, away};
 pub(crate) use origin::Origin;
 pub use redis::conclude;
 pub(crate) use redis::{never_fenced, start};
-pub use repeated::{FailoverPause, failover_pause};
+pub use repeated::{FailoverPause, failover_delay, failover_pause};
 pub use take_leadership::propose_barrier;
 pub use wait::Wait;
 

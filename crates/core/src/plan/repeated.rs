@@ -5,9 +5,10 @@
 //! row are free. After that a new primary is not replaced before a pause has passed, which doubles up to a limit. A
 //! primary that serves for long, or a request of an operator, ends the row.
 
-use super::Context;
+use super::{Context, Wait};
+use crate::detect::{self, Health};
 use crate::view::View;
-use crate::{Cause, Group, Moment, Phase};
+use crate::{Cause, Group, GroupState, Moment, Phase};
 use std::time::Duration;
 
 /// The pause begins with this many failovers in a row.
@@ -39,6 +40,25 @@ pub fn failover_pause(group: &Group, view: &View, now: Moment) -> Option<Failove
         since: now.before(served),
         until: now.after(pause.saturating_sub(served)),
     })
+}
+
+/// Says so if the primary is gone, and only other groups or the pause after repeated failovers delay the next one.
+pub fn failover_delay(group: &Group, view: &View, now: Moment) -> Option<String> {
+    let primary = &group.primary.as_ref().filter(|_| group.state() == GroupState::Serving)?.member;
+    let queued = view.queued.get(&group.spec.name);
+    let why = match queued {
+        Some(since) => Wait::for_turn(*since).reason,
+        None => {
+            format!("the failover pauses after {} in a row", failover_pause(group, view, now)?.failovers)
+        }
+    };
+    let is_down = match detect::verdict(group, primary, view, now).health {
+        Health::Dead | Health::Restarted | Health::Demoted => true,
+        // A pause begins only after the fence of a silent primary.
+        Health::Silent => queued.is_some(),
+        Health::Up | Health::Suspected | Health::Busy | Health::Unseen => false,
+    };
+    is_down.then(|| format!("{primary} is down, and {why}"))
 }
 
 fn in_a_row(group: &Group) -> u32 {

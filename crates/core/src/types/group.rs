@@ -378,6 +378,11 @@ impl Group {
         self.spec.member(&self.primary.as_ref()?.member)
     }
 
+    /// The primary, unless a transition keeps clients from it.
+    pub fn open_primary(&self) -> Option<&Primary> {
+        self.primary.as_ref().filter(|_| self.transition.as_ref().is_none_or(|t| t.phase == Phase::Settle))
+    }
+
     /// The home, while another member is the primary.
     pub fn away_from(&self) -> Option<&MemberSpec> {
         self.spec.home().filter(|home| self.primary.as_ref().is_some_and(|p| p.member != home.name))

@@ -7,7 +7,7 @@
 use super::{MemberStatus, Observation, View};
 use crate::detect::CURRENT_WITHIN;
 use crate::vouch::PATH_EVERY;
-use crate::{Group, GroupName, MemberName, Moment, NodeId, Phase, SiteName};
+use crate::{Group, GroupName, MemberName, Moment, NodeId, SiteName};
 use std::time::Duration;
 
 /// How often a node probes a member at the full pace.
@@ -63,8 +63,7 @@ impl View {
 
     /// Whether the primary is open to clients, answers every node that reports, and accepts writes.
     pub fn serves(&self, group: &Group, now: Moment) -> bool {
-        let is_open = group.transition.as_ref().is_none_or(|t| t.phase == Phase::Settle);
-        let Some(primary) = group.primary.as_ref().filter(|_| is_open) else { return false };
+        let Some(primary) = group.open_primary() else { return false };
         let (name, member) = (&group.spec.name, &primary.member);
         self.current(name, member, now).all(|(_, _, seen)| seen.status().is_some())
             && self.answer(name, member, now).is_some_and(|(_, status)| status.accepts_writes())

@@ -1,7 +1,7 @@
 //! What a group waits for, in the words that `status` and the log have.
 
 use crate::rules::scene::{NOW, Scene, WALL, ago, member, redis};
-use primacy_core::plan::{Wait, wait};
+use primacy_core::plan::{Wait, failover_delay, wait};
 use primacy_core::{Cause, Moment, NodeId, Phase};
 
 fn waits(scene: &Scene) -> Option<(String, Moment)> {
@@ -22,6 +22,21 @@ fn a_failover_that_has_no_turn_yet_says_so() {
     scene.view.queued.insert(scene.name(), ago(800));
     let Wait { reason, since, .. } = wait(&scene.group, &scene.view, NOW, WALL).unwrap();
     assert_eq!((reason.as_str(), since), ("the transitions of other groups come first", ago(800)));
+}
+
+#[test]
+fn a_queued_group_is_down_only_if_its_primary_is() {
+    let mut scene = redis();
+    let delay = |scene: &Scene| failover_delay(&scene.group, &scene.view, NOW);
+    scene.view.queued.insert(scene.name(), ago(800));
+    assert_eq!(delay(&scene), None, "a switchover may be queued too");
+    let queued = "east is down, and the transitions of other groups come first";
+    scene.silent("east", ago(1_500));
+    assert_eq!(delay(&scene).unwrap(), queued);
+    scene.dead("east", ago(900));
+    assert_eq!(delay(&scene).unwrap(), queued);
+    scene.view.queued.clear();
+    assert_eq!(delay(&scene), None);
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! Converts the replicated state into messages of the API.
 
-use primacy_core::detect::Health;
 use primacy_core::record::{OutageCause, PresentOutage};
 use primacy_core::view::View;
 use primacy_core::{BlockReason, Group, GroupName, GroupState, Moment, Revision};
@@ -53,38 +52,19 @@ pub(crate) fn summary(
             detect::present_block(group, view, at).filter(|_| group.state() == GroupState::Blocked);
         committed.or_else(|| hindrance(group, view, at))
     });
-    let pauses = seen.and_then(|(view, at)| pauses(group, view, at));
-    let otherwise = if pauses.is_some() { GroupState::Switching } else { group.state() };
+    let delay = seen.and_then(|(view, at)| plan::failover_delay(group, view, at));
+    let otherwise = if delay.is_some() { GroupState::Switching } else { group.state() };
     v1::GroupSummary {
         group: group.spec.name.to_string(),
         kind: v1::GroupKind::from(&group.spec.kind).into(),
         primary: group.primary.as_ref().map(|_| primary(group, revision, fresh)),
         state: state(if block.is_some() { GroupState::Blocked } else { otherwise }).into(),
-        reason: block.as_ref().map(ToString::to_string).or(pauses).or_else(|| reason(group)),
+        reason: block.as_ref().map(ToString::to_string).or(delay).or_else(|| reason(group)),
         remedy: block.as_ref().map(|why| why.remedy(&group.spec.name)).or_else(|| remedy(group)),
         standbys_ready: ready,
         standbys_total: standbys.count() as u32,
         last_transition: group.history.back().map(Into::into),
     }
-}
-
-/// Says so if the primary is gone, and only other groups or the pause after repeated failovers delay the next one.
-fn pauses(group: &Group, view: &View, at: Moment) -> Option<String> {
-    let primary = &group.primary.as_ref().filter(|_| group.state() == GroupState::Serving)?.member;
-    let queued = view.queued.get(&group.spec.name);
-    let why = match queued {
-        Some(since) => plan::Wait::for_turn(*since).reason,
-        None => {
-            format!("the failover pauses after {} in a row", plan::failover_pause(group, view, at)?.failovers)
-        }
-    };
-    let is_down = match detect::verdict(group, primary, view, at).health {
-        Health::Dead | Health::Restarted | Health::Demoted => true,
-        // A pause begins only after the fence of a silent primary.
-        Health::Silent => queued.is_some(),
-        Health::Up | Health::Suspected | Health::Busy | Health::Unseen => false,
-    };
-    is_down.then(|| format!("{primary} is down, and {why}"))
 }
 
 /// Why the primary does not serve although the committed state says so, as this node sees it. An operator

@@ -78,9 +78,9 @@ impl Replicas {
         let before =
             std::mem::replace(&mut self.pause, seen.pause.min(pause_max)).min(at.since(self.busy_until));
         // A member is committed into the quorum before it may attach. A node without the leader may not know that.
-        let may_attach = |member: &MemberSpec| self.quorum.contains(&member.name) || !observer.hears_leader();
-        self.has_detached =
-            self.others.iter().any(|member| !status.counts(&member.address) && may_attach(member));
+        let mut detached = self.others.iter().filter(|member| !status.counts(&member.address)).peekable();
+        self.has_detached = detached.peek().is_some()
+            && (!observer.hears_leader() || detached.any(|member| self.quorum.contains(&member.name)));
         let heard = |member: &MemberName| observer.cluster_view.own_answer(group, member).map(|(at, _)| at);
         for replica in
             self.silent.to_close(&self.others, status, (at, Pauses { before, after: self.pause }), heard)
