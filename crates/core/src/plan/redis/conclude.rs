@@ -187,6 +187,10 @@ fn rescued(
     let by_witness = primary.is_some_and(|p| p.witness == tail_node);
     let complete = complete && by_witness && matches!(t.proof, Some(Proof::ProcessDead { .. }));
     let lost = t.short_of(counted, end.offset_bytes);
+    // The estimate for the committed node is that of the intent. The old primary may have written on without its witness.
+    let wrote_on =
+        lost != counted && tail_node == t.rescue && matches!(t.proof, Some(Proof::Acknowledged { .. }));
+    let time = time.map(|time| if wrote_on { until_fenced(time, t, t.phase_since) } else { time });
     let (lost, note) = if complete {
         (
             residue,
