@@ -93,11 +93,13 @@ impl World {
         }
     }
 
-    /// Deletes topics that a mirror reports as unaligned, so that the mirror copies them again.
+    /// Deletes topics that a mirror reports as unaligned, so that the mirror copies them again. As the manual
+    /// says, the operator deletes nothing on a cluster that gates wait for.
     pub(crate) fn delete_unaligned(&mut self) {
+        let awaited = self.truth.group().and_then(|group| Some(member_number(&group.sync_standby()?.member)));
         for m in 0..self.clusters.len() {
             let told = |node: &Node| node.alive && !node.frozen && node.mirrors.is_unaligned(m);
-            if self.nodes.iter().any(told) && self.truth.primary() != Some(m) {
+            if self.nodes.iter().any(told) && self.truth.primary() != Some(m) && awaited != Some(m) {
                 (self.clusters[m].records, self.clusters[m].committed) = (vec![], 0);
                 self.mark(Mark::MirrorAnew);
                 self.say(None, || format!("an operator deletes the topic of m{m}"));
