@@ -29,6 +29,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 /// another one was open.
 pub const PEER_LOST_AFTER: Duration = Duration::from_secs(3);
 
+/// A consumer joins its group between its metadata and its connection for fetches. That usually takes less than this.
+const JOINS_WITHIN: Duration = Duration::from_secs(10);
+
 /// The broker ids of peer ports begin here. The Java client takes those from 2^30 on for its coordinators.
 const BROKER_ID_MIN: i32 = 900_000_000;
 
@@ -84,6 +87,10 @@ pub(crate) struct Peers {
     of_brokers: BTreeSet<u16>,
     /// The ports that other gates have had.
     of_gates: BTreeSet<u16>,
+    /// Whether a client has got metadata without another gate, and there is still none.
+    has_announced_none: bool,
+    /// When that last ended.
+    peer_found_at: Option<Moment>,
 }
 
 impl Peers {
@@ -125,6 +132,15 @@ impl Peers {
         }
         self.of_gates.extend(own.peer_ports.values());
         self.own = Some(Arc::new(own));
+        if self.has_announced_none && !self.brokers_for(None, now).is_empty() {
+            (self.has_announced_none, self.peer_found_at) = (false, Some(now));
+        }
+    }
+
+    /// Whether the client of a connection may know no other gate, although there is one now.
+    pub(crate) fn may_be_unknown(&self, connected_at: Moment, now: Moment) -> bool {
+        let mut moments = self.peer_found_at.into_iter().flat_map(|at| [at, at.after(JOINS_WITHIN)]);
+        moments.any(|at| connected_at < at && at <= now)
     }
 
     /// Whether the other gates keep the clients of this one.
@@ -146,12 +162,18 @@ impl Peers {
         self.living(now).find(|gate| own.peer_ports.get(&gate.name()) == Some(&port)).cloned()
     }
 
-    /// The peer ports for the clients of a gate, or of this one.
-    pub(crate) fn brokers_for(
-        &self,
+    /// The peer ports that metadata lists for a client of a gate, or of this one.
+    pub(crate) fn announce(
+        &mut self,
         gate: Option<&GateAddresses>,
         now: Moment,
     ) -> Vec<MetadataResponseBroker> {
+        let brokers = self.brokers_for(gate, now);
+        self.has_announced_none |= brokers.is_empty();
+        brokers
+    }
+
+    fn brokers_for(&self, gate: Option<&GateAddresses>, now: Moment) -> Vec<MetadataResponseBroker> {
         let Some(name) = gate.or(self.own.as_deref()).map(GateAddresses::name) else { return Vec::new() };
         let brokers = self.living(now).chain(&self.own).filter_map(|peer| {
             let broker = peer.as_broker(*peer.peer_ports.get(&name)?);
@@ -297,6 +319,23 @@ mod tests {
         assert!(!is_lost(3, false, closed()), "the open gate has fallen silent with the active cluster");
         assert!(!is_lost(10, false, open()) && !is_lost(12, false, open()));
         assert!(is_lost(13, false, open()) && !is_lost(13, true, open()));
+    }
+
+    #[test]
+    fn another_gate_may_be_unknown_only_after_metadata_without_any() {
+        let (mut peers, at) = (Peers::default(), |second: u64| Moment(second * 1_000_000));
+        let other = GateAddresses { peer_ports: [("n2:9200".to_owned(), 9202)].into(), ..gate(1, true, &[]) };
+        peers.note(gate(2, true, &[]), other.node, vec![other.clone()], at(1));
+        assert_eq!(peers.announce(None, at(2)).len(), 1);
+        assert!(peers.announce(None, at(5)).is_empty());
+        assert!(!peers.may_be_unknown(at(0), at(19)), "there is no gate to learn of");
+
+        for second in [20, 22] {
+            peers.note(gate(2, true, &[]), other.node, vec![other.clone()], at(second));
+        }
+        assert!(peers.may_be_unknown(at(0), at(22)));
+        assert!(!peers.may_be_unknown(at(21), at(29)) && peers.may_be_unknown(at(21), at(30)));
+        assert!(!peers.may_be_unknown(at(30), at(99)));
     }
 
     #[test]

@@ -35,9 +35,9 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
 ) -> io::Result<()> {
     let connected_at = now();
     let mut bare_tokens = 0;
-    let mut peer_port =
+    let peer_port =
         connection.port.and_then(|port| connection.session.gate.peers.lock().peer_port(port)).map(Arc::new);
-    let mut questions = CoordinatorQuestions::default();
+    let (mut questions, mut is_java) = (CoordinatorQuestions::default(), false);
     while pipe.begin().await? {
         let producers = &connection.session.gate.producers;
         let admission = if bare_tokens > 0 {
@@ -55,12 +55,13 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         } else {
             let mut request = header(pipe.peek().await?)?;
             request.peer = connection.peer();
-            if peer_port.is_some() && peers::is_from_java(&request, &mut pipe).await? {
-                // Java asks a listed port that it is connected to before any other gate. If this gate falls silent,
-                // that costs it further timeouts, and its records expire.
-                peer_port = None;
+            is_java |= peers::is_from_java(&request, &mut pipe).await?;
+            if is_java && request.key == ApiKey::Fetch {
+                check_peers(connection, connected_at)?;
             }
-            request.peer_port.clone_from(&peer_port);
+            // Java asks a listed port that it is connected to before any other gate. If this gate falls silent,
+            // that costs it further timeouts, and its records expire.
+            request.peer_port = peer_port.clone().filter(|_| !is_java);
             request.reset = questions.reset(&request, &mut pipe).await?;
             let is_answered =
                 pass(&mut pipe, &mut request, connection, admission.alias, &mut bare_tokens).await?;
@@ -136,6 +137,15 @@ fn check_broker(connection: &Connection<'_>, connected_at: Moment) -> io::Result
     let brokers = connection.session.brokers.lock();
     let is_substitute = brokers.address_at(port).is_some_and(|own| *own != connection.broker);
     if is_substitute && now().since(connected_at) >= SUBSTITUTE_FOR {
+        return Err(io::ErrorKind::ConnectionAborted.into());
+    }
+    Ok(())
+}
+
+/// Ends the connection of a Java consumer that may know no other gate, so that it asks for metadata. Otherwise the loss
+/// of this gate would stop it for up to five minutes.
+fn check_peers(connection: &Connection<'_>, connected_at: Moment) -> io::Result<()> {
+    if connection.session.gate.peers.lock().may_be_unknown(connected_at, now()) {
         return Err(io::ErrorKind::ConnectionAborted.into());
     }
     Ok(())

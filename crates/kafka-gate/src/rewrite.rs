@@ -125,7 +125,7 @@ pub(crate) async fn answer(frame: Bytes, mut request: Request, session: &Session
             metadata(body, session, peer);
             // Tools ask without topics for the brokers to administer.
             if !request.stays && !body.topics.is_empty() && !body.brokers.is_empty() {
-                body.brokers.extend(session.gate.peers.lock().brokers_for(peer, primacy_runtime::now()));
+                body.brokers.extend(session.gate.peers.lock().announce(peer, primacy_runtime::now()));
             }
             // Without its only connection, librdkafka forgets all brokers and returns to the lost gate.
             if let Some(own) = request

@@ -71,6 +71,49 @@ async fn a_client_of_one_gate_is_sent_back_to_it_and_moves_when_it_is_lost() {
     assert!(lists_itself(&peer_port, "librdkafka"));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_java_consumer_moves_to_a_gate_that_was_away_when_it_started() {
+    let mut d = deployment(|_| {}).await;
+    // The third node keeps the majority, and its gate is unknown to the consumer.
+    let file = d.nodes.node(3).unwrap().dir().join("node.toml");
+    let text = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(file, text.replace("\nannounce = ", "\nannounce_peers = false\nannounce = ")).unwrap();
+    d.nodes.node_mut(3).unwrap().restart(PATIENCE).await.unwrap();
+    let gate = d.gates(&[2]).unwrap();
+    let announces = async |others: usize| {
+        wait_for("the number of announced gates", PATIENCE, async || {
+            let all = brokers(&gate, "shop")?;
+            ensure!(all.len() == 1 + others, "{all:?}");
+            Ok(())
+        })
+        .await
+        .unwrap();
+    };
+    d.nodes.node(1).unwrap().kill().unwrap();
+    announces(0).await;
+
+    let producer: FutureProducer = client(&d.gates(&[3]).unwrap()).create().unwrap();
+    let java = Application::start_reading("java-4.1", d.dir.path(), (&gate, TOPIC)).unwrap();
+    let reads = async |value: &str| {
+        send(&producer, TOPIC, value.to_owned()).await.unwrap();
+        wait_for(&format!("Java to read {value:?}"), PATIENCE, async || {
+            ensure!(java.read()?.iter().any(|seen| seen.value == value), "not yet");
+            Ok(())
+        })
+        .await
+        .unwrap();
+    };
+    reads("with one gate").await;
+    d.nodes.node_mut(1).unwrap().restart(PATIENCE).await.unwrap();
+    announces(1).await;
+    for value in ["by the fetch under way", "by a new connection", "after the metadata"] {
+        reads(value).await;
+    }
+
+    d.nodes.node(2).unwrap().kill().unwrap();
+    reads("at the other gate").await;
+}
+
 /// Whether a port is in its own metadata. A library could ask another port.
 fn lists_itself(address: &str, software: &str) -> bool {
     let mut stream = TcpStream::connect(address).unwrap();
