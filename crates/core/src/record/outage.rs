@@ -3,7 +3,7 @@
 use super::gates;
 use crate::detect::{self, Health};
 use crate::view::{Condition, Facts, MemberStatus, View};
-use crate::{BlockReason, Cause, Group, Hindrance, MemberName, Moment, Transition, WallTime, hindered};
+use crate::{Cause, Group, Hindrance, MemberName, Moment, Transition, WallTime, hindered};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
@@ -89,10 +89,7 @@ pub(super) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
     };
     let (name, verdict) = (&group.spec.name, detect::verdict(group, primary, view, now));
     let since = verdict.since.map(|since| wall.before(now.since(since)));
-    let serves = |reason: &BlockReason| {
-        matches!(reason, BlockReason::PrimaryHindered { hindrance: Hindrance::RefusesNodes(_), .. })
-    };
-    if let Some(blocked) = group.blocked.as_ref().filter(|blocked| !serves(&blocked.reason)) {
+    if let Some(blocked) = group.blocked.as_ref().filter(|blocked| !blocked.reason.may_serve()) {
         let since = since.unwrap_or(wall).min(blocked.since);
         return Writes::fail(
             blocked.reason.to_string(),

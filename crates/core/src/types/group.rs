@@ -194,6 +194,11 @@ impl fmt::Display for StandbyLag {
 }
 
 impl BlockReason {
+    /// Whether the primary may serve its clients all the same.
+    pub(crate) fn may_serve(&self) -> bool {
+        matches!(self, BlockReason::PrimaryHindered { hindrance: Hindrance::RefusesNodes(_), .. })
+    }
+
     /// One word for programs.
     pub fn code(&self) -> &'static str {
         match self {

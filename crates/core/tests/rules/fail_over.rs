@@ -8,7 +8,7 @@ use primacy_core::check::{Request, switchover};
 use primacy_core::plan::StepKind;
 use primacy_core::view::{MemberRole, MemberStatus, Observation, Reach};
 use primacy_core::{
-    BlockReason, Cause, Command, Durability, NodeId, Phase, StartTransition, TransitionOutcome,
+    Block, BlockReason, Cause, Command, Durability, NodeId, Phase, StartTransition, TransitionOutcome,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -243,6 +243,16 @@ fn a_refusal_from_before_a_restart_blocks_no_failover() {
         matches!(lasting, Command::Block { reason: BlockReason::FenceUnproven { .. }, .. }),
         "{lasting:?}"
     );
+}
+
+#[test]
+fn the_outage_of_a_restarted_primary_includes_the_time_of_a_block() {
+    let mut scene = restarted_unseen_by_the_leader(0);
+    let reason = BlockReason::NoCandidate { detail: "west has not reported its data yet".to_owned() };
+    scene.group.blocked = Some(Block { reason, since: WALL });
+    let (heard_at, _) = scene.view.last_of_primary(&scene.group).unwrap();
+    assert!(heard_at <= ago(3_000));
+    assert_eq!(scene.intent().detected_at, WALL.before(NOW.since(heard_at)));
 }
 
 #[test]

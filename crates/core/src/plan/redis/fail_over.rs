@@ -255,6 +255,10 @@ fn down_since(c: &Context<'_>, primary: &Primary, to: &MemberName, verdict: &Ver
     let next =
         c.view.freshest(&c.group.spec.name, &primary.member).filter(|_| verdict.health == Health::Restarted);
     let Some(((_, next), (heard_at, _))) = next.zip(c.view.last_of_primary(c.group)) else { return since };
+    // The block shows that the nodes have missed it since then. `to` may have been down too, and cannot tell.
+    if c.group.blocked.as_ref().is_some_and(|blocked| !blocked.reason.may_serve()) {
+        return heard_at.min(since);
+    }
     // Redis counts whole seconds, so its uptime can be one too high.
     let began = since.before(Duration::from_secs(next.uptime_s.saturating_sub(1))).max(heard_at).min(since);
     let unlinked = c.view.unlinked_since(&c.group.spec.name, to, c.now).filter(|at| *at >= heard_at);
