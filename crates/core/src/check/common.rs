@@ -25,7 +25,10 @@ pub(super) fn target<'a>(
     let wanted = members.filter(|m| able(m) || (request.cause == Cause::Failback && is_primary(m)));
     // An operator who asks for a failback wants the home, wherever it is.
     let is_avoided = |m: &MemberSpec| request.cause != Cause::Failback && view.is_evacuated(&m.site);
-    wanted.min_by_key(|m| (is_avoided(m), Reverse(m.priority))).map(|m| &m.name)
+    // Among equals only the home is a reason to leave the primary.
+    let is_no_better =
+        |m: &&MemberSpec| !is_primary(m) && group.spec.home().is_none_or(|home| home.name != m.name);
+    wanted.min_by_key(|m| (is_avoided(m), Reverse(m.priority), is_no_better(m))).map(|m| &m.name)
 }
 
 /// Whether `to` is not already the primary. For a failback it also reports each preferred member that cannot

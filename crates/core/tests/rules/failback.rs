@@ -3,6 +3,7 @@
 use crate::common;
 use crate::rules::scene::{NOW, Scene, WALL, ago, member, of, replica_of};
 use primacy_core::apply::check_groups;
+use primacy_core::check::{Request, switchover};
 use primacy_core::plan::{Failback, away};
 use primacy_core::run::{self, Runner};
 use primacy_core::view::{Facts, GateReport, MemberStatus, MirrorMode, MirrorReport};
@@ -87,6 +88,28 @@ fn without_the_key_no_return_to_a_dead_home_is_suggested() {
     scene.group.spec.policy.failback_ms = None;
     scene.dead("north", ago(900));
     assert_eq!(scene.failback(), "north is dead");
+}
+
+#[test]
+fn the_command_moves_a_group_with_a_dead_home_only_to_a_higher_priority() {
+    let target = |priority_of_west| {
+        let mut scene = healthy_for(50_000);
+        scene.dead("north", ago(900));
+        let members = &mut scene.group.spec.members;
+        (members[0].priority, members[2].priority) = (50, priority_of_west);
+        members.swap(0, 2);
+        let request = Request {
+            group: scene.name(),
+            to: None,
+            requested_by: "ops".to_owned(),
+            reason: None,
+            allow_data_loss: false,
+            allow_differences: false,
+            cause: Cause::Failback,
+        };
+        switchover(&scene.state(), &scene.view, &request, NOW, WALL).unwrap().start.map(|start| start.to)
+    };
+    assert_eq!((target(50), target(51)), (None, Some(member("west"))));
 }
 
 #[test]
