@@ -189,13 +189,20 @@ fn first_by_hand(group: &Group, view: &View, request: &Request, now: Moment, wal
             None => "the group has no primary yet: name one with --to".to_owned(),
         },
     );
-    let open = group.spec.members.iter().filter(|m| request.to.as_ref() != Some(&m.name));
-    let open: Vec<&str> = open.filter(|m| !answers(group, m, view, now)).map(|m| m.name.as_str()).collect();
+    let others = || group.spec.members.iter().filter(|m| request.to.as_ref() != Some(&m.name));
+    let open: Vec<&str> =
+        others().filter(|m| !answers(group, m, view, now)).map(|m| m.name.as_str()).collect();
     let shut = open.is_empty() || group.spec.fence() == FencePolicy::None;
     let detail =
         if shut { "every other member can be fenced".to_owned() } else { may_be_open(&open.join(", ")) };
     list.check("fence_unproven", shut, detail);
-    let accepted = "what the other members hold is discarded: --allow-data-loss accepts it";
+    let held = others().filter_map(|m| {
+        let (_, status) = view.answer(&group.spec.name, &m.name, now)?;
+        let role = if status.is_primary() { "primary" } else { "replica" };
+        Some(format!("; {} is a {role}, keys: {}", m.name, status.keys))
+    });
+    let held: String = held.collect();
+    let accepted = format!("what the other members hold is discarded: --allow-data-loss accepts it{held}");
     list.check("loss_over_budget", request.allow_data_loss, accepted);
     let chosen = request.to.as_ref().and_then(|to| of_any_history(group, to, view, now));
     if let Some(to) = &request.to {
