@@ -105,6 +105,10 @@ async fn an_operator_reads_the_status_and_switches_over() {
 async fn refusals_have_different_exit_codes() {
     let deployment = deployment().await;
 
+    assert!(ok(&deployment, "switchover features --from north-a").await.contains("nothing is moved"));
+    let warning = refused(&deployment, "switchover features --from eats-a", 0).await;
+    assert!(warning.starts_with("warning: features has no member eats-a, only east-a, "), "{warning}");
+
     let error = refused(&deployment, "switchover features --to east-a", 3).await;
     assert!(error.starts_with("refused by rule "), "{error}");
     for words in

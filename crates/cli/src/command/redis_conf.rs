@@ -218,7 +218,7 @@ fn from_file(path: &Path, group: Option<&str>) -> Result<GroupSpec, Failure> {
     }
 }
 
-async fn from_cluster(group: &str, ask: &Ask) -> Result<GroupSpec, Failure> {
+pub(super) async fn from_cluster(group: &str, ask: &Ask) -> Result<GroupSpec, Failure> {
     let request = v1::StatusRequest { group: Some(group.to_owned()) };
     let answer = ask.client.admin().status(request).await.map_err(|error| failure_of(&error))?;
     let spec = answer.groups.into_iter().find_map(|status| status.spec);

@@ -1,8 +1,10 @@
+use super::redis_conf::from_cluster;
 use super::transition::{TransitionRequest, follow};
 use super::{Ask, ReasonArgs, failure_of, requested_by};
 use crate::exit::Failure;
 use clap::Args;
 use primacy_wire::v1::{self, Consistency};
+use std::io::{self, Write};
 
 /// Moves a group to another member, planned and without loss
 ///
@@ -69,7 +71,7 @@ pub(crate) async fn run(args: SwitchoverArgs, ask: &Ask) -> Result<(), Failure> 
                 );
                 ask.screen.line(&line)?;
             }
-            return Ok(());
+            return warn_of_unknown_member(&args, ask).await;
         }
     }
     let wanted = TransitionRequest { verb: "switchover", group: &args.group, dry_run: args.dry_run };
@@ -85,4 +87,15 @@ pub(crate) async fn run(args: SwitchoverArgs, ask: &Ask) -> Result<(), Failure> 
     };
     let news = ask.client.admin().switchover(request).await.map_err(|error| failure_of(&error))?;
     follow(&wanted, news, ask).await
+}
+
+/// An unknown member is no error, because the unit of a server names its member also after that has been removed.
+async fn warn_of_unknown_member(args: &SwitchoverArgs, ask: &Ask) -> Result<(), Failure> {
+    let Some(from) = args.from.as_deref() else { return Ok(()) };
+    let Ok(spec) = from_cluster(&args.group, ask).await else { return Ok(()) };
+    let members: Vec<_> = spec.members.iter().map(|member| member.name.as_str()).collect();
+    if !members.contains(&from) {
+        writeln!(io::stderr(), "warning: {} has no member {from}, only {}", args.group, members.join(", "))?;
+    }
+    Ok(())
 }
