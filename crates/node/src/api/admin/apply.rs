@@ -186,7 +186,8 @@ fn unreleased(state: &State, groups: &[GroupSpec], prune: bool) -> Vec<(GroupNam
     let note = |name: &GroupName| {
         format!(
             "note: its servers keep the settings of Primacy, and would restart fenced, or by an old replicaof in their \
-             files; `primacy release {name}` with the earlier groups.toml resets them, and lists the lines to change"
+             files; the primary may refuse writes as soon as one standby stops; \
+             `primacy release {name}` with the earlier groups.toml resets them, and lists the lines to change"
         )
     };
     removed.map(|spec| (spec.name.clone(), note(&spec.name))).collect()
