@@ -125,8 +125,9 @@ pub fn may_mirror(
         let clusters = [member, &primary.member];
         clusters.iter().any(|m| view.is_cut_off(id, (&group.spec.name, *m), patience, now))
     };
-    // Prefer a node that reaches both clusters, then a node at that site.
-    let rank = |id: NodeId| (cut_off(id), !beside(id));
+    // Prefer a node that reaches both clusters, then one that reports, then one at that site. A node that asks through
+    // another one does not report, so this leader could not tell whether its mirror keeps up.
+    let rank = |id: NodeId| (cut_off(id), over(view.heard_at(id)), !beside(id));
     let key = (group.spec.name.clone(), member.clone());
     // A node whose lease was valid after this leader began holds the only lease.
     let reports = view.mirrors.get(&key);
@@ -322,6 +323,18 @@ mod tests {
         view.heard.insert(NodeId(1), over);
         assert_eq!(may(&view, 3, over), Err(NoLease::NotMirror), "n1 does");
         assert_eq!(may(&view, 1, over), Ok(()));
+    }
+
+    #[test]
+    fn a_node_that_no_longer_reports_leaves_its_mirror_to_one_that_does() {
+        let (group, mut view) = (group(7), view());
+        let west = MemberName::new("west").unwrap();
+        let unheard = view.times.lease_over(LATER);
+        let expired = view.times.lease_over(unheard);
+        view.heard = [(NodeId(1), expired), (NodeId(3), LATER)].into();
+        view.mirror_granted.insert((group.spec.name.clone(), west.clone()), (NodeId(3), unheard));
+        let may = |now| [3, 1].map(|node| may_mirror(&group, &west, NodeId(node), &view, now).is_ok());
+        assert_eq!([LATER, unheard, expired].map(may), [[true, false], [false, false], [false, true]]);
     }
 
     #[test]

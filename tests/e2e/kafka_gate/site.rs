@@ -83,6 +83,33 @@ fn a_site_that_is_cut_off_has_acknowledged_nothing_that_the_standby_lacks() {
     .unwrap();
 }
 
+#[test]
+fn producers_go_on_while_only_the_leader_is_cut_off_from_the_active_site() {
+    Wan::run(&WanOptions::with_rtt(Duration::from_millis(20)), async |wan| {
+        let d = deployment(|options| {
+            options.place_at(wan.hosts());
+            SITE.clone_into(&mut options.group);
+        })
+        .await;
+        let writer = Writer::start(&d.gates(&[2]).unwrap());
+        wait_for("the leader to move to the standby's site", PATIENCE, async || {
+            ensure!(d.nodes.leader().await? == 3, "not yet");
+            Ok(())
+        })
+        .await
+        .unwrap();
+        d.wait_sync_standby().await.unwrap();
+        writer.goes_on().await;
+
+        // The node at east still gets leases through north, and only north reaches both clusters.
+        wan.cut("east", "west").unwrap();
+        writer.goes_on().await;
+        writer.goes_on().await;
+        assert_has(&d.west, &writer.stop().await).await;
+    })
+    .unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_waits_for_its_records_and_offsets_and_an_open_transaction_is_named() {
     let d = deployment(|options| {
