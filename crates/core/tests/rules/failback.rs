@@ -107,9 +107,10 @@ fn the_command_moves_a_group_with_a_dead_home_only_to_a_higher_priority() {
             allow_differences: false,
             cause: Cause::Failback,
         };
-        switchover(&scene.state(), &scene.view, &request, NOW, WALL).unwrap().start.map(|start| start.to)
+        let checked = switchover(&scene.state(), &scene.view, &request, NOW, WALL).unwrap();
+        checked.start.map(|start| start.to).map_err(|refusal| refusal.code)
     };
-    assert_eq!((target(50), target(51)), (None, Some(member("west"))));
+    assert_eq!((target(50), target(51)), (Err("already_primary"), Ok(member("west"))));
 }
 
 #[test]
