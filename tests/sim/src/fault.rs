@@ -480,6 +480,7 @@ impl World {
             self.delete_unaligned();
         }
         if self.calm {
+            crate::invariant::converge::wait_for_pause(self);
             crate::invariant::converge::help(self);
         }
     }

@@ -5,6 +5,7 @@ use crate::coverage::Mark;
 use crate::fault::OperatorRequest;
 use crate::setup::member_number;
 use crate::world::World;
+use primacy_core::plan::failover_delay;
 use primacy_core::{BlockReason, Phase};
 use std::time::Duration;
 
@@ -15,6 +16,26 @@ const HELP_AFTER_US: u64 = 6_000_000;
 
 /// Once all members have run for this time, the rules must have proven a fence without an operator.
 const FENCED_WITHIN_US: u64 = 5_000_000;
+
+/// The longest pause after repeated failovers, as the manual gives it.
+const PAUSE_MAX_US: u64 = 30_000_000;
+/// The time for the group to come to rest after such a pause, or after a run.
+const REST_US: u64 = 15_000_000;
+
+/// Keeps the simulation going while the leader announces a pause that began before the faults were over.
+pub(crate) fn wait_for_pause(world: &mut World) {
+    let delay = world.acting_leader().and_then(|n| {
+        let node = &world.nodes[n];
+        failover_delay(node.group()?, &node.leader_state.as_ref()?.view, world.clock(n))
+    });
+    if delay.is_some() && world.now < world.truth.calm_since + PAUSE_MAX_US {
+        leave_time_to_rest(world);
+    }
+}
+
+pub(super) fn leave_time_to_rest(world: &mut World) {
+    world.setup.end_at = world.setup.end_at.max(world.now + REST_US);
+}
 
 /// The operator unblocks a group that waits for one.
 pub(crate) fn help(world: &mut World) {

@@ -6,8 +6,6 @@ use primacy_core::{Command, Group, Phase, StepState, Transition};
 
 /// After the last fault, all steps of a run and their roll back end within this time.
 const ENDS_WITHIN_US: u64 = 300_000_000;
-/// The time for the group to come to rest after a run.
-const REST_US: u64 = 15_000_000;
 
 /// A command was committed.
 pub(crate) fn started(world: &mut World, command: &Command, before: Option<&Group>) {
@@ -34,7 +32,7 @@ pub(crate) fn started(world: &mut World, command: &Command, before: Option<&Grou
 /// Keeps the simulation going while a run is under way.
 pub(crate) fn wait_for_end(world: &mut World) {
     let Some(id) = world.truth.state.admin.journal.progress.run.as_ref().map(|run| run.id) else { return };
-    world.setup.end_at = world.setup.end_at.max(world.now + REST_US);
+    super::converge::leave_time_to_rest(world);
     if world.now > world.setup.calm_at + ENDS_WITHIN_US {
         world.violate("runs_end", format!("run {id} is still under way"));
     }
