@@ -95,6 +95,7 @@ fn the_command_moves_a_group_with_a_dead_home_only_to_a_higher_priority() {
     let target = |priority_of_west| {
         let mut scene = healthy_for(50_000);
         scene.dead("north", ago(900));
+        scene.answers("west", NOW, |_| {});
         let members = &mut scene.group.spec.members;
         (members[0].priority, members[2].priority) = (50, priority_of_west);
         members.swap(0, 2);
