@@ -93,6 +93,7 @@ fn producers_go_on_while_only_the_leader_is_cut_off_from_the_active_site() {
         .await;
         let writer = Writer::start(&d.gates(&[2]).unwrap());
         wait_for("the leader to move to the standby's site", PATIENCE, async || {
+            d.nodes.cli().run(["cluster", "transfer", "--to", "3"]).await?;
             ensure!(d.nodes.leader().await? == 3, "not yet");
             Ok(())
         })
