@@ -23,7 +23,10 @@ pub fn slot_within(period: Duration) -> Moment {
     if period < SLOT { end } else { Moment(end.0 - end.0 % SLOT.as_micros() as u64) }
 }
 
-/// The local monotonic time, since about the start of the process.
+/// Where the clock of a process begins. Other nodes report what happened before, and ten years of that fit.
+pub const FIRST_MOMENT: Moment = Moment(10 * 365 * 86_400 * 1_000_000);
+
+/// The local monotonic time. It is [`FIRST_MOMENT`] at about the start of the process.
 pub fn now() -> Moment {
     backend::with(|installed| installed.map_or_else(boot_time, Backend::now))
 }
@@ -37,7 +40,7 @@ fn boot_time() -> Moment {
     static START_US: OnceLock<u64> = OnceLock::new();
     let read = clock_gettime(ClockId::Boottime);
     let us = read.tv_sec as u64 * 1_000_000 + read.tv_nsec as u64 / 1_000;
-    Moment(us.saturating_sub(*START_US.get_or_init(|| us)))
+    Moment(FIRST_MOMENT.0 + us.saturating_sub(*START_US.get_or_init(|| us)))
 }
 
 fn system_time() -> WallTime {

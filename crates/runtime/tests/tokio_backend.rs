@@ -15,6 +15,12 @@ async fn timers_and_time_limits_work() {
     assert!(runtime::wall().0 > 1_700_000_000_000_000);
 }
 
+#[test]
+fn a_time_before_the_start_of_the_process_keeps_its_age() {
+    let (now, year) = (runtime::now(), Duration::from_hours(365 * 24));
+    assert_eq!(now.since(now.before(year)), year);
+}
+
 #[tokio::test]
 async fn a_dropped_task_is_aborted_and_a_detached_one_is_not() {
     let (tell, mut told) = watch::channel(0);

@@ -142,7 +142,7 @@ impl Cluster {
         if nodes.retired.contains(&node) || !nodes.running.insert(node) {
             return;
         }
-        let first_us = nodes.dice.below(1_000_000);
+        let first_us = primacy_runtime::FIRST_MOMENT.0 + nodes.dice.below(1_000_000);
         drop(nodes);
         let whole = self.servers().and_then(|_| whole::node_config(self.setup(), node, self.defect()));
         let Some(config) = self.setup().config(node, whole.as_ref()) else { return };

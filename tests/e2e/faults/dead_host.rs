@@ -112,9 +112,27 @@ async fn a_dead_host_is_replaced_at_any_rate_with_one_standby() {
     is_replaced_at_each_rate(2).await;
 }
 
+async fn restart_and_let_lead(d: &mut Deployment, node: u64) {
+    d.cluster.node_mut(node).unwrap().restart(PATIENCE).await.unwrap();
+    harness::let_lead(d, node).await;
+}
+
+async fn lag_is_named(d: &Deployment) {
+    wait_for("the lag to be named", PATIENCE, async || {
+        let status = d.cli(["status", GROUP, "-o", "json"]).await?.stdout;
+        ensure!(
+            status.contains("loss_over_budget") && status.contains(" s behind (max_loss auto)"),
+            "{status}"
+        );
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_standby_that_is_far_behind_waits_for_an_operator() {
-    let d = start(2, &[]).await;
+    let mut d = start(2, &[]).await;
     let load = harness::load(&d);
     d.group.member("north-a").unwrap().freeze().unwrap();
     outlook_is(&d, "a warning", |outlook| outlook["would_block"].is_string()).await;
@@ -126,20 +144,17 @@ async fn a_standby_that_is_far_behind_waits_for_an_operator() {
     })
     .await
     .unwrap();
+    // The lag is older than the process of this leader.
+    restart_and_let_lead(&mut d, 3).await;
     drop(load);
-    d.cluster.node(node_beside(&d, "east-a")).unwrap().kill().unwrap();
+    let beside = node_beside(&d, "east-a");
+    d.cluster.node(beside).unwrap().kill().unwrap();
     d.group.member("east-a").unwrap().kill().unwrap();
     d.group.member("north-a").unwrap().thaw().unwrap();
-    wait_for("the lag to be named", PATIENCE, async || {
-        let status = d.cli(["status", GROUP, "-o", "json"]).await?.stdout;
-        ensure!(
-            status.contains("loss_over_budget") && status.contains("s behind (max_loss auto)"),
-            "{status}"
-        );
-        Ok(())
-    })
-    .await
-    .unwrap();
+    lag_is_named(&d).await;
+    // So is the death for this one.
+    restart_and_let_lead(&mut d, beside).await;
+    lag_is_named(&d).await;
     ok(&d, &format!("failover {GROUP} --allow-data-loss")).await;
     let t = harness::last_transition(&d, 2).await;
     assert!(t["to"] == "north-a" && t["lag_ms"].as_u64().unwrap() > 5_000, "{t}");

@@ -43,7 +43,7 @@ impl fmt::Display for WallTime {
     }
 }
 
-/// Monotonic time in microseconds since an arbitrary start of this process. Comparable within one node only.
+/// Monotonic time in microseconds since long before this process began. Comparable within one process only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Moment(pub u64);
 

@@ -36,8 +36,8 @@ pub(super) struct Leases {
     let_go: Mutex<BTreeMap<GroupName, Moment>>,
     /// When this process started. Witnesses of earlier processes were closed before.
     began: Moment,
-    /// Added to a moment of this process, so that moments of the next process compare as later.
-    epoch_us: u64,
+    /// The same by the wall clock, so that moments of the next process compare as later.
+    began_wall: WallTime,
 }
 
 #[derive(Clone, Debug)]
@@ -77,15 +77,14 @@ impl LeaseNeed {
 }
 
 impl Leases {
-    pub(super) fn new(began: Moment, wall: WallTime) -> Leases {
-        let epoch_us = wall.0.saturating_sub(began.0);
-        Leases { held: Mutex::default(), let_go: Mutex::default(), began, epoch_us }
+    pub(super) fn new(began: Moment, began_wall: WallTime) -> Leases {
+        Leases { held: Mutex::default(), let_go: Mutex::default(), began, began_wall }
     }
 
     /// A moment in the form that the leader gets. The leader compares it only with other moments of this
     /// node.
     pub(super) fn stamp(&self, at: Moment) -> Moment {
-        Moment(self.epoch_us + at.0)
+        Moment(self.began_wall.0).after(at.since(self.began))
     }
 
     /// Until when the primary of `epoch` stays the primary; `None` without a lease.

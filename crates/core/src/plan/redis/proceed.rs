@@ -151,7 +151,7 @@ fn silent_for(c: &Context<'_>, t: &Transition) -> Option<Duration> {
         return None;
     }
     let answers = c.view.of(&t.group, &t.to).filter_map(|(_, _, seen)| seen.last_answer());
-    Some(c.now.since(answers.map(|(at, _)| at).max().unwrap_or_default()))
+    Some(c.now.since(answers.map(|(at, _)| at).max().unwrap_or(c.view.leading_since)))
 }
 
 /// Waits for a silent candidate that may answer again soon. Then gives the transition up, so that another one

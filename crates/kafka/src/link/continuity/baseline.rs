@@ -148,7 +148,7 @@ impl Baseline {
                 end: end.parse().ok()?,
                 leader_epoch: leader_epoch.parse().ok()?,
                 seen_at: Moment(0),
-                grew_at: is_recent.parse::<bool>().ok()?.then_some(Moment(0)),
+                grew_at: is_recent.parse::<bool>().ok()?.then_some(self.whole_at),
                 state: PartitionIntegrity::Whole,
             };
             Some(((id.parse().ok()?, number.parse().ok()?), known))

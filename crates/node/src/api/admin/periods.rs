@@ -19,9 +19,7 @@ pub(super) fn histories(view: &View, group: &GroupName, at: Moment) -> Vec<v1::M
             let ended_at = period.ended_at.or(silent.then_some(report.at));
             mirror::period_to_wire(&MirrorPeriod { ended_at, ..*period }, at)
         };
-        // This node's clock has no time before its start.
-        let dated = report.periods.iter().filter(|period| period.ended_at != Some(Moment(0)));
-        let periods = dated.map(period).collect();
+        let periods = report.periods.iter().map(period).collect();
         v1::MirrorHistory { member: member.to_string(), node_id: node.0, periods }
     });
     history.collect()
@@ -38,10 +36,9 @@ mod tests {
     fn the_period_of_a_silent_node_ends_at_its_last_report() {
         let (events, west) = (GroupName::new("events").unwrap(), MemberName::new("west").unwrap());
         let live = |at| MirrorPeriod::new(MirrorWork::Live, Moment(at), MirrorLag::default());
-        let before_the_start = MirrorPeriod { ended_at: Some(Moment(0)), ..live(0) };
         let report = |at: u64| MirrorReport {
             running: true,
-            periods: vec![before_the_start, live(1_000_000)],
+            periods: vec![live(1_000_000)],
             ..MirrorReport::nothing(Moment(at), Epoch(7))
         };
         let mut view = View::default();
