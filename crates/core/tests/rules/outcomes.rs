@@ -91,6 +91,7 @@ fn a_transition_is_rolled_back_if_another_process_is_fenced() {
     let other = "roll back: east is another process now";
     assert_eq!(said(Cause::Operator, true, "run-east"), passed);
     assert_eq!(said(Cause::Operator, true, "another"), other);
+    assert_eq!(said(Cause::Operator, false, "another"), other, "it may have written on before it ended");
     assert_eq!(said(Cause::Death, false, "another"), passed, "its data is not needed");
     assert_eq!(said(Cause::Silence, false, "another"), other);
     assert_eq!(said(Cause::Silence, false, "run-east"), "roll back: east answers again");
