@@ -1,7 +1,8 @@
 //! What a member reports of itself: its role, its history and its condition.
 
 use super::{ClusterStatus, Condition};
-use crate::Address;
+use crate::{Address, Moment};
+use std::time::Duration;
 
 /// A replica in the list of its primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,6 +121,12 @@ pub struct MemberStatus {
 pub const FENCED_MIN_REPLICAS: u64 = 1_000_000;
 
 impl MemberStatus {
+    /// The latest time at which the process began, if it answered `at` that time. Redis counts whole seconds, so its
+    /// uptime can be one too high.
+    pub(crate) fn began_by(&self, at: Moment) -> Moment {
+        at.before(Duration::from_secs(self.uptime_s.saturating_sub(1)))
+    }
+
     /// The status of an endpoint that answered. Nothing else is known of it.
     pub fn endpoint(rtt_us: u64) -> MemberStatus {
         MemberStatus {

@@ -4,7 +4,7 @@ mod hindered;
 
 use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, member, reads_to, redis};
-use primacy_core::check::{Request, switchover};
+use primacy_core::check::switchover;
 use primacy_core::plan::StepKind;
 use primacy_core::view::{MemberRole, MemberStatus, Observation, Reach};
 use primacy_core::{
@@ -44,15 +44,7 @@ fn the_intent_names_the_time_of_detection_and_the_node_with_the_tail() {
     scene.answers("east", NOW, |_| {});
     scene.answers("north", NOW, reads_to(4_999));
     let state = scene.state();
-    let request = Request {
-        group: scene.name(),
-        to: Some(member("north")),
-        requested_by: "ops".to_owned(),
-        reason: None,
-        allow_data_loss: false,
-        allow_differences: false,
-        cause: Cause::Operator,
-    };
+    let request = scene.request(Some("north"), false);
     let planned = switchover(&state, &scene.view, &request, NOW, WALL).unwrap().start.unwrap();
     assert_eq!((planned.planned, planned.rescue), (true, None));
 }
@@ -271,4 +263,18 @@ fn the_outage_of_a_restarted_primary_begins_when_its_standby_lost_the_link() {
     };
     assert_eq!(detected_at(2_900), WALL.before(Duration::from_millis(2_900)));
     assert_eq!(detected_at(3_100), WALL, "the primary has answered since");
+}
+
+#[test]
+fn a_new_leader_that_knows_only_an_old_answer_waits_for_the_other_nodes() {
+    let starts = |dead_ms, leading_ms, unreported: Option<u64>| {
+        let mut scene = redis();
+        scene.dead("east", ago(dead_ms));
+        scene.view.leading_since = ago(leading_ms);
+        let seen = scene.view.seen.get_mut(&(scene.name(), member("east"))).unwrap();
+        seen.retain(|node, _| Some(node.0) != unreported);
+        scene.steps() == ["start east -> north (death)"]
+    };
+    assert!(!starts(20_000, 100, Some(3)));
+    assert!(starts(20_000, 100, None) && starts(20_000, 500, Some(3)) && starts(3_000, 100, Some(3)));
 }

@@ -132,6 +132,10 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
     if !c.group.spec.max_loss().allows(estimate) {
         return Decision::Block(over_budget(c, &best.member.name, estimate));
     }
+    if may_lack_later_answers(c, primary) {
+        c.wait_for_reports();
+        return Decision::Wait;
+    }
     // A silent primary is fenced first and the transition pauses then, so that the pause adds nothing to the loss.
     let is_waited_out = verdict.health == Health::Silent && proof.is_none();
     if !is_waited_out && repeated::must_wait(c) {
@@ -160,6 +164,15 @@ pub(super) fn over_budget(c: &Context<'_>, to: &MemberName, estimate: Estimate) 
         c.wait(format!("an operator must accept the loss: {excess} (max_loss {budget})"), heard_at, None);
     }
     BlockReason::LossOverBudget { loss: estimate.lost, budget: budget.in_bytes() }
+}
+
+/// Whether a new leader knows only an old answer of the primary, and a node has not reported yet. That answer may come
+/// from a site that was cut off with its standby, and then hides how far the standby is behind.
+fn may_lack_later_answers(c: &Context<'_>, primary: &Primary) -> bool {
+    let is_old = |at: Moment| c.now.since(at) > detect::window_max(&c.group.spec, &c.view.times);
+    c.now.since(c.view.leading_since) < detect::CURRENT_WITHIN
+        && c.view.last_of_primary(c.group).is_some_and(|(at, _)| is_old(at))
+        && c.view.of(&c.group.spec.name, &primary.member).count() < c.view.nodes.len()
 }
 
 /// Whether the primary answers other nodes but not this leader, which would have to fence it.
@@ -259,8 +272,7 @@ fn down_since(c: &Context<'_>, primary: &Primary, to: &MemberName, verdict: &Ver
     if c.group.blocked.as_ref().is_some_and(|blocked| !blocked.reason.may_serve()) {
         return heard_at.min(since);
     }
-    // Redis counts whole seconds, so its uptime can be one too high.
-    let began = since.before(Duration::from_secs(next.uptime_s.saturating_sub(1))).max(heard_at).min(since);
+    let began = next.began_by(since).max(heard_at).min(since);
     let unlinked = c.view.unlinked_since(&c.group.spec.name, to, c.now).filter(|at| *at >= heard_at);
     unlinked.map_or(began, |at| at.min(began))
 }
