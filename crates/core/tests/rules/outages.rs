@@ -3,7 +3,7 @@
 use crate::common::{self, RedisKeys};
 use crate::rules::scene::{self, EPOCH, NOW, Scene, WALL, ago, reads_to};
 use primacy_core::record::PresentOutage;
-use primacy_core::view::{Facts, GateReport, MemberRole};
+use primacy_core::view::{Facts, GateReport, MemberRole, WitnessReport};
 use primacy_core::{
     Cause, Command, Durability, GroupKind, Moment, NodeId, Pause, Period, PeriodKind, Phase, WriteObstacle,
 };
@@ -147,7 +147,31 @@ fn clients_of_gates_lose_nothing_only_if_the_candidate_gets_all_that_replies_rel
     assert!(!is_proven(&|scene| scene.view.gates.clear()), "all clients connect directly");
     assert!(!is_proven(&|scene| scene.group.spec.keys().durability = Durability::Async));
     assert!(!is_proven(&lose_witness));
+    let is_proven_with_old_tail = |age_ms, between: Option<WitnessReport>| {
+        is_proven(&|scene| {
+            scene.view.growth.clear();
+            scene.answers("east", ago(age_ms), |status| status.offset_bytes = 4_000);
+            scene.answers("east", ago(2_500), |_| {});
+            let old = WitnessReport { attached: false, end_bytes: 4_000, ..scene::witness() };
+            scene.view.witnesses.insert((scene.name(), NodeId(1)), old);
+            scene.view.witnesses.extend(between.clone().map(|report| ((scene.name(), NodeId(3)), report)));
+        })
+    };
+    assert!(is_proven_with_old_tail(3_000, None), "the standbys have confirmed the rest");
+    assert!(!is_proven_with_old_tail(3_000, Some(scene::witness())), "another witness has gone on");
+    assert!(!is_proven_with_old_tail(9_000, None), "this leader may not know of that other witness");
     assert!(is_proven(&lose_site), "the candidate has all of the remote copy");
+    let is_proven_after = |uptime_s| {
+        is_proven(&|scene| {
+            scene.view.growth.clear();
+            scene.answers("east", ago(6_000), |_| {});
+            scene.answers("east", ago(3_000), |status| status.offset_bytes = 6_000);
+            scene.answers("north", NOW, |status| status.uptime_s = uptime_s);
+            lose_site(scene);
+        })
+    };
+    assert!(is_proven_after(50), "the candidate has all that it ever confirmed");
+    assert!(!is_proven_after(4), "its previous process may have confirmed more");
     assert!(!is_proven(&|scene| {
         lose_site(scene);
         scene.primary().degraded = true;
