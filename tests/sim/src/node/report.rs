@@ -87,5 +87,8 @@ fn translated(mut observation: Observation, ours: impl Fn(Moment) -> Moment) -> 
     if let Some((at, _)) = &mut observation.last_up {
         *at = ours(*at);
     }
+    for (at, _) in &mut observation.offsets {
+        *at = ours(*at);
+    }
     observation
 }

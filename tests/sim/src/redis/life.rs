@@ -97,6 +97,7 @@ impl World {
         let server = &mut self.servers[m];
         *server = Server {
             run: before.run + 1,
+            restarted_s: Some(before.wall_s(self.now)),
             wall_offset: before.wall_offset,
             keys,
             saved: before.saved,

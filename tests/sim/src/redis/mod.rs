@@ -79,6 +79,10 @@ pub(crate) struct Server {
     /// The server dies in the turn that answers the next write.
     pub(crate) doomed: bool,
     pub(crate) run: u32,
+    /// The second, by the server's wall clock, in which a restarted process began.
+    restarted_s: Option<i64>,
+    /// Whether the process has completed a link to a source since it began, or since it was a primary.
+    was_linked: bool,
     /// The difference of the wall clock to true time, in microseconds.
     pub(crate) wall_offset: i64,
 
@@ -123,6 +127,9 @@ pub(crate) struct Server {
     pub(crate) inbox: Vec<crate::world::Event>,
 }
 
+/// The first processes began long before the simulation.
+const FIRST_UPTIME_S: u64 = 1_000;
+
 /// The address of a replica that is not a member.
 pub(crate) const UNMANAGED: &str = "10.8.8.8";
 
@@ -137,6 +144,8 @@ impl Server {
             unwatched_at: 0,
             doomed: false,
             run: 1,
+            restarted_s: None,
+            was_linked: false,
             wall_offset: 0,
             source: Some(Source::Nowhere),
             stage: Stage::Down,
@@ -293,7 +302,9 @@ pub(crate) fn status(server: &Server, member: usize, now: u64) -> MemberStatus {
     MemberStatus {
         run_id: server.run_id(member),
         pid: pid(server),
-        uptime_s: 100,
+        uptime_s: server
+            .restarted_s
+            .map_or(FIRST_UPTIME_S, |began| (server.wall_s(now) - began).max(0) as u64),
         version: String::new(),
         role,
         replid: replid(server.replid),
@@ -308,7 +319,10 @@ pub(crate) fn status(server: &Server, member: usize, now: u64) -> MemberStatus {
         clients: (server.clients.len() + server.controls.len()) as u64,
         sentinels: 0,
         boot: BootFence::Fenced,
-        condition: Condition::default(),
+        condition: Condition {
+            from_disk: !server.is_primary() && !server.was_linked,
+            ..Condition::default()
+        },
         rtt_us: 100,
     }
 }

@@ -88,7 +88,7 @@ impl World {
     fn go_on(&mut self, m: usize, theirs: &str, from: u64) {
         let server = &mut self.servers[m];
         let id = id_of(theirs);
-        server.stage = Stage::Up;
+        (server.stage, server.was_linked) = (Stage::Up, true);
         server.backlog = true;
         server.read = from;
         if id != server.replid {
@@ -112,7 +112,7 @@ impl World {
         server.replid = id;
         server.replid2 = None;
         server.keys = 1;
-        server.stage = Stage::Up;
+        (server.stage, server.was_linked) = (Stage::Up, true);
         self.disconnect_replicas(m, |_| true);
         self.acknowledge(m);
     }

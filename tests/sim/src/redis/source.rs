@@ -146,7 +146,7 @@ impl World {
         self.disconnect_replicas(m, |_| true);
         let fresh = self.fresh_replid();
         let server = &mut self.servers[m];
-        server.source = None;
+        (server.source, server.was_linked) = (None, false);
         server.read = server.place.offset;
         // A promotion makes a server without a backlog begin one. Such a server does not remember
         // its earlier replication id.
