@@ -306,7 +306,7 @@ async fn run_streams(cluster: &KafkaCluster, topic: &str, group: &str) {
 }
 
 /// Commits an offset in partition 0 for a group without members. An unknown group becomes a classic one.
-async fn commit(cluster: &KafkaCluster, topic: &str, group: &str, offset: i64) {
+pub(crate) async fn commit(cluster: &KafkaCluster, topic: &str, group: &str, offset: i64) {
     let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
     let topic = OffsetCommitRequestTopic::default().with_name(TopicName(text(topic)));
     let request = OffsetCommitRequest::default()

@@ -7,6 +7,7 @@ use crate::common::{
     DEADLINE, Load, Pair, assert_same, consume, create_topic, group, progressed, set_on_topic,
     topic_settings, until, until_copied, write, write_to,
 };
+use crate::groups::commit;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use primacy_kafka::mirror::TopicState;
 use primacy_kafka::{Mirror, MirrorPlan, MirrorStatus, RateLimit};
@@ -47,17 +48,22 @@ impl Drop for MirrorAtHost {
     }
 }
 
+fn two_sites(round_trip: Duration) -> WanOptions {
+    WanOptions { hosts: vec!["west/kafka".to_owned()], ..WanOptions::with_rtt(round_trip) }
+}
+
+async fn pair_at_sites(wan: &Wan) -> Pair {
+    Pair::start_as(|options| {
+        let host = if options.name == "east" { "east" } else { "west/kafka" };
+        options.hosts = vec![wan.host(host).unwrap().clone()];
+    })
+    .await
+}
+
 #[test]
 fn copying_continues_after_a_cut_between_the_sites() {
-    let mut options = WanOptions::with_rtt(Duration::from_millis(20));
-    options.hosts = vec!["west/kafka".to_owned()];
-    Wan::run(&options, async |wan| {
-        let (east, west) = (wan.host("east").unwrap().clone(), wan.host("west/kafka").unwrap().clone());
-        let pair = Pair::start_as(|options| {
-            let host = if options.name == "east" { &east } else { &west };
-            options.hosts = vec![host.clone()];
-        })
-        .await;
+    Wan::run(&two_sites(Duration::from_millis(20)), async |wan| {
+        let pair = pair_at_sites(&wan).await;
         create_topic(&pair.a, "c-orders", 3, &[]).await;
         let load = Load::start(&pair.a, "c-orders", 3);
         let at_west = MirrorAtHost::start(wan.host("west").unwrap(), pair.plan("c-"));
@@ -98,6 +104,35 @@ fn copying_continues_after_a_cut_between_the_sites() {
         .unwrap();
         let healed = until(mirror, "all is well", |s| s.source.reachable && s.problems.is_empty()).await;
         assert_eq!((healed.unaligned().count(), &healed.source.error), (0, &None));
+    })
+    .unwrap();
+}
+
+#[test]
+fn the_offsets_of_many_groups_are_copied_in_few_round_trips() {
+    const GROUPS: i64 = 640;
+    let round_trip = Duration::from_millis(100);
+    Wan::run(&two_sites(round_trip), async |wan| {
+        let pair = pair_at_sites(&wan).await;
+        create_topic(&pair.a, "m-orders", 1, &[]).await;
+        write(&pair.a, "m-orders", 0, 700, 10, &[]).await;
+        for n in 0..GROUPS {
+            commit(&pair.a, "m-orders", &format!("m-{n}"), n).await;
+        }
+        let at_west = MirrorAtHost::start(wan.host("west").unwrap(), pair.plan("m-"));
+        let mirror = &at_west.mirror;
+        until_copied(mirror, &pair.a, "m-orders").await;
+        wait_for("the first copy of the offsets", DEADLINE, async || Ok(mirror.copy_offsets().await?))
+            .await
+            .unwrap();
+
+        commit(&pair.a, "m-orders", "m-333", 699).await;
+        let began = Instant::now();
+        mirror.copy_offsets().await.unwrap();
+        assert!(began.elapsed() < 30 * round_trip, "{:?}", began.elapsed());
+        for (name, offset) in [("m-1", 1), ("m-333", 699), ("m-639", 639)] {
+            assert_eq!(group(&pair.b, "m-orders", name).await, [(0, offset)].into());
+        }
     })
     .unwrap();
 }

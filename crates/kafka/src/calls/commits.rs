@@ -26,6 +26,13 @@ pub(crate) struct CommittedOffset {
     pub(crate) metadata: String,
 }
 
+impl CommittedOffset {
+    /// None for a partition without an offset.
+    pub(super) fn of_answer(offset: i64, metadata: Option<&str>) -> Option<CommittedOffset> {
+        (offset >= 0).then(|| CommittedOffset { offset, metadata: metadata.unwrap_or_default().to_owned() })
+    }
+}
+
 /// All offsets of a group.
 ///
 /// # Errors
@@ -47,11 +54,8 @@ pub(crate) async fn committed(
         let name: Arc<str> = topic.name.as_str().into();
         for partition in topic.partitions {
             check(partition.error_code)?;
-            if partition.committed_offset >= 0 {
-                let metadata = partition.metadata.map(|m| m.to_string()).unwrap_or_default();
-                let one = CommittedOffset { offset: partition.committed_offset, metadata };
-                found.insert((name.clone(), partition.partition_index), one);
-            }
+            let one = CommittedOffset::of_answer(partition.committed_offset, partition.metadata.as_deref());
+            found.extend(one.map(|one| ((name.clone(), partition.partition_index), one)));
         }
     }
     Ok(found)

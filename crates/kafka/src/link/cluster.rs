@@ -241,6 +241,14 @@ impl Cluster {
         connection
     }
 
+    /// The id of a group's coordinator and the connection to it, if both are there without a request.
+    pub(crate) fn open_coordinator(&self, group: &str) -> Option<(i32, Arc<Connection>)> {
+        let known = self.known();
+        let id = *known.coordinators.get(&(CoordinatorKind::Group, group.to_owned()))?;
+        let connection = known.connections.get(&(id, TrafficClass::Offsets)).filter(|c| !c.is_closed())?;
+        Some((id, connection.clone()))
+    }
+
     /// Makes the next call look for the coordinator again, after the last one refused or ended.
     pub fn forget_coordinator(&self, kind: CoordinatorKind, key: &str) {
         self.known().coordinators.remove(&(kind, key.to_owned()));

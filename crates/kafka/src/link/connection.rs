@@ -83,7 +83,16 @@ impl Connection {
     /// # Errors
     /// The connection or the request fails. After a timeout the connection is closed.
     pub async fn call<R: Request>(&self, request: &R, within: Duration) -> Result<R::Response, LinkError> {
-        let version = self.negotiated::<R>()?;
+        self.call_version(request, self.negotiated::<R>()?, within).await
+    }
+
+    /// The same in a version that the broker supports.
+    pub(crate) async fn call_version<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+        within: Duration,
+    ) -> Result<R::Response, LinkError> {
         let deadline = primacy_runtime::now().after(within);
         let session = self.session(within).await?;
         let answered = self.wire.ask(request, version, deadline).await?;

@@ -197,23 +197,17 @@ async fn copy(context: &Context, copied: &mut CopiedOffsets, thoroughly: bool) -
     copied.made.retain(|name| found.contains_key(name));
     copied.renewed.retain(|name, _| found.get(name).is_some_and(|kind| *kind != GroupKind::Share));
     let reads_back = thoroughly || copied.read_back.is_none_or(|at| at.elapsed() >= READ_BACK_EVERY);
-    let written: BTreeSet<String> = copied.offsets.keys().filter(|_| reads_back).cloned().collect();
-    let written = &written;
+    let mut written = found.clone();
+    written.retain(|name, _| reads_back && copied.offsets.contains_key(name));
     // The offsets are read before the ends of the target, so that none is cut back more than necessary.
-    let reading = futures::stream::iter(found).map(|(name, kind)| async move {
-        let at_target = async {
-            let reads = written.contains(&name);
-            if reads { read(&context.target, &name, kind).await.map(Some) } else { Ok(None) }
-        };
-        let offsets = tokio::try_join!(read(&context.source, &name, kind), at_target);
-        (name, kind, offsets)
-    });
-    let mut reading = std::pin::pin!(reading.buffer_unordered(AT_ONCE));
+    let (mut at_source, mut at_target) =
+        tokio::join!(read(&context.source, found.clone()), read(&context.target, written));
     let (mut wanted, mut readers) = (Vec::new(), Readers::default());
     let (is_held, mut lacking) =
         (|topic: &str| plan.hold.as_ref().is_some_and(|hold| hold.has_topic(topic)), UncopiedGroups::new());
-    while let Some((name, kind, offsets)) = reading.next().await {
-        match offsets {
+    for (name, kind) in found {
+        let Some(offsets) = at_source.remove(&name) else { continue };
+        match offsets.and_then(|offsets| Ok((offsets, at_target.remove(&name).transpose()?))) {
             Ok((offsets, at_target)) => {
                 if let Some(there) = at_target {
                     copied.found(&name, &there);

@@ -6,12 +6,14 @@
 //! the first member fixes the topology, and brokers describe a topology only in part. The idea: copy these
 //! offsets to Kafka 4.2 or later, and to a streams group that its application has created. Name the others.
 
+use super::AT_ONCE;
 use crate::calls::{
-    CommittedOffset, GroupKind, TopicPartition, commit, committed, create_consumer_group, groups,
-    set_start_offsets, start_offsets,
+    CommittedOffset, GroupKind, OffsetsAnswer, TopicPartition, commit, committed, committed_together,
+    create_consumer_group, groups, set_start_offsets, start_offsets,
 };
 use crate::link::{Cluster, CoordinatorKind, LinkError, TopicSelection};
 use crate::mirror::context::Context;
+use futures::StreamExt;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use std::collections::BTreeMap;
@@ -74,16 +76,24 @@ async fn is_4_2(cluster: &Cluster, group: &str) -> Result<bool, LinkError> {
     Ok(coordinator.versions_of(ApiKey::DescribeShareGroupOffsets).is_some_and(|(_, highest)| highest >= 1))
 }
 
-/// All offsets of a group.
+/// All offsets of each of these groups.
 pub(super) async fn read(
     cluster: &Cluster,
-    name: &str,
-    kind: GroupKind,
-) -> Result<BTreeMap<TopicPartition, CommittedOffset>, LinkError> {
-    match kind {
-        GroupKind::Classic | GroupKind::Consumer | GroupKind::Streams => committed(cluster, name).await,
-        GroupKind::Share => start_offsets(cluster, name).await,
-    }
+    mut groups: BTreeMap<String, GroupKind>,
+) -> BTreeMap<String, OffsetsAnswer> {
+    let committing = groups.iter().filter(|(_, kind)| **kind != GroupKind::Share);
+    let committing = committing.map(|(name, _)| name.as_str()).collect();
+    let mut answers = committed_together(cluster, committing).await;
+    groups.retain(|name, _| !answers.contains_key(name));
+    let others = futures::stream::iter(groups).map(|(name, kind)| async move {
+        let answer = match kind {
+            GroupKind::Classic | GroupKind::Consumer | GroupKind::Streams => committed(cluster, &name).await,
+            GroupKind::Share => start_offsets(cluster, &name).await,
+        };
+        (name, answer)
+    });
+    answers.extend(others.buffer_unordered(AT_ONCE).collect::<Vec<_>>().await);
+    answers
 }
 
 /// Writes offsets of a group on the target. `made` says that it is known to be a consumer group there.
