@@ -37,6 +37,13 @@ pub fn ttl(state: &State, view: &View) -> Duration {
     committed.map_or(view.times.lease_ttl, |us| view.times.lease_ttl.min(Duration::from_micros(us)))
 }
 
+/// How long a mirror may copy while the gates are closed. That takes about a dozen round trips, and distant sites have
+/// longer leases. The last lease may be a second old at the intent, and the gates may take another to close.
+pub fn drain_within(lease_ttl: Duration) -> Duration {
+    let second = Duration::from_secs(1);
+    lease_ttl.saturating_sub(2 * second).clamp(second, 2 * second)
+}
+
 /// Whether the leader may grant a lease on the primary of `epoch`.
 ///
 /// # Errors
@@ -117,6 +124,7 @@ pub fn may_mirror(
         return Err(NoLease::NotMirror);
     };
     let over = |at: Moment| now >= view.times.lease_over(at);
+    let unheard = |id: NodeId| over(view.heard_at(id));
     let is_awaited = group.spec.has_sync_standby();
     let site = &group.primary_member().filter(|_| is_awaited).unwrap_or(spec).site;
     let beside = |id: NodeId| view.nodes.get(&id) == Some(site);
@@ -127,7 +135,7 @@ pub fn may_mirror(
     };
     // Prefer a node that reaches both clusters, then one that reports, then one at that site. A node that asks through
     // another one does not report, so this leader could not tell whether its mirror keeps up.
-    let rank = |id: NodeId| (cut_off(id), over(view.heard_at(id)), !beside(id));
+    let rank = |id: NodeId| (cut_off(id), unheard(id), !beside(id));
     let key = (group.spec.name.clone(), member.clone());
     // A node whose lease was valid after this leader began holds the only lease.
     let reports = view.mirrors.get(&key);
@@ -135,7 +143,7 @@ pub fn may_mirror(
         .and_then(|r| r.get(&node))
         .is_some_and(|r| r.running && r.epoch == primary.epoch && r.at >= view.leading_since);
     // A node that runs the mirror is not stopped for a node that has never reported to this leader.
-    let may_be_there = |id: &NodeId| !over(view.heard_at(*id)) && (!holds || view.heard.contains_key(id));
+    let may_be_there = |id: &NodeId| !unheard(*id) && (!holds || view.heard.contains_key(id));
     let heard = || view.nodes.keys().copied().filter(may_be_there);
     let better = || {
         let own = rank(node);

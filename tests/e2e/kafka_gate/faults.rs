@@ -56,6 +56,26 @@ async fn clients_go_on_without_one_broker_and_without_one_gate() {
 }
 
 #[test]
+fn a_switchover_passes_between_the_most_distant_sites() {
+    Wan::run(&WanOptions::with_rtt(Duration::from_millis(100)), async |wan| {
+        let d = deployment(|options| {
+            options.place_at(wan.hosts());
+            options.nodes.profile = "wan".to_owned();
+        })
+        .await;
+        let writer = Writer::start(&d.gates(&[1, 3]).unwrap());
+        for to in ["west", "east", "west"] {
+            writer.goes_on().await;
+            d.wait_checks(to).await.unwrap();
+            let t = d.switch_to(to).await.unwrap();
+            assert!(t["to"] == to && t["outcome"] == "settled", "{t}");
+        }
+        writer.goes_on().await;
+    })
+    .unwrap();
+}
+
+#[test]
 fn a_site_that_is_cut_off_accepts_no_write_once_another_cluster_is_promoted() {
     Wan::run(&WanOptions::with_rtt(Duration::from_millis(10)), async |wan| {
         let host = |site: &str| wan.host(site).unwrap().clone();

@@ -10,15 +10,15 @@ use super::{Context, Step, repeated};
 use crate::detect::{self, Health, kafka};
 use crate::{
     BlockReason, Cause, Command, FailoverMode, Loss, MemberName, Phase, Primary, StandbyLag, StartTransition,
-    Transition, sync_standby,
+    Transition, lease, sync_standby,
 };
 use std::time::Duration;
 
 /// How long a switchover waits for the gates to close.
 const CLOSE_WITHIN: Duration = Duration::from_secs(1);
 
-/// How long it waits for the node of the mirror. That node gives up earlier, and says why.
-const DRAINED_WITHIN: Duration = Duration::from_secs(2);
+/// How much longer than the drain it waits for the node of the mirror. That node gives up first, and says why.
+const REPORTED_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     let step = match &c.group.transition {
@@ -81,7 +81,8 @@ fn drain(c: &Context<'_>, t: &Transition) -> Option<Command> {
     };
     let Some(ending) = kafka::ending(c.group, t, c.view) else {
         let over_at = kafka::mirror_over_at(c.group, &t.to, c.view);
-        let until = if t.planned { phase_since(c).after(DRAINED_WITHIN) } else { over_at };
+        let within = lease::drain_within(c.view.times.lease_ttl) + REPORTED_WITHIN;
+        let until = if t.planned { phase_since(c).after(within) } else { over_at };
         if c.now < until {
             c.wait(format!("the mirror to {} must stop", t.to), phase_since(c), Some(until));
             return None;

@@ -11,6 +11,7 @@ use primacy_core::{
     Cause, Command, Entrance, Epoch, FailoverMode, LagBudget, Loss, MirrorEngine, MirrorSpec, NodeId,
     OrphanedPartition, Phase,
 };
+use std::time::Duration;
 
 /// `east` is active. n2 mirrors 1,000 records a second to `north`, which lacks 7. Each node has an open gate.
 pub(super) fn kafka(max_lag: LagBudget) -> Scene {
@@ -159,6 +160,9 @@ fn a_switchover_goes_on_only_after_a_complete_drain() {
     scene.report().ending = Some(MirrorEnding { epoch: EPOCH, failure: None });
     assert!(scene.phase_began(1_999).is_empty(), "that drain was for an earlier transition");
     assert_eq!(scene.phase_began(2_000), ["roll back: no node has drained the mirror to north"]);
+    scene.view.times.lease_ttl = Duration::from_secs(4);
+    assert!(scene.phase_began(2_999).is_empty(), "distant sites have longer leases");
+    assert_eq!(scene.phase_began(3_000), ["roll back: no node has drained the mirror to north"]);
     scene.report().ending = Some(MirrorEnding { epoch: NEXT, failure: Some("orders-0 grows".to_owned()) });
     assert_eq!(scene.steps(), ["roll back: orders-0 grows"]);
     scene.report().ending = Some(MirrorEnding { epoch: NEXT, failure: None });

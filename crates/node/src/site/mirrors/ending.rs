@@ -6,13 +6,13 @@
 use super::{Handle, Key, Work};
 use crate::site::SiteServices;
 use primacy_core::view::MirrorEnding;
-use primacy_core::{Epoch, Moment, Phase, Transition};
+use primacy_core::{Epoch, Moment, Phase, Transition, lease};
 use primacy_runtime::{Task, now, spawn, timeout};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the mirror may copy while the gates are closed.
-const DRAIN_WITHIN: Duration = Duration::from_secs(1);
+/// A failover does not try to drain a cluster that has been silent for longer.
+const LOST_AFTER: Duration = Duration::from_secs(1);
 
 /// How long it may take to save its progress. Without that, the next mirror compares more records.
 const SAVE_WITHIN: Duration = Duration::from_millis(500);
@@ -30,22 +30,20 @@ impl SiteServices {
             && self
                 .cluster_view
                 .own_answer(&key.0, t.from.as_ref()?)
-                .is_none_or(|(at, _)| now().since(at.max(sampled_at.unwrap_or_default())) > DRAIN_WITHIN);
+                .is_none_or(|(at, _)| now().since(at.max(sampled_at.unwrap_or_default())) > LOST_AFTER);
         if t.phase != Phase::Rescue && !(t.phase == Phase::Fence && is_lost) {
             return None;
         }
         let (services, key, handle) = (Arc::downgrade(self), key.clone(), handle.clone());
         let (epoch, is_planned) = (t.epoch, t.planned);
+        let within = lease::drain_within(self.config.cluster.timings.lease_ttl);
         let ending = async move {
             let failure = match &handle.work {
                 Work::Others(_) => Some("an external mirror copies the records".to_owned()),
                 Work::Ours(mirror) => {
                     let lost = || "the old cluster does not answer".to_owned();
-                    let failure = if is_lost {
-                        Some(lost())
-                    } else {
-                        mirror.drain(DRAIN_WITHIN, is_planned).await.err()
-                    };
+                    let failure =
+                        if is_lost { Some(lost()) } else { mirror.drain(within, is_planned).await.err() };
                     if !is_planned {
                         let _ = timeout(SAVE_WITHIN, mirror.delete_saved_topics()).await;
                     }
