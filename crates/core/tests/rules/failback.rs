@@ -83,11 +83,14 @@ fn a_group_returns_by_a_switchover_when_its_home_has_been_healthy_for_long_enoug
 }
 
 #[test]
-fn without_the_key_no_return_to_a_dead_home_is_suggested() {
+fn without_the_key_no_return_is_suggested_that_would_be_refused() {
     let mut scene = healthy_for(50_000);
     scene.group.spec.policy.failback_ms = None;
     scene.dead("north", ago(900));
     assert_eq!(scene.failback(), "north is dead");
+    scene.group.blocked =
+        Some(Block { reason: BlockReason::FenceUnproven { member: member("east") }, since: WALL });
+    assert_eq!(scene.failback(), "the group is blocked");
 }
 
 #[test]
@@ -99,15 +102,7 @@ fn the_command_moves_a_group_with_a_dead_home_only_to_a_higher_priority() {
         let members = &mut scene.group.spec.members;
         (members[0].priority, members[2].priority) = (50, priority_of_west);
         members.swap(0, 2);
-        let request = Request {
-            group: scene.name(),
-            to: None,
-            requested_by: "ops".to_owned(),
-            reason: None,
-            allow_data_loss: false,
-            allow_differences: false,
-            cause: Cause::Failback,
-        };
+        let request = Request { cause: Cause::Failback, ..scene.request(None, false) };
         let checked = switchover(&scene.state(), &scene.view, &request, NOW, WALL).unwrap();
         checked.start.map(|start| start.to).map_err(|refusal| refusal.code)
     };
