@@ -290,7 +290,11 @@ impl GroupStatusReport {
             format!("paused by {} {}{why}", paused.by, ago(now_us, paused.at.0))
         });
         let notes = self.notes.iter().map(|note| format!("note: {note}"));
-        let fence = self.fence.iter().flat_map(FenceReport::lines);
+        // The count is that of the primary's last answer.
+        let is_lost = self.primary().is_some_and(MemberReport::is_lost);
+        let fence = self.fence.iter().flat_map(|fence| {
+            FenceReport { attached: fence.attached.filter(|_| !is_lost), ..fence.clone() }.lines()
+        });
         let of_member = |member: &MemberReport| {
             let cluster = member.cluster.iter().map(|cluster| cluster.line(&member.member));
             let mirror = member.mirror.iter().flat_map(|mirror| mirror.lines(&member.member, tty));
@@ -522,6 +526,13 @@ mod tests {
         status.members[1].mirror = Some(mirror);
         let words = status.last_words(NOW_US);
         assert!(words.ends_with("\nmirror to north-a: 1 topic is not copied: clicks"), "{words}");
+    }
+
+    #[test]
+    fn no_replica_counts_as_attached_to_a_dead_primary() {
+        let mut status = report().groups.remove(0);
+        status.members[0].health = "dead".into();
+        assert!(status.remarks(NOW_US, false).contains("fence: ? of 3 attached"));
     }
 
     #[test]
