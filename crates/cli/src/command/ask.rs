@@ -6,7 +6,7 @@ use crate::exit::{Exit, Failure};
 use crate::screen::Screen;
 use primacy_client::{Builder, Client, ClientError};
 use primacy_config::{NodeConfig, Secret, TlsFiles};
-use primacy_core::SiteName;
+use primacy_core::{GroupSpec, SiteName};
 use primacy_tls::Pems;
 use primacy_wire::{WireError, v1};
 use std::path::PathBuf;
@@ -116,6 +116,14 @@ impl Ask {
     /// A client of one node alone.
     pub(crate) fn client_of(&self, address: &str) -> Result<Client, ClientError> {
         self.login.builder(&[address.to_owned()], self.timeout).build()
+    }
+
+    /// A group as the cluster knows it.
+    pub(crate) async fn spec_of(&self, group: &str) -> Result<GroupSpec, Failure> {
+        let request = v1::StatusRequest { group: Some(group.to_owned()) };
+        let answer = self.client.admin().status(request).await.map_err(|error| failure_of(&error))?;
+        let spec = answer.groups.into_iter().find_map(|status| status.spec);
+        understood(spec.ok_or_else(|| WireError::missing("groups.spec")).and_then(GroupSpec::try_from))
     }
 
     /// The site of the primary, if it is known.

@@ -1,4 +1,4 @@
-use super::{Ask, cert, failure_of, invalid_file, understood};
+use super::{Ask, cert, invalid_file};
 use crate::args::Global;
 use crate::exit::Failure;
 use crate::screen::Screen;
@@ -6,7 +6,6 @@ use clap::{Args, ValueEnum};
 use primacy_config::{Credentials, GroupsFile, NodeConfig, Secret};
 use primacy_core::{GroupSpec, MemberName, MemberSpec};
 use primacy_redis::{ConfSecrets, backup_user};
-use primacy_wire::{WireError, v1};
 use std::path::{Path, PathBuf};
 
 /// Prints the lines that a member's redis.conf needs
@@ -82,7 +81,7 @@ pub(crate) async fn run(args: RedisConfArgs, global: &Global, screen: Screen) ->
     let file = args.file.as_ref().or(config.as_ref().and_then(|config| config.node.groups_file.as_ref()));
     let spec = match (file, &args.group) {
         (Some(path), group) => from_file(path, group.as_deref())?,
-        (None, Some(group)) => from_cluster(group, &Ask::new(global, screen)?).await?,
+        (None, Some(group)) => Ask::new(global, screen)?.spec_of(group).await?,
         (None, None) => {
             return Err(Failure::usage("no group is named").remedy("add --group, or -f groups.toml"));
         }
@@ -216,11 +215,4 @@ fn from_file(path: &Path, group: Option<&str>) -> Result<GroupSpec, Failure> {
         (all, None) => Err(Failure::usage(format!("{} has {} Redis groups", path.display(), all.len()))
             .remedy("name one: --group")),
     }
-}
-
-pub(super) async fn from_cluster(group: &str, ask: &Ask) -> Result<GroupSpec, Failure> {
-    let request = v1::StatusRequest { group: Some(group.to_owned()) };
-    let answer = ask.client.admin().status(request).await.map_err(|error| failure_of(&error))?;
-    let spec = answer.groups.into_iter().find_map(|status| status.spec);
-    understood(spec.ok_or_else(|| WireError::missing("groups.spec")).and_then(GroupSpec::try_from))
 }

@@ -1,4 +1,3 @@
-use super::redis_conf::from_cluster;
 use super::transition::{TransitionRequest, follow};
 use super::{Ask, ReasonArgs, failure_of, requested_by};
 use crate::exit::Failure;
@@ -92,7 +91,7 @@ pub(crate) async fn run(args: SwitchoverArgs, ask: &Ask) -> Result<(), Failure> 
 /// An unknown member is no error, because the unit of a server names its member also after that has been removed.
 async fn warn_of_unknown_member(args: &SwitchoverArgs, ask: &Ask) -> Result<(), Failure> {
     let Some(from) = args.from.as_deref() else { return Ok(()) };
-    let Ok(spec) = from_cluster(&args.group, ask).await else { return Ok(()) };
+    let Ok(spec) = ask.spec_of(&args.group).await else { return Ok(()) };
     let members: Vec<_> = spec.members.iter().map(|member| member.name.as_str()).collect();
     if !members.contains(&from) {
         writeln!(io::stderr(), "warning: {} has no member {from}, only {}", args.group, members.join(", "))?;
