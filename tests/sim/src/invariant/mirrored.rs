@@ -52,10 +52,15 @@ pub(crate) fn promoted(world: &mut World, spec: &GroupSpec, t: &Transition) {
     let Some(from) = t.from.as_ref().map(member_number) else { return };
     let (old, new) = (&world.clusters[from].records, &world.clusters[member_number(&t.to)].records);
     let is_acknowledged = |id: u32| world.truth.writes[id as usize].acked_at.is_some();
-    // A late write of a mirror repeats a record, so only its first offset counts.
-    let is_first = |offset: usize| !old[..offset].contains(&old[offset]);
+    // A late write of a mirror repeats a record, so only its first offset counts. That may have been on an earlier
+    // cluster, and its loss was judged then.
+    let is_first = |offset: usize| {
+        !old[..offset].contains(&old[offset]) && !world.truth.lost_records.contains(&old[offset])
+    };
     let is_lost = |offset: &usize| new.get(*offset) != Some(&old[*offset]) && is_acknowledged(old[*offset]);
     let lost = (0..old.len()).filter(is_lost).find(|offset| is_first(*offset));
+    world.truth.lost_records.extend(old);
+    world.truth.lost_records.retain(|id| !new.contains(id));
     world.truth.produced = vec![world.now; new.len()];
     world.truth.consumed.clear();
     world.mark(if lost.is_some() { Mark::ClusterReplaced } else { Mark::ClusterSwitched });

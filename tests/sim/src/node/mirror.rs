@@ -11,7 +11,7 @@ use crate::message::{Answer, Control};
 use crate::setup::{group, member, member_number, node_id};
 use crate::world::World;
 use primacy_core::view::{MirrorEnding, MirrorMode, MirrorReport, SyncReport};
-use primacy_core::{Epoch, Moment, Phase, Revision, SyncStage, Transition};
+use primacy_core::{Epoch, Moment, Phase, Revision, SyncStage, Transition, lease};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -22,8 +22,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long a mirror waits before it compares an unaligned topic again.
 const COMPARE_EVERY: Duration = Duration::from_secs(2);
-/// How long a mirror may drain. It does not drain a cluster that has been silent for so long.
-const DRAIN_WITHIN: Duration = Duration::from_secs(1);
+/// A failover does not try to drain a cluster that has been silent for longer.
+const LOST_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
@@ -174,16 +174,17 @@ impl World {
     /// Begins to drain the mirror into the candidate when that is due, and gives up when it is late.
     fn drain_mirror(&mut self, n: usize, m: usize, t: &Transition, at: Moment) {
         let (is_early, is_skipped) = (self.has(Defect::DrainBeforeFence), self.has(Defect::DrainSkipped));
+        let within = lease::drain_within(self.times(n).lease_ttl);
         let mirror = self.nodes[n].mirrors.running.get_mut(&m);
         let Some(mirror) = mirror.filter(|mirror| mirror.ending.is_none() && t.to == member(m)) else {
             return;
         };
-        let is_lost = !t.planned && mirror.sampled_at.is_none_or(|sampled| at.since(sampled) > DRAIN_WITHIN);
+        let is_lost = !t.planned && mirror.sampled_at.is_none_or(|sampled| at.since(sampled) > LOST_AFTER);
         if t.phase != Phase::Rescue && !(t.phase == Phase::Fence && (is_lost || is_early)) {
             return;
         }
         let (_, since) = *mirror.drain.get_or_insert((t.epoch, at));
-        if is_lost || at.since(since) > DRAIN_WITHIN {
+        if is_lost || at.since(since) > within {
             self.stop_mirror(n, m, Some("the old cluster does not answer".to_owned()));
         } else if is_skipped {
             self.stop_mirror(n, m, None);

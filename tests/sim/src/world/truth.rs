@@ -72,6 +72,8 @@ pub(crate) struct Truth {
     pub(crate) promotions: Vec<Promotion>,
     /// When clients produced each record to the active Kafka cluster.
     pub(crate) produced: Vec<u64>,
+    /// The records of earlier active clusters that the present one lacked at its promotion.
+    pub(crate) lost_records: BTreeSet<u32>,
     /// When the consumer group committed which offset there.
     pub(crate) consumed: Vec<(u64, usize)>,
     pub(crate) last_epoch_written: u64,
