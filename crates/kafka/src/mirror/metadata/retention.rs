@@ -5,11 +5,11 @@
 //! they could expire soon after the active cluster is lost. The idea: the mirror writes them again long before
 //! that. It reads from a broker how long this cluster keeps them.
 
-use super::deletions::pairings_group;
+use super::deletions::pairings_groups;
 use crate::calls::{WITHIN, commit, committed, text};
 use crate::link::{Cluster, LinkError, TopicSelection};
 use crate::mirror::context::Context;
-use futures::future::OptionFuture;
+use futures::future::try_join_all;
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use std::collections::BTreeMap;
@@ -44,27 +44,33 @@ pub(in crate::mirror) struct RenewalIntervals {
 /// Writes again what the mirror saves once, until it is dropped: the pairings on both clusters, and the progress from
 /// the time when the source was a standby. A replaced cluster needs that progress, however long it is away.
 pub(in crate::mirror) async fn renew(context: Arc<Context>) {
-    let (pairings, progress) = (pairings_group(&context.plan.group), context.own_name());
-    let has_progress = context.plan.exports.is_some();
+    let progress = context.plan.exports.is_some().then(|| context.own_name());
     tokio::join!(
-        renew_group(&context, &context.target, &pairings),
-        renew_group(&context, &context.source, &pairings),
-        OptionFuture::from(has_progress.then(|| renew_group(&context, &context.source, &progress))),
+        renew_groups(&context, &context.target, None),
+        renew_groups(&context, &context.source, progress)
     );
 }
 
-async fn renew_group(context: &Context, cluster: &Cluster, group: &str) {
-    let mut pause = RENEW_AGAIN_AFTER;
+async fn renew_groups(context: &Context, cluster: &Cluster, progress: Option<String>) {
+    let (group, mut pause) = (&context.plan.group, RENEW_AGAIN_AFTER);
     loop {
         tokio::time::sleep(pause).await;
-        let renewing = async {
-            let (renewal_intervals, offsets) =
-                tokio::try_join!(renewal_intervals(cluster), committed(cluster, group))?;
+        let renew = |name: String| async move {
+            let offsets = committed(cluster, &name).await?;
             context.may_write()?;
-            commit(cluster, group, &offsets).await.map(|()| renewal_intervals.offsets)
+            commit(cluster, &name, &offsets).await
         };
-        let renewed = renewing.await.inspect_err(|e| tracing::debug!(group, "renewing its offsets: {e}"));
-        pause = renewed.unwrap_or(RENEW_AGAIN_AFTER);
+        let pairings =
+            async { try_join_all(pairings_groups(cluster, group).await?.into_iter().map(renew)).await };
+        let (pairings, progress, intervals) =
+            tokio::join!(pairings, try_join_all(progress.clone().map(renew)), renewal_intervals(cluster));
+        // Without that right there are no pairings.
+        let pairings = pairings.or_else(|e| if e.is_refused_right() { Ok(Vec::new()) } else { Err(e) });
+        let renewed = pairings
+            .and(progress)
+            .and(intervals)
+            .inspect_err(|e| tracing::debug!(group, "renewing the mirror's own offsets: {e}"));
+        pause = renewed.map_or(RENEW_AGAIN_AFTER, |intervals| intervals.offsets);
     }
 }
 

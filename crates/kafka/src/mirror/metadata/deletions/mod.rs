@@ -12,7 +12,7 @@ mod recopy;
 mod topics;
 
 pub(in crate::mirror) use groups::Readers;
-pub(in crate::mirror) use pairing::pairings_group;
+pub(in crate::mirror) use pairing::pairings_groups;
 pub use recopy::recopy;
 pub(in crate::mirror) use topics::delete_saved;
 

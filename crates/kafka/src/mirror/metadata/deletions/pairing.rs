@@ -1,15 +1,16 @@
 //! What a cluster remembers of one of its topics: its copies on other clusters, its groups, and its deletion.
 //!
 //! It is stored as the metadata of an offset of the topic's first partition. So it goes away with the topic, and
-//! survives the mirror's node.
+//! survives the mirror's node. Readers that do not fit are on further *pages*, each in a consumer group of its own.
 
 use crate::calls::{CommittedOffset, TopicPartition, commit, committed};
 use crate::link::{Cluster, LinkError, Topology};
 use crate::mirror::plan::own_name;
+use futures::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
-/// The most groups that a topic remembers. Brokers accept 4 KiB of metadata.
+/// The most readers on a page. Brokers accept 4 KiB of metadata.
 const READERS_MAX: usize = 250;
 
 /// The offset that asks the mirror to copy the topic anew. Otherwise it is zero.
@@ -42,8 +43,20 @@ pub(super) struct TopicDeletion {
 
 /// The consumer group whose offsets hold the pairings. It is separate because nodes of version 0.3.0 could
 /// not parse a saved progress that contains pairings.
-pub(in crate::mirror) fn pairings_group(group: &str) -> String {
+fn pairings_group(group: &str) -> String {
     format!("{}:topics", own_name(group))
+}
+
+/// All consumer groups in which a cluster has pairings and their pages.
+pub(in crate::mirror) async fn pairings_groups(
+    cluster: &Cluster,
+    group: &str,
+) -> Result<Vec<String>, LinkError> {
+    let stored = StoredPairings::read(cluster, group).await?;
+    Ok((0..stored.pages.len())
+        .map(|page| page_group(&stored.group, page))
+        .chain([stored.group.clone()])
+        .collect())
 }
 
 /// A short hash of a cluster id, which may be any text.
@@ -75,11 +88,17 @@ impl Pairing {
         let number = |number: Option<i64>| number.map(|number| number.to_string()).unwrap_or_default();
         let copies: Vec<String> =
             self.copies.iter().map(|(cluster, id)| format!("{cluster:x}={id}")).collect();
-        let readers: Vec<String> =
-            self.readers.iter().take(READERS_MAX).map(|reader| format!("{reader:x}")).collect();
+        let mut pages = self.reader_pages().into_iter();
+        let readers = pages.next().unwrap_or_default();
         let deleted = self.deleted.map(|deleted| format!("{}={}", deleted.at_ms, number(deleted.saved_ends)));
         let (Pairing { id, began_ms, .. }, deleted) = (self, deleted.unwrap_or_default());
-        format!("{id};{began_ms};{};{};{deleted}", copies.join(","), readers.join(","))
+        format!("{id};{began_ms};{};{readers};{deleted};{}", copies.join(","), pages.len())
+    }
+
+    /// The first one is a part of the text.
+    fn reader_pages(&self) -> Vec<String> {
+        let readers: Vec<String> = self.readers.iter().map(|reader| format!("{reader:x}")).collect();
+        readers.chunks(READERS_MAX).map(|page| page.join(",")).collect()
     }
 
     /// Later versions may add fields at the end.
@@ -99,7 +118,7 @@ impl Pairing {
             id: id.parse().ok()?,
             began_ms: began_ms.parse().ok()?,
             copies: copies.split(',').filter_map(copy).collect(),
-            readers: readers.split(',').filter_map(|reader| u64::from_str_radix(reader, 16).ok()).collect(),
+            readers: parse_readers(readers).collect(),
             deleted,
         })
     }
@@ -109,12 +128,18 @@ impl Pairing {
 pub(super) struct StoredPairings {
     group: String,
     offsets: BTreeMap<TopicPartition, CommittedOffset>,
+    /// The further pages of readers.
+    pages: Vec<BTreeMap<TopicPartition, CommittedOffset>>,
 }
 
 impl StoredPairings {
     pub(super) async fn read(cluster: &Cluster, group: &str) -> Result<StoredPairings, LinkError> {
         let group = pairings_group(group);
-        Ok(StoredPairings { offsets: committed(cluster, &group).await?, group })
+        let offsets = committed(cluster, &group).await?;
+        let count = offsets.values().map(|stored| further_pages(&stored.metadata)).max().unwrap_or(0);
+        let names: Vec<String> = (0..count).map(|page| page_group(&group, page)).collect();
+        let pages = try_join_all(names.iter().map(|name| committed(cluster, name))).await?;
+        Ok(StoredPairings { group, offsets, pages })
     }
 
     /// The pairings of the topics that this cluster has now.
@@ -127,13 +152,19 @@ impl StoredPairings {
 
     /// Writes those pairings that differ from the stored ones.
     pub(super) async fn write(&self, cluster: &Cluster, pairings: &Pairings) -> Result<(), LinkError> {
-        let is_stored = |name: &str, pairing: &Pairing| {
-            self.pairing(name).is_some_and(|stored| stored.text() == pairing.text())
-        };
-        let changed = pairings.iter().filter(|(name, pairing)| !is_stored(name, pairing));
-        let offsets = changed
-            .map(|(name, pairing)| (place(name), CommittedOffset { offset: 0, metadata: pairing.text() }));
-        commit(cluster, &self.group, &offsets.collect()).await
+        let (mut offsets, mut pages) = (BTreeMap::new(), BTreeMap::<_, BTreeMap<_, _>>::new());
+        for (name, pairing) in
+            pairings.iter().filter(|(name, pairing)| self.pairing(name).as_ref() != Some(pairing))
+        {
+            offsets.insert(place(name), CommittedOffset { offset: 0, metadata: pairing.text() });
+            for (page, metadata) in pairing.reader_pages().into_iter().skip(1).enumerate() {
+                let of_page = pages.entry(page_group(&self.group, page)).or_default();
+                of_page.insert(place(name), CommittedOffset { offset: 0, metadata });
+            }
+        }
+        // First the pages, so that no pairing counts one from long ago.
+        try_join_all(pages.iter().map(|(group, of_page)| commit(cluster, group, of_page))).await?;
+        commit(cluster, &self.group, &offsets).await
     }
 
     /// Whether an operator wants the topic copied anew.
@@ -157,8 +188,25 @@ impl StoredPairings {
     }
 
     fn pairing(&self, name: &str) -> Option<Pairing> {
-        Pairing::parse(&self.offsets.get(&place(name))?.metadata)
+        let text = &self.offsets.get(&place(name))?.metadata;
+        let mut pairing = Pairing::parse(text)?;
+        let pages = self.pages.iter().take(further_pages(text)).filter_map(|page| page.get(&place(name)));
+        pairing.readers.extend(pages.flat_map(|page| parse_readers(&page.metadata)));
+        Some(pairing)
     }
+}
+
+/// How many further pages the text of a pairing names.
+fn further_pages(text: &str) -> usize {
+    text.split(';').nth(5).and_then(|count| count.parse::<u16>().ok()).map_or(0, usize::from)
+}
+
+fn page_group(pairings_group: &str, page: usize) -> String {
+    format!("{pairings_group}:{page}")
+}
+
+fn parse_readers(page: &str) -> impl Iterator<Item = u64> {
+    page.split(',').filter_map(|reader| u64::from_str_radix(reader, 16).ok())
 }
 
 fn place(name: &str) -> TopicPartition {
