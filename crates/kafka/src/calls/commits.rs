@@ -1,7 +1,7 @@
 //! Offsets that consumer groups have committed.
 
 use super::{TopicPartition, WITHIN, by_topic, text, topic_name};
-use crate::link::{Cluster, CoordinatorKind, LinkError};
+use crate::link::{Cluster, CoordinatorKind, LinkError, TrafficClass};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -18,6 +18,9 @@ use std::sync::Arc;
 /// How many offsets one request commits. A broker writes them as one batch of at most 1 MiB by default, and
 /// each offset may come with 4 KiB of metadata.
 const AT_ONCE: usize = 200;
+
+/// How many connections to a broker carry commits. Those of one group share a connection, and so keep their order.
+const CONNECTIONS: u32 = 8;
 
 /// One offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,7 +108,8 @@ async fn commit_some(
         .with_group_id(GroupId(text(group)))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(topics.collect());
-    let connection = cluster.coordinator(CoordinatorKind::Group, group).await?;
+    let class = TrafficClass::Commit((crc32c::crc32c(group.as_bytes()) % CONNECTIONS) as u8);
+    let connection = cluster.coordinator_for(CoordinatorKind::Group, group, class).await?;
     let answer = connection.call(&request, WITHIN).await?;
     for topic in answer.topics {
         for result in topic.partitions {

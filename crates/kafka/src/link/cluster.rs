@@ -37,6 +37,8 @@ pub enum TrafficClass {
     Produce,
     /// Group offsets.
     Offsets,
+    /// Commits of group offsets, on several connections. Each commit takes a broker some milliseconds.
+    Commit(u8),
     /// Requests that a broker passes on to the controller. They hang while there is no controller.
     Controller,
     /// Metadata requests that the answers to producers wait for.
@@ -229,12 +231,22 @@ impl Cluster {
     /// # Errors
     /// A failed connection or request; transient while the cluster has not chosen the coordinator.
     pub async fn coordinator(&self, kind: CoordinatorKind, key: &str) -> Result<Arc<Connection>, LinkError> {
+        self.coordinator_for(kind, key, TrafficClass::Offsets).await
+    }
+
+    /// The same for one kind of traffic.
+    pub(crate) async fn coordinator_for(
+        &self,
+        kind: CoordinatorKind,
+        key: &str,
+        class: TrafficClass,
+    ) -> Result<Arc<Connection>, LinkError> {
         let known = self.known().coordinators.get(&(kind, key.to_owned())).copied();
         let id = match known {
             Some(id) => id,
             None => self.find_coordinator(kind, key).await?,
         };
-        let connection = self.connection_for(id, TrafficClass::Offsets).await;
+        let connection = self.connection_for(id, class).await;
         if connection.is_err() {
             self.forget_coordinator(kind, key);
         }
