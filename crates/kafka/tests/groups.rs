@@ -62,7 +62,7 @@ async fn coordinator(cluster: &KafkaCluster, kind: CoordinatorKind, key: &str) -
 }
 
 /// Waits until something holds.
-async fn eventually(what: &str, holds: impl AsyncFn() -> bool) {
+pub(crate) async fn eventually(what: &str, holds: impl AsyncFn() -> bool) {
     wait_for(what, DEADLINE, async || {
         anyhow::ensure!(holds().await, "not yet");
         Ok(())

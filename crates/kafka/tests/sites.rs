@@ -7,12 +7,13 @@ use crate::common::{
     DEADLINE, Load, Pair, assert_same, consume, create_topic, group, progressed, set_on_topic,
     topic_settings, until, until_copied, write, write_to,
 };
-use crate::groups::commit;
+use crate::groups::{commit, eventually};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use primacy_kafka::mirror::TopicState;
 use primacy_kafka::{Mirror, MirrorPlan, MirrorStatus, RateLimit};
 use primacy_testbed::{Host, wait_for};
 use primacy_wan::{Wan, WanOptions};
+use rdkafka::admin::AdminOptions;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -109,7 +110,7 @@ fn copying_continues_after_a_cut_between_the_sites() {
 }
 
 #[test]
-fn the_offsets_of_many_groups_are_copied_in_few_round_trips() {
+fn the_offsets_of_many_groups_are_copied_in_few_round_trips_and_deleted_by_the_next_owner() {
     const GROUPS: i64 = 640;
     let round_trip = Duration::from_millis(100);
     Wan::run(&two_sites(round_trip), async |wan| {
@@ -121,10 +122,9 @@ fn the_offsets_of_many_groups_are_copied_in_few_round_trips() {
         }
         let at_west = MirrorAtHost::start(wan.host("west").unwrap(), pair.plan("m-"));
         let mirror = &at_west.mirror;
+        until(mirror, "the groups wait", |s| s.waiting_groups == GROUPS as u64).await;
         until_copied(mirror, &pair.a, "m-orders").await;
-        wait_for("the first copy of the offsets", DEADLINE, async || Ok(mirror.copy_offsets().await?))
-            .await
-            .unwrap();
+        until(mirror, "no group waits", |s| s.waiting_groups == 0).await;
 
         commit(&pair.a, "m-orders", "m-333", 699).await;
         let began = Instant::now();
@@ -133,6 +133,17 @@ fn the_offsets_of_many_groups_are_copied_in_few_round_trips() {
         for (name, offset) in [("m-1", 1), ("m-333", 699), ("m-639", 639)] {
             assert_eq!(group(&pair.b, "m-orders", name).await, [(0, offset)].into());
         }
+
+        mirror.drain(DEADLINE, true).await.unwrap();
+        drop(at_west);
+        let deleted: Vec<String> = (1..=12).map(|n| format!("m-{n}")).collect();
+        let names: Vec<&str> = deleted.iter().map(String::as_str).collect();
+        common::admin(&pair.a).delete_groups(&names, &AdminOptions::new()).await.unwrap();
+        let _next = Mirror::start(pair.plan("m-"));
+        for name in names {
+            eventually(name, async || group(&pair.b, "m-orders", name).await.is_empty()).await;
+        }
+        assert_eq!(group(&pair.b, "m-orders", "m-13").await, [(0, 13)].into());
     })
     .unwrap();
 }

@@ -191,6 +191,7 @@ pub fn to_wire(
         ending: report.ending.clone().map(|e| v1::MirrorEnding { epoch: e.epoch.0, failure: e.failure }),
         exported: report.exported.as_ref().map(Into::into),
         left_out_records: report.left_out_records,
+        waiting_groups: report.waiting_groups,
         trouble: report.trouble.clone(),
         writes_as: report.writes_as.clone(),
         topics: report.topics.iter().map(Into::into).collect(),
@@ -239,6 +240,7 @@ pub fn from_wire(
         ending: report.ending.map(|e| MirrorEnding { epoch: Epoch(e.epoch), failure: e.failure }),
         exported: report.exported.map(Into::into),
         left_out_records: report.left_out_records,
+        waiting_groups: report.waiting_groups,
         trouble: report.trouble,
         writes_as: report.writes_as,
         topics: report.topics.into_iter().map(Into::into).collect(),
@@ -299,6 +301,7 @@ mod tests {
                 ..OrphanExport::default()
             }),
             left_out_records: 3,
+            waiting_groups: 4,
             trouble: None,
             writes_as: Some("primacy-mirror-2".into()),
             topics: vec![item.clone()],

@@ -150,6 +150,8 @@ pub struct MirrorReport {
     pub exported: Option<OrphanExport>,
     /// Old records that the active cluster still has, and that `rejoin = "recent"` has left out.
     pub left_out_records: u64,
+    /// The consumer groups that wait for the first copy of their offsets by this mirror.
+    pub waiting_groups: u64,
     /// The Kafka user as which it writes, if brokers refuse the writes of earlier owners by their users; else
     /// none.
     pub writes_as: Option<String>,
@@ -195,6 +197,7 @@ impl MirrorReport {
             ending: None,
             exported: None,
             left_out_records: 0,
+            waiting_groups: 0,
             writes_as: None,
             trouble: None,
             topics: Vec::new(),

@@ -101,6 +101,7 @@ fn each_check_of_a_switchover_can_refuse_it() {
     assert_eq!(after(|s| s.report().groups = item("", Some("why"))), "groups");
     assert_eq!(after(|s| s.report().missing_rights = Some("Write".to_owned())), "rights");
     assert_eq!(after(|s| s.report().left_out_records = 1), "topics");
+    assert_eq!(after(|s| s.report().waiting_groups = 33), "groups");
     assert_eq!(after(|s| s.report().topics = item("translated", None)), "differences");
     assert_eq!(after(|s| s.report().differences = vec!["a quota".to_owned()]), "differences");
     assert_eq!(after(|s| s.report().notes = vec!["a topic stays behind".to_owned()]), "none");

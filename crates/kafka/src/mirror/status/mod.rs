@@ -56,6 +56,8 @@ pub struct MirrorStatus {
     pub exported: Option<OrphanExport>,
     /// Old records that the source still has, and that copies from the present end have left out.
     pub left_out_records: u64,
+    /// The consumer groups that wait for the first copy of their offsets by this mirror.
+    pub waiting_groups: u64,
 }
 
 /// The three kinds of synchronisation.
@@ -238,6 +240,7 @@ impl MirrorStatus {
             lag_since_sample: Duration::ZERO,
             exported: None,
             left_out_records: 0,
+            waiting_groups: 0,
         }
     }
 

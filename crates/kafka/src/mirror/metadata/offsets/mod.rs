@@ -12,7 +12,7 @@ use super::deletions::Readers;
 use crate::calls::{CommittedOffset, GroupKind, TopicPartition, commit, committed};
 use crate::link::LinkError;
 use crate::mirror::context::Context;
-use crate::mirror::{GroupStatus, MirrorStatus};
+use crate::mirror::{GroupStatus, MirrorStatus, Mode, TopicState};
 use futures::StreamExt;
 pub(in crate::mirror) use protocols::list;
 use protocols::{describe, has_active_members, read, uncopied, write};
@@ -53,6 +53,8 @@ pub(in crate::mirror) type UncopiedGroups = BTreeMap<String, String>;
 struct CopiedOffsets {
     /// Whether the groups could be listed last time. Later failures are reported for each group.
     listed: bool,
+    /// Whether a round has copied the offsets of all topics. The first ones come before the topics are compared.
+    is_whole: bool,
     /// None if the last round did not come to its end.
     uncopied: Option<UncopiedGroups>,
     offsets: BTreeMap<String, BTreeMap<TopicPartition, GroupOffset>>,
@@ -121,12 +123,13 @@ impl GroupOffset {
 
 /// Copies until it is dropped.
 pub(in crate::mirror) async fn run(context: Arc<Context>, mut asked: mpsc::Receiver<CopyRequest>) {
-    let mut copied = CopiedOffsets::default();
+    let (mut copied, mut pause) = (CopiedOffsets::default(), Duration::ZERO);
     loop {
         let mut requests = Vec::new();
-        if tokio::time::timeout(EVERY, asked.recv_many(&mut requests, REQUESTS_MAX)).await == Ok(0) {
+        if tokio::time::timeout(pause, asked.recv_many(&mut requests, REQUESTS_MAX)).await == Ok(0) {
             return;
         }
+        pause = EVERY;
         let is_switch = requests.iter().any(|request| matches!(request, CopyRequest::Switch(_)));
         let outcome = copy(&context, &mut copied, is_switch).await;
         if let Err(e) = &outcome {
@@ -186,6 +189,9 @@ async fn copy(context: &Context, copied: &mut CopiedOffsets, thoroughly: bool) -
     let mut found = list(&context.source).await?;
     copied.listed = true;
     found.retain(|name, _| plan.groups.match_group(name));
+    if !copied.is_whole {
+        context.status.send_modify(|status| status.waiting_groups = found.len() as u64);
+    }
     let (mut statuses, mut failure) = (BTreeMap::new(), None);
     for (name, why) in uncopied(&context.target, &found).await {
         let problem = Some(why.as_ref().map_or_else(describe, |why| (*why).to_owned()));
@@ -202,6 +208,7 @@ async fn copy(context: &Context, copied: &mut CopiedOffsets, thoroughly: bool) -
     // The offsets are read before the ends of the target, so that none is cut back more than necessary.
     let (mut at_source, mut at_target) =
         tokio::join!(read(&context.source, found.clone()), read(&context.target, written));
+    let are_compared = are_topics_compared(&context.status.borrow());
     let (mut wanted, mut readers) = (Vec::new(), Readers::default());
     let (is_held, mut lacking) =
         (|topic: &str| plan.hold.as_ref().is_some_and(|hold| hold.has_topic(topic)), UncopiedGroups::new());
@@ -241,12 +248,19 @@ async fn copy(context: &Context, copied: &mut CopiedOffsets, thoroughly: bool) -
     lacking
         .extend(statuses.iter().filter_map(|(name, status)| Some((name.clone(), status.problem.clone()?))));
     copied.uncopied = Some(lacking);
+    copied.is_whole |= are_compared;
     context.status.send_if_modified(|status| {
-        let changed = status.groups != statuses;
+        let has_waited = are_compared && std::mem::take(&mut status.waiting_groups) > 0;
+        let changed = has_waited || status.groups != statuses;
         status.groups = statuses;
         changed
     });
     failed.or(failure).map_or(Ok(()), Err)
+}
+
+fn are_topics_compared(status: &MirrorStatus) -> bool {
+    status.mode != Mode::Connecting
+        && status.topics.values().all(|topic| topic.state != TopicState::Verifying)
 }
 
 /// An offset on the target, where more is known of it than the status says.
@@ -329,7 +343,7 @@ fn clamp(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::mirror::{PartitionStatus, TopicState, TopicStatus};
+    use crate::mirror::{PartitionStatus, TopicStatus};
 
     /// The offsets to commit on the target when nothing is translated.
     fn clamp(
