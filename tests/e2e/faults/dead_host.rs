@@ -130,12 +130,11 @@ async fn lag_is_named(d: &Deployment) {
     .unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_standby_that_is_far_behind_waits_for_an_operator() {
-    let mut d = start(2, &[]).await;
-    let load = harness::load(&d);
+/// Returns when the group is blocked, with the node that has died beside the primary.
+async fn lose_primary_with_standby_behind(d: &mut Deployment) -> u64 {
+    let load = harness::load(d);
     d.group.member("north-a").unwrap().freeze().unwrap();
-    outlook_is(&d, "a warning", |outlook| outlook["would_block"].is_string()).await;
+    outlook_is(d, "a warning", |outlook| outlook["would_block"].is_string()).await;
     // The primary refuses a standby that has been away for ten seconds, and then needs no replica.
     wait_for("north-a to be refused", PATIENCE, async || {
         let fence = d.fence().await?;
@@ -145,14 +144,39 @@ async fn a_standby_that_is_far_behind_waits_for_an_operator() {
     .await
     .unwrap();
     // The lag is older than the process of this leader.
-    restart_and_let_lead(&mut d, 3).await;
+    restart_and_let_lead(d, 3).await;
     drop(load);
-    let beside = node_beside(&d, "east-a");
+    set(d.group.member("east-a").unwrap().address(), 1).await.unwrap();
+    let beside = node_beside(d, "east-a");
     d.cluster.node(beside).unwrap().kill().unwrap();
     d.group.member("east-a").unwrap().kill().unwrap();
     d.group.member("north-a").unwrap().thaw().unwrap();
+    lag_is_named(d).await;
+    beside
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_primary_that_returns_after_its_node_goes_on_with_its_disk() {
+    let mut options = options();
+    options.member_sites = options.cluster.sites[..2].to_vec();
+    options.member_lines.push("appendonly yes".to_owned());
+    let mut d = Deployment::start_serving(options).await.unwrap();
+    at_rest(&d).await;
+    let beside = lose_primary_with_standby_behind(&mut d).await;
+    d.cluster.node_mut(beside).unwrap().restart(PATIENCE).await.unwrap();
     lag_is_named(&d).await;
-    // So is the death for this one.
+    d.group.member_mut("east-a").unwrap().restart().await.unwrap();
+    wait_state(&d, "serving").await;
+    assert_eq!(d.primary().await.unwrap().member.unwrap(), "east-a");
+    let mut east = RedisAddress::new(d.group.member("east-a").unwrap().address()).connect().await.unwrap();
+    assert_eq!(redis::cmd("GET").arg("bulk").query_async::<String>(&mut east).await.unwrap(), "x");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_that_is_far_behind_waits_for_an_operator() {
+    let mut d = start(2, &[]).await;
+    let beside = lose_primary_with_standby_behind(&mut d).await;
+    // The death is older than the process of this leader.
     restart_and_let_lead(&mut d, beside).await;
     lag_is_named(&d).await;
     ok(&d, &format!("failover {GROUP} --allow-data-loss")).await;

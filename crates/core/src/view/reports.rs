@@ -1,8 +1,8 @@
 //! What nodes report of the things that they keep for a primary, and what a leader remembers of the leases
 //! for them.
 
-use super::LinkEnd;
-use crate::{Epoch, Moment, Revision};
+use super::{LinkEnd, View};
+use crate::{Epoch, GroupName, Moment, NodeId, Revision};
 
 /// What a node reports of its witness connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +59,20 @@ pub struct RemoteCopyReport {
     pub covers: bool,
     /// Since when `covers` has its present value.
     pub since: Moment,
+}
+
+impl View {
+    /// Takes in that a node has no tail and no remote copy but of the groups that it `keeps`: it may have restarted.
+    /// Its last reports still show how far the streams went.
+    pub fn forget_tails(&mut self, node: NodeId, keeps: impl Fn(&GroupName) -> bool) {
+        let is_gone = |(group, at): &(GroupName, NodeId)| *at == node && !keeps(group);
+        for (_, report) in self.witnesses.iter_mut().filter(|(key, _)| is_gone(key)) {
+            report.start_bytes = report.end_bytes;
+        }
+        for (_, report) in self.remote_copies.iter_mut().filter(|(key, _)| is_gone(key)) {
+            report.start_bytes = report.end_bytes;
+        }
+    }
 }
 
 /// What a node reports of its gates in a group, also if it has none.

@@ -434,6 +434,32 @@ fn a_tail_that_cannot_be_read_is_given_up_within_the_loss_budget() {
 }
 
 #[test]
+fn a_rescue_over_budget_is_rolled_back_if_the_old_primary_restarts_and_its_tail_is_gone() {
+    let mut scene = rescuing();
+    scene.answers("west", NOW, reads_to(3_000));
+    scene.group.spec.keys().max_loss = MaxLoss::Bytes(1_000);
+    scene.rescue_failed(0);
+    scene.answers("east", NOW, |s| s.run_id = "another".to_owned());
+    scene.view.forget_tails(NodeId(1), |_| true);
+    scene.view.forget_tails(NodeId(3), |_| false);
+    assert!(matches!(scene.proposed(), Command::Block { .. }), "n1 still has the tail");
+    scene.view.forget_tails(NodeId(1), |_| false);
+    assert_eq!(scene.steps(), ["roll back: east has restarted, and may hold more than north"]);
+}
+
+#[test]
+fn an_outage_includes_the_silence_that_an_earlier_leader_has_recorded() {
+    let mut scene = redis();
+    scene.group.spec.keys().fence = FencePolicy::None;
+    scene.silent("east", ago(2_000));
+    scene.in_phase(Phase::Fence, Cause::Operator);
+    let recorded = WALL.before(Duration::from_secs(40));
+    scene.view.earlier_outages.insert(scene.name(), recorded);
+    let Command::ConfirmFence { closed_at, .. } = scene.proposed() else { panic!("{:?}", scene.steps()) };
+    assert_eq!(closed_at, recorded);
+}
+
+#[test]
 fn a_promotion_over_budget_is_rolled_back_if_the_old_primary_answers() {
     let mut scene = redis();
     scene.in_phase(Phase::Promote, Cause::Death).lost = Loss::Unknown;

@@ -111,7 +111,7 @@ impl SiteService {
         &self,
         mut batches: Streaming<B>,
         batches_per_time: u64,
-        take_in: impl Fn(&SiteService, B) -> Result<(), Status> + Send + 'static,
+        mut take_in: impl FnMut(&SiteService, B) -> Result<(), Status> + Send + 'static,
     ) -> Response<TimeStream> {
         let (times, outgoing) = mpsc::channel(TIMES_MAX);
         let service = SiteService(Arc::clone(&self.0));
@@ -163,7 +163,8 @@ impl SiteService {
         Ok(())
     }
 
-    fn take_in(&self, batch: v1::SightingBatch, received: Moment) -> Result<(), Status> {
+    /// The first batch of a stream has all reports of its node.
+    fn take_in(&self, batch: v1::SightingBatch, is_first: bool, received: Moment) -> Result<(), Status> {
         let from = self.member_of_cluster(batch.node_id)?;
         let sent = sent_at_earliest(&batch)?.min(received);
         let mut seen = Vec::with_capacity(batch.sightings.len());
@@ -186,6 +187,11 @@ impl SiteService {
         }
         let canaries = batch.canaries.into_iter().map(primacy_wire::canary::from_wire);
         let canaries = canaries.collect::<Result<_, _>>()?;
+        if is_first {
+            let kept =
+                witnesses.iter().map(|(group, _)| group).chain(remote_copies.iter().map(|(group, _)| group));
+            self.0.cluster_view.forget_tails(from, &kept.collect());
+        }
         if !self.0.cluster_view.report(from, sent, &self.0.consensus, seen, witnesses) {
             return Err(self.0.router.refuse_as_follower().into());
         }
@@ -208,8 +214,10 @@ impl Site for SiteService {
         request: Request<Streaming<v1::SightingBatch>>,
     ) -> Result<Response<Self::ReportStream>, Status> {
         let proven = request.extensions().get().copied();
+        let mut is_first = true;
         Ok(self.receive(request.into_inner(), 1, move |service, batch| {
-            ProvenNode::check(proven, batch.node_id).and_then(|()| service.take_in(batch, now()))
+            ProvenNode::check(proven, batch.node_id)?;
+            service.take_in(batch, std::mem::take(&mut is_first), now())
         }))
     }
 

@@ -2,6 +2,7 @@
 //! times.
 
 use crate::message::{Batch, Message};
+use crate::setup::node_id;
 use crate::world::World;
 use primacy_core::Moment;
 use primacy_core::view::{GateReport, MirrorReport, Observation, Reach};
@@ -50,6 +51,9 @@ impl World {
         let at = Moment(self.clock(n).0.saturating_sub(self.now - batch.left_at + way));
         let Some(leader_state) = self.nodes[n].leader_state.as_mut() else { return };
         leader_state.hear(from, at);
+        leader_state
+            .view
+            .forget_tails(node_id(from), |_| batch.witness.is_some() || batch.copy_node.is_some());
         // Converts a time of the reporting node's clock into a time of this node's clock.
         let ours = |theirs: Moment| Moment(at.0.saturating_sub(batch.sent_at.saturating_sub(theirs.0)));
         for (m, observation) in batch.seen {

@@ -120,13 +120,17 @@ fn confirm_fence(
     if t.cause.automatic() && repeated::must_wait(c) {
         return vec![];
     }
+    // Nodes that have restarted have seen only a part of a silence.
+    let seen_at = c.wall.before(c.now.since(closed));
+    let closed_at =
+        if matches!(until, Until::Gone(_)) { seen_at } else { c.view.failed_at(c.group, seen_at) };
     let command = Command::ConfirmFence {
         group: t.group.clone(),
         epoch: t.epoch,
         proof,
         end: None,
         drained_us: None,
-        closed_at: c.wall.before(c.now.since(closed)),
+        closed_at,
         rescue: tail.node(),
         lost: Some(estimate.lost),
         lost_time: estimate.time,
@@ -206,11 +210,16 @@ fn over_budget(c: &Context<'_>, t: &Transition, rule: &'static str, estimate: Es
     block(c, reason).map(|command| Context::propose(rule, command)).unwrap_or_default()
 }
 
-/// Why the transition is given up: the old primary answers again, and it has all the data that would be lost.
+/// Why the transition is given up: the old primary answers again, and it has all the data that would be lost. After a
+/// restart its disk may have that data. The rules for restarts find out, once no tail is left to wait for.
 fn is_back(c: &Context<'_>, t: &Transition) -> Option<String> {
     let from = old_primary(c, t)?;
-    let back = answer_of(c, t, from).is_some_and(|s| is_itself(c, s) && s.is_primary());
-    back.then(|| format!("{} answers again", from.name))
+    let status = answer_of(c, t, from)?;
+    if is_itself(c, status) {
+        return status.is_primary().then(|| format!("{} answers again", from.name));
+    }
+    let has_no_tail = detect::tail(c.group, c.view, &t.to, c.now) == Tail::None;
+    has_no_tail.then(|| format!("{} has restarted, and may hold more than {}", from.name, t.to))
 }
 
 /// Whether to wait for the passive bound of the old primary, because no node gets an answer from it.

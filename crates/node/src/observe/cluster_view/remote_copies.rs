@@ -5,6 +5,7 @@ use super::{ClusterView, LeaderState};
 use primacy_core::detect::CURRENT_WITHIN;
 use primacy_core::view::{Reach, RemoteCopyReport};
 use primacy_core::{Group, GroupName, MemberName, Moment, NodeId};
+use std::collections::BTreeSet;
 
 impl ClusterView {
     /// Takes in a report of this node's copy. True if it has news.
@@ -28,6 +29,13 @@ impl ClusterView {
     /// The reports of this node's copies, to be sent.
     pub(crate) fn own_remote_copies<R>(&self, each: impl Fn(&GroupName, &RemoteCopyReport) -> R) -> Vec<R> {
         self.lock().remote_copies.iter().map(|(group, report)| each(group, report)).collect()
+    }
+
+    /// Takes in that a node has tails and copies only of the `kept` groups, while this node leads.
+    pub(crate) fn forget_tails(&self, of: NodeId, kept: &BTreeSet<&GroupName>) {
+        if let Some(leader_state) = self.lock().leader_state.as_mut() {
+            leader_state.view.forget_tails(of, |group| kept.contains(group));
+        }
     }
 
     /// Takes in a node's reports of its copies, while this node leads.
