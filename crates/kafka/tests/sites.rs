@@ -135,6 +135,10 @@ fn the_offsets_of_many_groups_are_copied_in_few_round_trips_and_deleted_by_the_n
         }
 
         mirror.drain(DEADLINE, true).await.unwrap();
+        pair.b.freeze().unwrap();
+        let late = mirror.drain(20 * round_trip, true).await;
+        pair.b.thaw().unwrap();
+        assert_eq!(late.unwrap_err(), "after 2000 ms the standby does not answer");
         drop(at_west);
         let deleted: Vec<String> = (1..=12).map(|n| format!("m-{n}")).collect();
         let names: Vec<&str> = deleted.iter().map(String::as_str).collect();

@@ -22,6 +22,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(5);
 /// How often the logs may grow: a request with `acks=0` may still have been on its way.
 const PASSES_MAX: usize = 2;
 
+const SOURCE_IS_SILENT: &str = "the active cluster does not answer";
+
 /// Returns what the target may still lack after `within`.
 pub(in crate::mirror) async fn run(
     mirror: &Mirror,
@@ -29,7 +31,7 @@ pub(in crate::mirror) async fn run(
     within: Duration,
     is_planned: bool,
 ) -> Result<(), String> {
-    let mut awaited = "the active cluster does not answer".to_owned();
+    let mut awaited = SOURCE_IS_SILENT.to_owned();
     let drained = timeout(within, Box::pin(drain(mirror, context, is_planned, &mut awaited))).await;
     drained.unwrap_or_else(|_| Err(format!("after {} ms {awaited}", within.as_millis())))
 }
@@ -40,10 +42,13 @@ async fn drain(
     is_planned: bool,
     awaited: &mut String,
 ) -> Result<(), String> {
-    let both = tokio::try_join!(
-        context.source.topology(TopicSelection::All),
-        context.target.topology(TopicSelection::All)
-    );
+    let source = async {
+        let topology = context.source.topology(TopicSelection::All).await;
+        "the standby does not answer".clone_into(awaited);
+        topology
+    };
+    let both = tokio::try_join!(source, context.target.topology(TopicSelection::All));
+    SOURCE_IS_SILENT.clone_into(awaited);
     let (source, target) = both.map_err(with_remedy)?;
     let survey = Survey { source, target, turn: None, unproven: BTreeSet::new() };
     // Topics and settings may have changed since the last survey.
