@@ -1,7 +1,7 @@
 //! Offsets that consumer groups have committed.
 
 use super::{TopicPartition, WITHIN, by_topic, text, topic_name};
-use crate::link::{Cluster, CoordinatorKind, LinkError, TrafficClass};
+use crate::link::{Cluster, Connection, CoordinatorKind, LinkError, TrafficClass};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -19,7 +19,7 @@ use std::sync::Arc;
 /// each offset may come with 4 KiB of metadata.
 const AT_ONCE: usize = 200;
 
-/// How many connections to a broker carry commits. Those of one group share a connection, and so keep their order.
+/// How many connections to a broker carry commits and deletions. Those of one group share a connection, and so keep their order.
 const CONNECTIONS: u32 = 8;
 
 /// One offset.
@@ -108,9 +108,7 @@ async fn commit_some(
         .with_group_id(GroupId(text(group)))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(topics.collect());
-    let class = TrafficClass::Commit((crc32c::crc32c(group.as_bytes()) % CONNECTIONS) as u8);
-    let connection = cluster.coordinator_for(CoordinatorKind::Group, group, class).await?;
-    let answer = connection.call(&request, WITHIN).await?;
+    let answer = for_changes(cluster, group).await?.call(&request, WITHIN).await?;
     for topic in answer.topics {
         for result in topic.partitions {
             let right = match ResponseError::try_from_code(result.error_code) {
@@ -149,7 +147,7 @@ pub(crate) async fn delete_offsets(
         });
     let request =
         OffsetDeleteRequest::default().with_group_id(GroupId(text(group))).with_topics(topics.collect());
-    let answer = cluster.coordinator(CoordinatorKind::Group, group).await?.call(&request, WITHIN).await?;
+    let answer = for_changes(cluster, group).await?.call(&request, WITHIN).await?;
     let codes =
         answer.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
     codes.chain([answer.error_code]).try_for_each(|code| check_deleted(cluster, group, code))
@@ -161,8 +159,14 @@ pub(crate) async fn delete_offsets(
 /// As [`delete_offsets`].
 pub(crate) async fn delete_group(cluster: &Cluster, group: &str) -> Result<(), LinkError> {
     let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(group))]);
-    let answer = cluster.coordinator(CoordinatorKind::Group, group).await?.call(&request, WITHIN).await?;
+    let answer = for_changes(cluster, group).await?.call(&request, WITHIN).await?;
     answer.results.iter().try_for_each(|result| check_deleted(cluster, group, result.error_code))
+}
+
+/// The connection for the changes of a group.
+async fn for_changes(cluster: &Cluster, group: &str) -> Result<Arc<Connection>, LinkError> {
+    let class = TrafficClass::Commit((crc32c::crc32c(group.as_bytes()) % CONNECTIONS) as u8);
+    cluster.coordinator_for(CoordinatorKind::Group, group, class).await
 }
 
 fn check_deleted(cluster: &Cluster, group: &str, code: i16) -> Result<(), LinkError> {

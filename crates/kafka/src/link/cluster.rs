@@ -37,7 +37,7 @@ pub enum TrafficClass {
     Produce,
     /// Group offsets.
     Offsets,
-    /// Commits of group offsets, on several connections. Each commit takes a broker some milliseconds.
+    /// Changes of group offsets, on several connections. Each change takes a broker some milliseconds.
     Commit(u8),
     /// Requests that a broker passes on to the controller. They hang while there is no controller.
     Controller,

@@ -8,7 +8,8 @@ use super::pairing::Pairings;
 use crate::calls::{GroupKind, TopicPartition, committed, delete_group, delete_offsets};
 use crate::link::LinkError;
 use crate::mirror::context::Context;
-use crate::mirror::metadata::offsets::list;
+use crate::mirror::metadata::offsets::{AT_ONCE, list};
+use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -82,17 +83,7 @@ pub(super) async fn follow(context: &Context, pairings: &mut Pairings) -> Result
             gone.entry(reader >> PARTITION_BITS).or_default().insert(name.clone());
         }
     }
-    let mut failures = BTreeMap::new();
-    if !gone.is_empty() {
-        let (at_source, at_target) = tokio::try_join!(list(&context.source), list(&context.target))?;
-        for (group, kind) in at_target.iter().filter(|(group, _)| context.plan.groups.match_group(group)) {
-            if let Some(topics) = gone.get(&key(group)).filter(|_| *kind != GroupKind::Share)
-                && let Err(e) = delete(context, group, topics, at_source.contains_key(group)).await
-            {
-                failures.insert(key(group), e);
-            }
-        }
-    }
+    let failures = if gone.is_empty() { BTreeMap::new() } else { delete_all(context, &gone).await? };
     for (name, pairing) in pairings.iter_mut().filter(|(_, pairing)| pairing.deleted.is_none()) {
         pairing
             .readers
@@ -106,14 +97,61 @@ pub(super) async fn follow(context: &Context, pairings: &mut Pairings) -> Result
     passing.into_iter().next().map_or(Ok(()), Err)
 }
 
-/// Deletes the offsets of these topics that the group lacks at the source. If nothing is left of a group that the
-/// source does not list, it deletes the group.
+/// What the target has of a group, and the source has deleted.
+enum Deletion {
+    Group,
+    Offsets(Vec<TopicPartition>),
+}
+
+/// Deletes what the groups with these keys have lost of these topics. Returns the failures by key.
+async fn delete_all(
+    context: &Context,
+    gone: &BTreeMap<u64, BTreeSet<String>>,
+) -> Result<BTreeMap<u64, LinkError>, LinkError> {
+    let (at_source, at_target) = tokio::try_join!(list(&context.source), list(&context.target))?;
+    let copied = at_target
+        .iter()
+        .filter(|(group, kind)| **kind != GroupKind::Share && context.plan.groups.match_group(group));
+    let groups: Vec<_> = copied.filter_map(|(group, _)| Some((group, gone.get(&key(group))?))).collect();
+    let mut failures = BTreeMap::new();
+    for some in groups.chunks(AT_ONCE) {
+        let found =
+            some.iter().map(|(group, topics)| find(context, group, topics, at_source.contains_key(*group)));
+        let found = join_all(found).await;
+        // This examines the whole source, so it serves many groups.
+        let permission =
+            if found.iter().flatten().any(Option::is_some) { context.may_delete().await } else { Ok(()) };
+        let deleting =
+            some.iter().zip(found).map(|((group, _), found)| delete(context, group, found, &permission));
+        for ((group, _), outcome) in some.iter().zip(join_all(deleting).await) {
+            failures.extend(outcome.err().map(|e| (key(group), e)));
+        }
+    }
+    Ok(failures)
+}
+
 async fn delete(
+    context: &Context,
+    group: &str,
+    found: Result<Option<Deletion>, LinkError>,
+    permission: &Result<(), LinkError>,
+) -> Result<(), LinkError> {
+    let Some(deletion) = found? else { return Ok(()) };
+    permission.clone()?;
+    match deletion {
+        Deletion::Group => delete_group(&context.target, group).await,
+        Deletion::Offsets(places) => delete_offsets(&context.target, group, places).await,
+    }
+}
+
+/// The offsets of these topics that the group lacks at the source; the whole group if nothing else is left of it, and the
+/// source does not list it.
+async fn find(
     context: &Context,
     group: &str,
     topics: &BTreeSet<String>,
     is_listed: bool,
-) -> Result<(), LinkError> {
+) -> Result<Option<Deletion>, LinkError> {
     let names: Vec<&str> = topics.iter().map(String::as_str).collect();
     let (source, at_source, at_target) = tokio::try_join!(
         context.source.topology(crate::link::TopicSelection::Named(&names)),
@@ -125,15 +163,7 @@ async fn delete(
         |place: &&TopicPartition| source.topics.contains_key(&*place.0) && !at_source.contains_key(*place);
     let gone: Vec<TopicPartition> = at_target.keys().filter(is_gone).cloned().collect();
     let is_all = !is_listed && at_source.is_empty() && gone.len() == at_target.len();
-    if !is_all && gone.is_empty() {
-        return Ok(());
-    }
-    context.may_delete().await?;
-    if is_all {
-        delete_group(&context.target, group).await
-    } else {
-        delete_offsets(&context.target, group, gone).await
-    }
+    Ok(if is_all { Some(Deletion::Group) } else { (!gone.is_empty()).then_some(Deletion::Offsets(gone)) })
 }
 
 fn key(group: &str) -> u64 {

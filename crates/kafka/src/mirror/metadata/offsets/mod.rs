@@ -32,7 +32,7 @@ const LISTING: &str = "listing consumer groups";
 const RENEWING: &str = "renewing the offsets of groups";
 
 /// How many groups to read or write at once.
-const AT_ONCE: usize = 16;
+pub(super) const AT_ONCE: usize = 16;
 
 /// How many requests may wait. One round answers all of them.
 pub(in crate::mirror) const REQUESTS_MAX: usize = 1_024;
