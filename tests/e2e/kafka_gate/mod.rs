@@ -219,12 +219,20 @@ async fn records_of_both(deployment: &KafkaDeployment, topic: &str) -> Records {
     .unwrap()
 }
 
-/// Those of the acknowledged records that are not at their offsets.
+/// Those of the acknowledged records that are not at their offsets. When a request times out and a later one succeeds,
+/// librdkafka takes both as written, and has no offsets for the first. Such a record must be in its partition once.
 fn missing<'a>(acknowledged: &'a [Seen], records: &Records) -> Vec<&'a Seen> {
-    acknowledged
-        .iter()
-        .filter(|seen| records.get(&(seen.partition, seen.offset)) != Some(&seen.value))
-        .collect()
+    let is_there = |seen: &Seen| {
+        if Offset::from_raw(seen.offset) != Offset::Invalid {
+            return records.get(&(seen.partition, seen.offset)) == Some(&seen.value);
+        }
+        records
+            .iter()
+            .filter(|((partition, _), value)| *partition == seen.partition && **value == seen.value)
+            .count()
+            == 1
+    };
+    acknowledged.iter().filter(|seen| !is_there(seen)).collect()
 }
 
 /// The id of a topic, which changes when the topic is copied anew.
