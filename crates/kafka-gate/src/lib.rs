@@ -20,6 +20,7 @@ mod fetch;
 mod fields;
 mod fillers;
 mod gate;
+mod group_questions;
 mod held;
 mod ids;
 mod leased;

@@ -187,7 +187,7 @@ impl Peers {
     }
 }
 
-/// How an answer makes librdkafka forget the address of its transaction coordinator. It keeps that address at a lost
+/// How an answer makes librdkafka forget the address of a coordinator. It keeps that address at a lost
 /// gate for as long as the id of the coordinator stays the same.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum CoordinatorReset {

@@ -2,6 +2,7 @@
 
 use crate::connection::Connection;
 use crate::edits::ProduceEdits;
+use crate::group_questions::GroupQuestions;
 use crate::held::{self, HeldWrite};
 use crate::peers::{self, CoordinatorQuestions, CoordinatorReset, GateAddresses};
 use crate::pipe::{Pipe, malformed};
@@ -38,6 +39,7 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     let peer_port =
         connection.port.and_then(|port| connection.session.gate.peers.lock().peer_port(port)).map(Arc::new);
     let (mut questions, mut is_java) = (CoordinatorQuestions::default(), false);
+    let mut group_questions = GroupQuestions::default();
     while pipe.begin().await? {
         let producers = &connection.session.gate.producers;
         let admission = if bare_tokens > 0 {
@@ -62,7 +64,8 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
             // Java asks a listed port that it is connected to before any other gate. If this gate falls silent,
             // that costs it further timeouts, and its records expire.
             request.peer_port = peer_port.clone().filter(|_| !is_java);
-            request.reset = questions.reset(&request, &mut pipe).await?;
+            let of_group = group_questions.reset(&request, &mut pipe).await?;
+            request.reset = questions.reset(&request, &mut pipe).await?.or(of_group);
             let is_answered =
                 pass(&mut pipe, &mut request, connection, admission.alias, &mut bare_tokens).await?;
             (Some(request), is_answered)

@@ -72,6 +72,34 @@ async fn a_client_of_one_gate_is_sent_back_to_it_and_moves_when_it_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_of_librdkafka_finds_its_coordinator_at_another_gate() {
+    let d = deployment(|_| {}).await;
+    let gate = d.gates(&[2]).unwrap();
+    announced_by(&gate).await;
+    let member: BaseConsumer = client(&gate).set("group.id", "billing").create().unwrap();
+    let joins_with = async |topics: &[&str]| {
+        member.subscribe(topics).unwrap();
+        wait_for("the consumer to join its group", PATIENCE, async || {
+            member.poll(Duration::from_millis(100));
+            ensure!(member.assignment()?.count() == topics.len() * PARTITIONS as usize, "not yet");
+            Ok(())
+        })
+        .await
+        .unwrap();
+    };
+    create(&gate, "clicks").await;
+    joins_with(&[TOPIC]).await;
+    wait_for("the consumer to know the other gates", PATIENCE, async || {
+        ensure!(member.fetch_metadata(Some(TOPIC), PATIENCE)?.brokers().len() == 3, "not yet");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    d.nodes.node(2).unwrap().kill().unwrap();
+    joins_with(&[TOPIC, "clicks"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_java_consumer_moves_to_a_gate_that_was_away_when_it_started() {
     let mut d = deployment(|_| {}).await;
     // The third node keeps the majority, and its gate is unknown to the consumer.
