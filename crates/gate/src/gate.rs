@@ -1,6 +1,7 @@
 //! One gate: its tasks, and how they end.
 
 use crate::accept::Acceptor;
+use crate::port::Port;
 use crate::stats::{Counters, GateStats};
 use crate::upstream::{Upstream, UpstreamController};
 use primacy_runtime::{Task, spawn, watch};
@@ -30,7 +31,7 @@ pub struct Gate {
     controller: Arc<UpstreamController>,
     counters: Arc<Counters>,
     keeping: Task<()>,
-    accepting: Task<()>,
+    port: Port,
 }
 
 impl Gate {
@@ -45,16 +46,17 @@ impl Gate {
         let controller = Arc::new(UpstreamController::new(options.name.clone(), counters.clone()));
         // Before the first accept, so that clients already in the listener's queue are not refused.
         controller.follow(&mut upstream);
-        let entrance = Acceptor::new(options, controller.clone(), counters.clone());
+        let name = options.name.clone();
+        let acceptor = Acceptor::new(options, controller.clone(), counters.clone());
         let keeping = spawn(controller.clone().keep(upstream));
-        let accepting = spawn(entrance.accept(listener));
-        Gate { controller, counters, keeping, accepting }
+        let port = Port::open(listener, name, move |client| acceptor.admit(client));
+        Gate { controller, counters, keeping, port }
     }
 
     /// Closes the listener, and ends each connection once its last request has a reply and the target has sent nothing
     /// more for `quiet`. The gate does not read the protocol, so any byte of the target counts as that reply.
     pub fn drain(&self, quiet: Duration) {
-        self.accepting.abort();
+        self.port.close();
         self.controller.drain(quiet);
     }
 
@@ -78,7 +80,7 @@ impl Gate {
 impl Drop for Gate {
     fn drop(&mut self) {
         self.keeping.abort();
-        self.accepting.abort();
+        self.port.close();
         self.controller.close();
     }
 }

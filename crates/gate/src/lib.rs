@@ -18,6 +18,7 @@ mod connection;
 mod drain;
 mod gate;
 mod held_replies;
+mod port;
 mod proxy_protocol;
 mod queue;
 mod relay;
@@ -26,9 +27,9 @@ mod session;
 mod stats;
 mod upstream;
 
-pub use accept::accept;
 pub use connection::keep_alive;
 pub use gate::{Gate, GateOptions};
+pub use port::Port;
 pub use scanner::{Findings, NewScanner, ReplyScanner};
 pub use stats::{ConnectionSlot, Counters, GateStats, add};
 pub use upstream::{DurabilityTracker, EVERYTHING, RelayMode, StreamEnd, Upstream};

@@ -159,3 +159,13 @@ async fn a_server_of_another_address_family_is_reached() {
     soon("the bytes", target.read_exact(&mut said)).await.unwrap();
     assert_eq!(&said, b"six");
 }
+
+// With one thread, no task of the gate runs between the drain and the connection.
+#[tokio::test]
+async fn a_draining_gate_refuses_connections_at_once() {
+    let fixture = TestGate::new(None).await;
+    std::net::TcpStream::connect(fixture.address).unwrap();
+    fixture.gate.drain(Duration::ZERO);
+    let refusal = std::net::TcpStream::connect(fixture.address).unwrap_err();
+    assert_eq!(refusal.kind(), std::io::ErrorKind::ConnectionRefused);
+}

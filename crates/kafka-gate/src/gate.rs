@@ -10,9 +10,9 @@ use crate::switchover::Switchover;
 use parking_lot::Mutex;
 use primacy_core::shared_clusters::ForeignPatterns;
 use primacy_core::{Epoch, MirrorSpec, Moment, NodeId};
-use primacy_gate::{ConnectionSlot, Counters, GateStats, accept, add};
+use primacy_gate::{ConnectionSlot, Counters, GateStats, Port, add};
 use primacy_kafka::ClusterAccess;
-use primacy_runtime::{Task, now, spawn, timeout};
+use primacy_runtime::{now, spawn, timeout};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
@@ -70,7 +70,7 @@ pub struct Route {
 /// A gate for Kafka, closed until it gets a route. Dropping it closes its ports and every connection.
 pub struct KafkaGate {
     shared: Arc<GateState>,
-    accepting: Vec<Task<()>>,
+    ports: Vec<Port>,
 }
 
 struct GateState {
@@ -107,11 +107,11 @@ impl KafkaGate {
             lost_until: watch::Sender::default(),
         });
         let listeners = brokers.into_iter().enumerate().map(|(port, listener)| (Some(port), listener));
-        let accepting = listeners.chain([(None, bootstrap)]).map(|(port, listener)| {
+        let ports = listeners.chain([(None, bootstrap)]).map(|(port, listener)| {
             let shared = shared.clone();
-            spawn(async move { accept(listener, &shared.options.group, |c| shared.admit(c, port)).await })
+            Port::open(listener, shared.options.group.clone(), move |client| shared.admit(client, port))
         });
-        KafkaGate { accepting: accepting.collect(), shared }
+        KafkaGate { ports: ports.collect(), shared }
     }
 
     /// Leads to a cluster, or cuts every connection. The same cluster under the same epoch keeps the
@@ -231,7 +231,7 @@ impl KafkaGate {
 
     /// Closes the ports, and pauses.
     pub fn drain(&self) {
-        self.accepting.iter().for_each(Task::abort);
+        self.ports.iter().for_each(Port::close);
         self.pause();
     }
 

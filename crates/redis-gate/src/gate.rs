@@ -8,7 +8,7 @@ use crate::standby::Standby;
 use crate::{connection, scripts};
 use parking_lot::Mutex;
 use primacy_core::Address;
-use primacy_gate::{GateStats, accept, add};
+use primacy_gate::{GateStats, Port, add};
 use primacy_redis::Server;
 use primacy_runtime::{Task, now, sleep, spawn, timeout, watch};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ const TABLE_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration
 pub struct RedisGate {
     shared: Arc<Shared>,
     leading: Mutex<Leading>,
-    accepting: Task<()>,
+    port: Port,
 }
 
 /// The tasks of the present route.
@@ -51,20 +51,16 @@ impl RedisGate {
     pub fn spawn(listener: TcpListener, options: RedisGateOptions, tls: GateTls) -> RedisGate {
         let shared = Arc::new(Shared::new(options, tls, now()));
         let (gate, ids) = (shared.clone(), AtomicU64::new(0));
-        let accepting = spawn(async move {
-            accept(listener, &gate.options.name, |client| {
-                let is_serving = connection::may_serve(&gate.view(), &gate.options, now());
-                let Some(slot) = gate.counters.slot(gate.options.connections_max).filter(|_| is_serving)
-                else {
-                    return add(&gate.counters.refused, 1);
-                };
-                add(&gate.counters.accepted, 1);
-                spawn(connection::serve(client, gate.clone(), ids.fetch_add(1, Ordering::Relaxed), slot))
-                    .detach();
-            })
-            .await;
+        let port = Port::open(listener, shared.options.name.clone(), move |client| {
+            let is_serving = connection::may_serve(&gate.view(), &gate.options, now());
+            let Some(slot) = gate.counters.slot(gate.options.connections_max).filter(|_| is_serving) else {
+                return add(&gate.counters.refused, 1);
+            };
+            add(&gate.counters.accepted, 1);
+            spawn(connection::serve(client, gate.clone(), ids.fetch_add(1, Ordering::Relaxed), slot))
+                .detach();
         });
-        RedisGate { shared, leading: Mutex::default(), accepting }
+        RedisGate { shared, leading: Mutex::default(), port }
     }
 
     /// New connections use these settings.
@@ -151,7 +147,7 @@ impl RedisGate {
 
     /// Closes the listener, and ends each connection once its requests have their replies.
     pub fn drain(&self) {
-        self.accepting.abort();
+        self.port.close();
         self.shared.change(|view| view.is_draining = true);
     }
 
