@@ -5,19 +5,11 @@ use crate::proxy_protocol;
 use crate::relay;
 use crate::session::UpstreamSession;
 use crate::stats::{ConnectionSlot, add};
-use primacy_runtime::{connect_tcp, timeout};
-use rustix::net::sockopt;
+use primacy_runtime::{connect_tcp, keep_alive, timeout};
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
-
-/// When a silent peer is probed, how often, and how many unanswered probes close the connection: the values
-/// of Redis.
-const KEEPALIVE_AFTER: Duration = Duration::from_mins(5);
-const KEEPALIVE_EVERY: Duration = Duration::from_secs(100);
-const KEEPALIVE_PROBES: u32 = 3;
 
 pub(crate) struct Connection {
     pub(crate) client: TcpStream,
@@ -48,15 +40,6 @@ impl Connection {
     }
 }
 
-/// Makes a socket send at once, and notice a peer that is gone.
-pub fn keep_alive(socket: &TcpStream) -> io::Result<()> {
-    socket.set_nodelay(true)?;
-    sockopt::set_socket_keepalive(socket, true)?;
-    sockopt::set_tcp_keepidle(socket, KEEPALIVE_AFTER)?;
-    sockopt::set_tcp_keepintvl(socket, KEEPALIVE_EVERY)?;
-    Ok(sockopt::set_tcp_keepcnt(socket, KEEPALIVE_PROBES)?)
-}
-
 async fn prepare(
     client: &TcpStream,
     target: &mut TcpStream,
@@ -64,7 +47,6 @@ async fn prepare(
     proxy_protocol: bool,
 ) -> io::Result<()> {
     keep_alive(client)?;
-    keep_alive(target)?;
     if proxy_protocol {
         let header = proxy_protocol::header(client.peer_addr()?, client.local_addr()?);
         session.check()?;

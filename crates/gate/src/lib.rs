@@ -27,7 +27,6 @@ mod session;
 mod stats;
 mod upstream;
 
-pub use connection::keep_alive;
 pub use gate::{Gate, GateOptions};
 pub use port::Port;
 pub use scanner::{Findings, NewScanner, ReplyScanner};

@@ -5,10 +5,9 @@ use crate::peers::GateAddresses;
 use crate::pipe::Pipe;
 use crate::session::{Session, Stage};
 use crate::{requests, responses};
-use primacy_gate::keep_alive;
 use primacy_kafka::LinkError;
 use primacy_kafka::link::secure;
-use primacy_runtime::{Stream, connect_tcp, now, sleep, timeout};
+use primacy_runtime::{Stream, connect_tcp, keep_alive, now, sleep, timeout};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -118,7 +117,6 @@ pub(crate) async fn connect(port: Option<usize>, session: &Arc<Session>) -> Brok
 
 async fn open(address: &str, session: &Arc<Session>) -> io::Result<Box<dyn Stream>> {
     let stream = connect_tcp(address).await?;
-    keep_alive(&stream)?;
     // What the kernel still buffers for the broker must not arrive after the end of the session.
     stream.set_zero_linger()?;
     match session.access().confirm(address).await {

@@ -6,7 +6,6 @@ use crate::session::{Greeting, Session};
 use crate::shared::Shared;
 use futures::future::BoxFuture;
 use primacy_core::Address;
-use primacy_gate::keep_alive;
 use primacy_resp::Scanner;
 use primacy_runtime::{Stream, connect_tcp, now, timeout};
 use rustls::ClientConfig;
@@ -102,7 +101,6 @@ async fn open(address: &Address, tls: Option<Arc<ClientConfig>>, greeting: &Gree
     let began = now();
     let socket = connect_tcp(&address.authority()).await?;
     let round_trip = now().since(began);
-    keep_alive(&socket)?;
     // Requests that the kernel has not sent must not arrive after the gate has given the connection up.
     socket.set_zero_linger()?;
     let mut stream: Box<dyn Stream> = if address.tls {

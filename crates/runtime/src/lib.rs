@@ -20,7 +20,7 @@ pub mod watch;
 pub use backend::{Backend, Installed, Job, install};
 pub use inbox::Inbox;
 pub use names::addresses_of;
-pub use network::{Stream, Unsent, connect, connect_tcp, connect_with_inbox};
+pub use network::{Stream, Unsent, connect, connect_tcp, connect_with_inbox, keep_alive};
 pub use task::{Cancelled, Task, blocking, spawn, yield_now};
 pub use time::{
     Elapsed, FIRST_MOMENT, Interval, SLOT, Sleep, Timeout, interval, now, sleep, sleep_until, slot_within,

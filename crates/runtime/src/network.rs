@@ -1,10 +1,17 @@
 //! Outgoing connections.
 
 use crate::{Inbox, backend, names, timeout};
+use rustix::net::sockopt;
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+
+/// When a silent peer is probed, how often, and how many unanswered probes close the connection. Some firewalls and
+/// load balancers forget a connection after four idle minutes.
+const KEEPALIVE_AFTER: Duration = Duration::from_mins(3);
+const KEEPALIVE_EVERY: Duration = Duration::from_secs(100);
+const KEEPALIVE_PROBES: u32 = 3;
 
 /// A connection of any kind.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -21,7 +28,7 @@ pub enum Unsent {
     Forgotten,
 }
 
-/// Connects to `authority` (`host:port`) with TCP_NODELAY.
+/// Connects to `authority` (`host:port`) with [`keep_alive`].
 ///
 /// # Errors
 /// Those of the system, and [`io::ErrorKind::TimedOut`] after `within`.
@@ -67,26 +74,39 @@ async fn open(authority: &str, within: Duration, unsent: Unsent) -> io::Result<O
     })
 }
 
-/// Connects to `authority` (`host:port`) without a time limit. Uses the last addresses of a name when the
-/// name service does not answer or reports none.
+/// Connects to `authority` (`host:port`) with [`keep_alive`], and without a time limit. Uses the last addresses of a
+/// name when the name service does not answer or reports none.
 ///
 /// # Errors
 /// Those of the system. The message says when the addresses were not current.
 pub async fn connect_tcp(authority: &str) -> io::Result<TcpStream> {
     let found = names::resolve(authority).await?;
-    TcpStream::connect(&found.addresses[..]).await.map_err(|error| {
+    let stream = TcpStream::connect(&found.addresses[..]).await.map_err(|error| {
         if found.current {
             return error;
         }
         let last = found.addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let words = format!("{error} (at {last}, its last address: the name service has no answer now)");
         io::Error::new(error.kind(), words)
-    })
+    })?;
+    keep_alive(&stream)?;
+    Ok(stream)
+}
+
+/// Makes a socket send at once, and notice a peer that is gone.
+///
+/// # Errors
+/// Those of the system.
+pub fn keep_alive(socket: &TcpStream) -> io::Result<()> {
+    socket.set_nodelay(true)?;
+    sockopt::set_socket_keepalive(socket, true)?;
+    sockopt::set_tcp_keepidle(socket, KEEPALIVE_AFTER)?;
+    sockopt::set_tcp_keepintvl(socket, KEEPALIVE_EVERY)?;
+    Ok(sockopt::set_tcp_keepcnt(socket, KEEPALIVE_PROBES)?)
 }
 
 async fn open_tcp(authority: &str, unsent: Unsent) -> io::Result<TcpStream> {
     let stream = connect_tcp(authority).await?;
-    stream.set_nodelay(true)?;
     if unsent == Unsent::Forgotten {
         stream.set_zero_linger()?;
     }
