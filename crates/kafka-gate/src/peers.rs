@@ -9,13 +9,10 @@
 //! No guarantee depends on this module: each gate passes requests only under its own lease.
 
 use crate::message::refuse;
-use crate::pipe::Pipe;
 use crate::requests::Request;
-use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
 use kafka_protocol::messages::{
-    ApiKey, BrokerId, DescribeLogDirsResponse, FindCoordinatorResponse, ListGroupsResponse,
-    ListTransactionsResponse,
+    ApiKey, BrokerId, DescribeLogDirsResponse, ListGroupsResponse, ListTransactionsResponse,
 };
 use primacy_core::{Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +20,6 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
 
 /// A gate counts as lost when its node has not answered for so long, or when it has been closed for so long while
 /// another one was open.
@@ -33,7 +29,7 @@ pub const PEER_LOST_AFTER: Duration = Duration::from_secs(3);
 const JOINS_WITHIN: Duration = Duration::from_secs(10);
 
 /// The broker ids of peer ports begin here. The Java client takes those from 2^30 on for its coordinators.
-const BROKER_ID_MIN: i32 = 900_000_000;
+pub(crate) const BROKER_ID_MIN: i32 = 900_000_000;
 
 /// How clients reach a gate.
 #[derive(Clone, Debug)]
@@ -187,77 +183,6 @@ impl Peers {
     }
 }
 
-/// How an answer makes librdkafka forget the address of a coordinator. It keeps that address at a lost
-/// gate for as long as the id of the coordinator stays the same.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum CoordinatorReset {
-    /// An id that no metadata lists. The client also asks for the brokers again.
-    Unlisted,
-    /// The error that every client repeats its question after.
-    Unavailable,
-}
-
-impl CoordinatorReset {
-    pub(crate) fn apply(self, body: &mut FindCoordinatorResponse) {
-        (body.node_id, body.error_code) = match self {
-            Self::Unlisted => (BrokerId(BROKER_ID_MIN), 0),
-            Self::Unavailable => (BrokerId(-1), ResponseError::CoordinatorNotAvailable.code()),
-        };
-    }
-}
-
-/// What the client of one connection has asked so far.
-#[derive(Default)]
-pub(crate) struct CoordinatorQuestions {
-    /// False for `KafkaJS`, which asks before each step of a transaction.
-    keeps_coordinator: bool,
-    has_metadata: bool,
-    asked: u64,
-}
-
-impl CoordinatorQuestions {
-    /// The reset that answers this request, if any. The cursor is before the frame, and stays there.
-    pub(crate) async fn reset<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
-        &mut self,
-        request: &Request,
-        pipe: &mut Pipe<R, W>,
-    ) -> io::Result<Option<CoordinatorReset>> {
-        self.keeps_coordinator |= matches!((request.key, request.version), (ApiKey::ApiVersions, 3..));
-        if !self.keeps_coordinator || request.peer.is_some() {
-            return Ok(None);
-        }
-        self.has_metadata |= request.key == ApiKey::Metadata;
-        // These versions end with the kind of the coordinator.
-        let asks = matches!((request.key, request.version), (ApiKey::FindCoordinator, 1..=2))
-            && pipe.peek_some(usize::MAX).await?.last() == Some(&1);
-        let is_lost = request.peer_port.is_some();
-        let reset = if is_lost && !self.has_metadata {
-            CoordinatorReset::Unlisted
-        } else {
-            CoordinatorReset::Unavailable
-        };
-        Ok((asks && self.next_is_reset(is_lost)).then_some(reset))
-    }
-
-    /// Every third answer is a reset: from the first one on if the client's gate is lost, else from the second. A reset
-    /// causes up to two more questions, so more frequent ones would never end.
-    fn next_is_reset(&mut self, is_lost: bool) -> bool {
-        self.asked += 1;
-        self.asked % 3 == if is_lost { 1 } else { 2 }
-    }
-}
-
-/// Whether this is the request in which the Java client names itself. The cursor is before the frame, and stays there.
-pub(crate) async fn is_from_java<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
-    request: &Request,
-    pipe: &mut Pipe<R, W>,
-) -> io::Result<bool> {
-    // The first byte is the length of the field.
-    const SOFTWARE: &[u8] = b"\x12apache-kafka-java";
-    Ok(request.key == ApiKey::ApiVersions
-        && pipe.peek_some(usize::MAX).await?.windows(SOFTWARE.len()).any(|field| field == SOFTWARE))
-}
-
 /// Whether a client must stay at this gate. The canary reports on the gate of its own node.
 pub(crate) fn stays(client_id: &str) -> bool {
     matches!(client_id, "primacy-canary" | "primacy-replay")
@@ -336,20 +261,6 @@ mod tests {
         assert!(peers.may_be_unknown(at(0), at(22)));
         assert!(!peers.may_be_unknown(at(21), at(29)) && peers.may_be_unknown(at(21), at(30)));
         assert!(!peers.may_be_unknown(at(30), at(99)));
-    }
-
-    #[test]
-    fn resets_of_the_coordinator_end_although_each_causes_two_questions() {
-        for (count, is_lost) in [(1, false), (1, true), (2, false), (5, false), (5, true)] {
-            let mut connections: Vec<_> = (0..count).map(|_| CoordinatorQuestions::default()).collect();
-            let (mut asked, mut resets) = (0, 0);
-            while asked < 2 * count + 2 * resets {
-                resets += usize::from(connections[asked % count].next_is_reset(is_lost));
-                asked += 1;
-                assert!(resets <= 2 * count, "{count} connections");
-            }
-            assert!(resets >= count);
-        }
     }
 
     #[test]

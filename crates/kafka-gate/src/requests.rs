@@ -1,10 +1,11 @@
 //! Passes the requests of a client on to its broker.
 
 use crate::connection::Connection;
+use crate::coordinators::{CoordinatorQuestions, CoordinatorReset};
 use crate::edits::ProduceEdits;
-use crate::group_questions::GroupQuestions;
 use crate::held::{self, HeldWrite};
-use crate::peers::{self, CoordinatorQuestions, CoordinatorReset, GateAddresses};
+use crate::library::ClientLibrary;
+use crate::peers::{self, GateAddresses};
 use crate::pipe::{Pipe, malformed};
 use crate::responses::PendingRequest;
 use crate::scope::{Question, Scope};
@@ -38,8 +39,7 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     let mut bare_tokens = 0;
     let peer_port =
         connection.port.and_then(|port| connection.session.gate.peers.lock().peer_port(port)).map(Arc::new);
-    let (mut questions, mut is_java) = (CoordinatorQuestions::default(), false);
-    let mut group_questions = GroupQuestions::default();
+    let (mut questions, mut library) = (CoordinatorQuestions::default(), None);
     while pipe.begin().await? {
         let producers = &connection.session.gate.producers;
         let admission = if bare_tokens > 0 {
@@ -57,15 +57,17 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         } else {
             let mut request = header(pipe.peek().await?)?;
             request.peer = connection.peer();
-            is_java |= peers::is_from_java(&request, &mut pipe).await?;
+            if let (ApiKey::ApiVersions, 3..) = (request.key, request.version) {
+                library = Some(ClientLibrary::named_in(pipe.peek_some(usize::MAX).await?));
+            }
+            let is_java = library == Some(ClientLibrary::Java);
             if is_java && request.key == ApiKey::Fetch {
                 check_peers(connection, connected_at)?;
             }
             // Java asks a listed port that it is connected to before any other gate. If this gate falls silent,
             // that costs it further timeouts, and its records expire.
             request.peer_port = peer_port.clone().filter(|_| !is_java);
-            let of_group = group_questions.reset(&request, &mut pipe).await?;
-            request.reset = questions.reset(&request, &mut pipe).await?.or(of_group);
+            request.reset = questions.reset(&request, library, &mut pipe).await?;
             let is_answered =
                 pass(&mut pipe, &mut request, connection, admission.alias, &mut bare_tokens).await?;
             (Some(request), is_answered)
