@@ -29,9 +29,7 @@ pub(crate) async fn committed_together(
     let mut by_broker = BTreeMap::new();
     for group in groups {
         if let Some((id, connection)) = cluster.open_coordinator(group)
-            && connection
-                .versions_of(ApiKey::OffsetFetch)
-                .is_some_and(|(low, high)| (low..=high).contains(&VERSION))
+            && connection.supports(ApiKey::OffsetFetch, VERSION)
         {
             by_broker.entry(id).or_insert((connection, Vec::new())).1.push(group);
         }

@@ -78,6 +78,10 @@ impl Connection {
         self.versions.get(&(key as i16)).copied()
     }
 
+    pub(crate) fn supports(&self, key: ApiKey, version: i16) -> bool {
+        self.versions_of(key).is_some_and(|(low, high)| (low..=high).contains(&version))
+    }
+
     /// Sends a request in the highest version that both sides support, and returns the response.
     ///
     /// # Errors
@@ -109,8 +113,7 @@ impl Connection {
         body: Vec<Bytes>,
         within: Duration,
     ) -> Result<impl Future<Output = Result<BytesMut, LinkError>> + Send + use<>, LinkError> {
-        let (low, high) = self.versions_of(key).unwrap_or((0, -1));
-        if !(low..=high).contains(&version) {
+        if !self.supports(key, version) {
             return Err(self.unsupported(&format!("{key:?} {version}")));
         }
         let header =
