@@ -50,9 +50,7 @@ pub fn away<'a>(facts: &Facts<'_>, group: &'a Group) -> Option<Away<'a>> {
         None if facts.view.is_evacuated(&home.site) => {
             Failback::Waits(crate::run::evacuated_words(home.site.as_str()))
         }
-        None if group.blocked.as_ref().is_some_and(|blocked| !blocked.reason.may_serve()) => {
-            Failback::Waits("the group is blocked".to_owned())
-        }
+        None if group.outage_block().is_some() => Failback::Waits("the group is blocked".to_owned()),
         None => match detect::verdict(group, &home.name, facts.view, facts.now).health {
             health @ (Health::Silent | Health::Dead) => {
                 Failback::Waits(format!("{} is {}", home.name, health.word()))

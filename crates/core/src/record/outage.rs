@@ -89,7 +89,7 @@ pub(super) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
     };
     let (name, verdict) = (&group.spec.name, detect::verdict(group, primary, view, now));
     let since = verdict.since.map(|since| wall.before(now.since(since)));
-    if let Some(blocked) = group.blocked.as_ref().filter(|blocked| !blocked.reason.may_serve()) {
+    if let Some(blocked) = group.outage_block() {
         let since = since.unwrap_or(wall).min(blocked.since);
         return Writes::fail(
             blocked.reason.to_string(),

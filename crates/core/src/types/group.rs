@@ -195,7 +195,7 @@ impl fmt::Display for StandbyLag {
 
 impl BlockReason {
     /// Whether the primary may serve its clients all the same.
-    pub(crate) fn may_serve(&self) -> bool {
+    fn may_serve(&self) -> bool {
         matches!(self, BlockReason::PrimaryHindered { hindrance: Hindrance::RefusesNodes(_), .. })
     }
 
@@ -386,6 +386,11 @@ impl Group {
     /// The primary, unless a transition keeps clients from it.
     pub fn open_primary(&self) -> Option<&Primary> {
         self.primary.as_ref().filter(|_| self.transition.as_ref().is_none_or(|t| t.phase == Phase::Settle))
+    }
+
+    /// The block, unless the primary may serve its clients all the same.
+    pub(crate) fn outage_block(&self) -> Option<&Block> {
+        self.blocked.as_ref().filter(|block| !block.reason.may_serve())
     }
 
     /// The home, while another member is the primary.

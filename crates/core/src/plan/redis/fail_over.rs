@@ -269,7 +269,7 @@ fn down_since(c: &Context<'_>, primary: &Primary, to: &MemberName, verdict: &Ver
         c.view.freshest(&c.group.spec.name, &primary.member).filter(|_| verdict.health == Health::Restarted);
     let Some(((_, next), (heard_at, _))) = next.zip(c.view.last_of_primary(c.group)) else { return since };
     // The block shows that the nodes have missed it since then. `to` may have been down too, and cannot tell.
-    if c.group.blocked.as_ref().is_some_and(|blocked| !blocked.reason.may_serve()) {
+    if c.group.outage_block().is_some() {
         return heard_at.min(since);
     }
     let began = next.began_by(since).max(heard_at).min(since);
