@@ -152,6 +152,10 @@ impl Outlook {
         if let Some(remedy) = stops {
             need_operator(forecasts.last_mut(), &remedy);
         }
+        if group.paused.is_some() {
+            let automatic = forecasts.iter_mut().filter(|forecast| forecast.ms.is_some());
+            need_operator(automatic, &format!("run `primacy resume {}`", spec.name));
+        }
         let pause =
             plan::failover_pause(group, view, now).filter(|_| spec.failover == FailoverMode::Automatic);
         let late = forecasts.iter().filter_map(|forecast| late(forecast, spec.policy.rto_ms?));

@@ -3,7 +3,7 @@
 use crate::rules::scene::{NOW, Scene, WALL, ago, redis};
 use primacy_core::record::{ClusterTimes, Outlook, Trends};
 use primacy_core::view::Facts;
-use primacy_core::{Profile, Timings};
+use primacy_core::{Pause, Profile, Timings};
 use std::time::Duration;
 
 fn outlook(scene: &Scene) -> Outlook {
@@ -32,4 +32,12 @@ fn with_one_standby_a_silent_primary_is_replaced_only_after_the_lease_of_its_wit
     assert_eq!(frozen_and_lost(&scene), [4_450, 4_450]);
     scene.silent("west", ago(20_000));
     assert_eq!(frozen_and_lost(&scene), [7_580, 6_580]);
+}
+
+#[test]
+fn every_fault_of_a_paused_group_waits_for_an_operator() {
+    let mut scene = redis();
+    scene.group.paused = Some(Pause { by: "operator".to_owned(), reason: None, at: WALL });
+    let forecasts: Vec<_> = outlook(&scene).forecasts.into_iter().map(|f| (f.ms, f.remedy)).collect();
+    assert_eq!(forecasts, vec![(None, format!("run `primacy resume {}`", scene.group.spec.name)); 3]);
 }
