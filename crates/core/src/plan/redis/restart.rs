@@ -271,7 +271,7 @@ fn begin(
 ) -> Vec<Step> {
     let is_empty = best.status.keys == 0 && lost != Estimate::NOTHING;
     let reason = is_empty
-        .then(|| format!("{} has restarted without any key, and no member has newer data", best.spec.name));
+        .then(|| format!("{} has restarted without any key, and no member has newer data", primary.member));
     let origin = Origin { loss_accepted: true, reason, ..Origin::by_rule(Cause::Death) };
     let best = candidate(best, primary);
     let start = start(c, primary, &best, verdict, None, lost, origin);
