@@ -140,14 +140,16 @@ fn the_offsets_of_many_groups_are_copied_in_few_round_trips_and_deleted_by_the_n
         pair.b.thaw().unwrap();
         assert_eq!(late.unwrap_err(), "after 2000 ms the standby does not answer");
         drop(at_west);
-        let deleted: Vec<String> = (1..=12).map(|n| format!("m-{n}")).collect();
+        let deleted: Vec<String> = (1..=100).map(|n| format!("m-{n}")).collect();
         let names: Vec<&str> = deleted.iter().map(String::as_str).collect();
         common::admin(&pair.a).delete_groups(&names, &AdminOptions::new()).await.unwrap();
-        let _next = Mirror::start(pair.plan("m-"));
-        for name in names {
+        let next = MirrorAtHost::start(wan.host("west").unwrap(), pair.plan("m-"));
+        until(&next.mirror, "the deletions begin", |s| s.deleting_groups == 100).await;
+        until(&next.mirror, "the deletions end", |s| s.deleting_groups == 0).await;
+        for name in names.into_iter().step_by(9) {
             eventually(name, async || group(&pair.b, "m-orders", name).await.is_empty()).await;
         }
-        assert_eq!(group(&pair.b, "m-orders", "m-13").await, [(0, 13)].into());
+        assert_eq!(group(&pair.b, "m-orders", "m-101").await, [(0, 101)].into());
     })
     .unwrap();
 }

@@ -12,7 +12,7 @@ use crate::{Estimate, Loss, MemberName, MirrorEngine, Primary, Rejoin, StartTran
 
 /// The largest lag at the start of a switchover. The mirror must catch up while the gates are closed.
 const LAG_MAX_MS: u64 = 500;
-/// A drain has the time to copy the offsets of so many consumer groups for the first time.
+/// A drain has the time to copy the offsets of so many consumer groups for the first time, or to delete them.
 const WAITING_GROUPS_MAX: u64 = 32;
 
 pub(super) fn switchover(
@@ -164,8 +164,9 @@ fn copied(list: &mut Checklist, c: &Context<'_>, to: &MemberName, report: &Mirro
     let problem = problem.map(|problem| format!("{problem}; or leave the group out of `groups`"));
     let waiting = report.waiting_groups;
     let problem = problem.or_else(|| {
-        (waiting > WAITING_GROUPS_MAX)
-            .then(|| format!("the offsets of {waiting} groups are not copied yet; try again in a moment"))
+        (waiting > WAITING_GROUPS_MAX).then(|| {
+            format!("the offsets of {waiting} groups are not copied or deleted yet; try again in a moment")
+        })
     });
     let fine = || format!("the offsets of all {} are copied", report.group_count);
     list.check("groups", problem.is_none(), problem.unwrap_or_else(fine));

@@ -150,7 +150,7 @@ pub struct MirrorReport {
     pub exported: Option<OrphanExport>,
     /// Old records that the active cluster still has, and that `rejoin = "recent"` has left out.
     pub left_out_records: u64,
-    /// The consumer groups that wait for the first copy of their offsets by this mirror.
+    /// The consumer groups that wait for the first copy of their offsets by this mirror, or for their deletion.
     pub waiting_groups: u64,
     /// The Kafka user as which it writes, if brokers refuse the writes of earlier owners by their users; else
     /// none.

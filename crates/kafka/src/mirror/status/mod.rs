@@ -58,6 +58,8 @@ pub struct MirrorStatus {
     pub left_out_records: u64,
     /// The consumer groups that wait for the first copy of their offsets by this mirror.
     pub waiting_groups: u64,
+    /// The consumer groups whose deletion at the source this mirror repeats now.
+    pub deleting_groups: u64,
 }
 
 /// The three kinds of synchronisation.
@@ -241,6 +243,7 @@ impl MirrorStatus {
             exported: None,
             left_out_records: 0,
             waiting_groups: 0,
+            deleting_groups: 0,
         }
     }
 

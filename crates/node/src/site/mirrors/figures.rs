@@ -46,7 +46,7 @@ pub(super) fn report_of(status: &MirrorStatus, epoch: Epoch, running: bool, at: 
         ending: None,
         exported: status.exported.clone(),
         left_out_records: status.left_out_records,
-        waiting_groups: status.waiting_groups,
+        waiting_groups: status.waiting_groups + status.deleting_groups,
         writes_as: status.writes_as.clone(),
         trouble: status.stopped.clone().or_else(|| silent(status)).or_else(|| failed(status)),
         topic_count: topics.len() as u64,

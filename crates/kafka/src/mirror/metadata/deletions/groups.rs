@@ -50,15 +50,19 @@ pub(super) struct KnownReaders {
 }
 
 impl KnownReaders {
-    pub(super) fn update(&mut self, present: Readers) {
+    /// Returns whether a reader has gone since the last listing.
+    pub(super) fn update(&mut self, present: Readers) -> bool {
+        let mut has_gone = false;
         for (topic, readers) in std::mem::replace(&mut self.present, present).0 {
             let gone = readers
                 .into_iter()
                 .filter(|reader| !self.present.0.get(&topic).is_some_and(|now| now.contains(reader)));
             for reader in gone {
+                has_gone = true;
                 self.former.0.entry(topic.clone()).or_default().insert(reader);
             }
         }
+        has_gone
     }
 }
 
@@ -83,7 +87,13 @@ pub(super) async fn follow(context: &Context, pairings: &mut Pairings) -> Result
             gone.entry(reader >> PARTITION_BITS).or_default().insert(name.clone());
         }
     }
-    let failures = if gone.is_empty() { BTreeMap::new() } else { delete_all(context, &gone).await? };
+    let report = |count| {
+        context.status.send_if_modified(|s| std::mem::replace(&mut s.deleting_groups, count) != count)
+    };
+    report(gone.len() as u64);
+    let outcome = if gone.is_empty() { Ok(BTreeMap::new()) } else { delete_all(context, &gone).await };
+    report(0);
+    let failures = outcome?;
     for (name, pairing) in pairings.iter_mut().filter(|(_, pairing)| pairing.deleted.is_none()) {
         pairing
             .readers

@@ -88,7 +88,9 @@ impl DeletionState {
 
     /// Notes all groups that have offsets at the source now.
     pub(in crate::mirror) fn note_readers(&self, readers: Readers) {
-        self.readers.lock().get_or_insert_default().update(readers);
+        if self.readers.lock().get_or_insert_default().update(readers) {
+            self.wake.notify_one();
+        }
     }
 
     /// Whether a topic waits for its deletion, and is saved.
