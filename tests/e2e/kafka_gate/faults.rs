@@ -66,7 +66,6 @@ fn a_switchover_passes_between_the_most_distant_sites() {
         let writer = Writer::start(&d.gates(&[1, 3]).unwrap());
         for to in ["west", "east", "west"] {
             writer.goes_on().await;
-            d.wait_checks(to).await.unwrap();
             let t = d.switch_to(to).await.unwrap();
             assert!(t["to"] == to && t["outcome"] == "settled", "{t}");
         }
