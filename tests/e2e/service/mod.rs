@@ -5,6 +5,7 @@ mod groups_file;
 mod refound;
 mod rejoin;
 mod reload;
+mod restart;
 
 use crate::harness::{self, GROUP, PATIENCE};
 use anyhow::ensure;

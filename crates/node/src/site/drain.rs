@@ -86,7 +86,7 @@ fn is_needed(group: &Group, node: NodeId) -> bool {
     primary.is_some_and(|primary| primary.witness == Some(node) || primary.copy_node == Some(node))
 }
 
-async fn wait(within: Duration, is_done: impl Fn() -> bool) {
+pub(super) async fn wait(within: Duration, is_done: impl Fn() -> bool) {
     let looking = async {
         while !is_done() {
             sleep(LOOK_EVERY).await;

@@ -22,6 +22,7 @@ mod standbys;
 mod tls;
 mod tracker;
 
+use super::drain::wait;
 use super::{Intent, SiteServices, intent};
 use crate::StartError;
 use crate::node::listen;
@@ -53,6 +54,16 @@ enum Destination {
     /// Away from the old primary, which another member replaces. Held replies may still pass.
     Away(RelayMode),
     Nowhere,
+}
+
+impl SiteServices {
+    /// Ends the wait of the clients whose gates have no group, once this node has caught up after its start.
+    pub(crate) async fn close_gates_without_group(self: Arc<Self>) {
+        wait(redis::WAIT_MAX, || self.consensus.staleness().is_some()).await;
+        let mut groups: Vec<_> = self.gates.entrances.lock().keys().cloned().collect();
+        self.consensus.read(|state| groups.retain(|name| !state.groups.contains_key(name)));
+        self.note_gates_changed(groups);
+    }
 }
 
 impl Gates {
@@ -161,6 +172,7 @@ impl Gates {
             }
             entrance.fit(group, &services.latest());
             match (&*entrance.relay(), &way) {
+                (Relay::Unknown, _) => {}
                 (Relay::Redis(gate), _) => {
                     let route = self.route(services, group, at);
                     gate.lead(route.as_ref());

@@ -45,6 +45,8 @@ pub(crate) struct Entrance {
 pub(super) type Listeners = BTreeMap<SocketAddr, Arc<std::net::TcpListener>>;
 
 pub(super) enum Relay {
+    /// The node does not know the group yet. New connections wait in the queue of the listener.
+    Unknown,
     Tcp(TcpGate),
     Redis(RedisGate),
     Kafka(KafkaGate),
@@ -70,7 +72,7 @@ impl Entrance {
         };
         let listener = take(config.listen)?;
         let relay = match kafka::options(config) {
-            None => Relay::Tcp(TcpGate::open(config, listener)),
+            None => Relay::Unknown,
             Some(options) => {
                 let brokers = config.broker_addresses().map(take).collect::<Result<_, _>>()?;
                 Relay::Kafka(KafkaGate::spawn(listener, brokers, options))
@@ -94,17 +96,24 @@ impl Entrance {
         let reads_commands = redis::reads_commands(&self.config, group);
         let mut relay = self.relay();
         match (&*relay, reads_commands) {
-            (Relay::Redis(gate), true) => return gate.renew_tls(redis::tls(node, &self.config)),
-            (Relay::Kafka(_), _) | (Relay::Tcp(_), false) => return,
-            (Relay::Redis(_), false) | (Relay::Tcp(_), true) => {}
+            (Relay::Redis(gate), true) => gate.renew_tls(redis::tls(node, &self.config)),
+            (Relay::Kafka(_), _) | (Relay::Tcp(_), false) => {}
+            (Relay::Unknown | Relay::Redis(_), false) => self.relay_bytes(&mut relay),
+            (Relay::Unknown | Relay::Tcp(_), true) => self.replace(&mut relay, |listener| {
+                let (options, tls) = (redis::options(&self.config), redis::tls(node, &self.config));
+                Relay::Redis(RedisGate::spawn(listener, options, tls))
+            }),
         }
+    }
+
+    fn relay_bytes(&self, relay: &mut Relay) {
+        self.replace(relay, |listener| Relay::Tcp(TcpGate::open(&self.config, listener)));
+    }
+
+    fn replace(&self, relay: &mut Relay, open: impl FnOnce(TcpListener) -> Relay) {
         let Some(listener) = self.listeners.lock().get(&self.config.listen).cloned() else { return };
         match listener.try_clone().and_then(TcpListener::from_std) {
-            Ok(listener) if reads_commands => {
-                let (options, tls) = (redis::options(&self.config), redis::tls(node, &self.config));
-                *relay = Relay::Redis(RedisGate::spawn(listener, options, tls));
-            }
-            Ok(listener) => *relay = Relay::Tcp(TcpGate::open(&self.config, listener)),
+            Ok(listener) => *relay = open(listener),
             Err(error) => {
                 error!(group = %self.group(), %error, "the gate cannot use its port; raise the limit of open files");
             }
@@ -119,6 +128,7 @@ impl Entrance {
     pub(crate) fn drain(&self, is_redis: bool, rtt: Duration) {
         self.listeners.lock().clear();
         match &*self.relay() {
+            Relay::Unknown => {}
             Relay::Tcp(tcp) => tcp.gate.drain(rtt + if is_redis { QUIET_REDIS } else { QUIET_ENDPOINT }),
             Relay::Redis(gate) => gate.drain(),
             Relay::Kafka(gate) => gate.drain(),
@@ -131,6 +141,7 @@ impl Entrance {
 
     pub(crate) fn is_drained(&self) -> bool {
         match &*self.relay() {
+            Relay::Unknown => true,
             Relay::Tcp(tcp) => tcp.gate.connections() == 0,
             Relay::Redis(gate) => gate.stats().open == 0,
             Relay::Kafka(gate) => gate.is_closed(),
@@ -161,7 +172,10 @@ impl Entrance {
     }
 
     pub(super) fn close(&self) {
-        match &*self.relay() {
+        let mut relay = self.relay();
+        match &*relay {
+            // Without an upstream, that relay ends each connection.
+            Relay::Unknown => self.relay_bytes(&mut relay),
             Relay::Tcp(gate) => gate.lead(None),
             Relay::Redis(gate) => gate.close(),
             Relay::Kafka(gate) => gate.lead(None),
@@ -170,6 +184,7 @@ impl Entrance {
 
     pub(crate) fn is_closed(&self) -> bool {
         match &*self.relay() {
+            Relay::Unknown => true,
             Relay::Tcp(tcp) => tcp.gate.is_closed(),
             Relay::Redis(gate) => gate.is_closed(),
             Relay::Kafka(gate) => gate.is_closed(),
@@ -209,6 +224,7 @@ impl Entrance {
 
     pub(super) fn stats(&self) -> GateStats {
         match &*self.relay() {
+            Relay::Unknown => GateStats::default(),
             Relay::Tcp(tcp) => tcp.gate.stats(),
             Relay::Redis(gate) => gate.stats(),
             Relay::Kafka(gate) => gate.stats(),

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long requests wait for a primary: longer than a failover that waits out a silent one.
-const WAIT_MAX: Duration = Duration::from_secs(10);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Whether a gate reads the commands of its clients. It cannot read TLS that it passes on.
 pub(super) fn reads_commands(config: &GateConfig, group: &Group) -> bool {

@@ -1,0 +1,28 @@
+use super::*;
+
+/// Connects as soon as the port is open. A pause between the attempts would miss the start of the node.
+async fn first_connection(gate: &str) -> TcpStream {
+    let connecting = async {
+        loop {
+            if let Ok(connection) = TcpStream::connect(gate).await {
+                return connection;
+            }
+        }
+    };
+    tokio::time::timeout(PATIENCE, connecting).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_client_of_a_starting_node_is_served_unless_its_gate_has_no_group() {
+    let mut options = with_gates();
+    options.cluster.gates.push("mistyped".to_owned());
+    let mut d = Deployment::start_serving(options).await.unwrap();
+    harness::at_rest(&d).await;
+    let node = d.cluster.node_mut(2).unwrap();
+    node.process().terminate(PATIENCE).await.unwrap();
+    node.respawn().unwrap();
+    let mut served = first_connection(node.gate(GROUP).unwrap()).await;
+    let mut refused = first_connection(node.gate("mistyped").unwrap()).await;
+    assert_eq!(ask(&mut served, "SET k v").await.unwrap(), "+OK\r\n");
+    assert_eq!(tokio::time::timeout(PATIENCE, refused.read(&mut [0; 8])).await.unwrap().unwrap(), 0);
+}
