@@ -204,6 +204,7 @@ impl Node {
             };
             if result.is_ok() {
                 info!(node = self.me.0, "node drains");
+                self.engine.recovery.hand_over().await;
                 self.engine.services.drain().await;
             }
             self.stop().await;

@@ -1,4 +1,5 @@
 use super::*;
+use crate::recovery::report_when;
 
 /// Connects as soon as the port is open. A pause between the attempts would miss the start of the node.
 async fn first_connection(gate: &str) -> TcpStream {
@@ -25,4 +26,19 @@ async fn the_first_client_of_a_starting_node_is_served_unless_its_gate_has_no_gr
     let mut refused = first_connection(node.gate("mistyped").unwrap()).await;
     assert_eq!(ask(&mut served, "SET k v").await.unwrap(), "+OK\r\n");
     assert_eq!(tokio::time::timeout(PATIENCE, refused.read(&mut [0; 8])).await.unwrap().unwrap(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quick_rolling_restart_turns_no_earlier_time_into_unwatched_time() {
+    let mut d = Deployment::start_serving(with_gates()).await.unwrap();
+    let watched = |report: &serde_json::Value| report["groups"][0]["availability"]["up_ms"].as_f64();
+    let before =
+        report_when(&d.cluster.cli(), "some watched time", |report| watched(report) > Some(8_000.0)).await;
+    for id in [1, 2, 3, 1, 2, 3] {
+        let node = d.cluster.node_mut(id).unwrap();
+        node.process().terminate(PATIENCE).await.unwrap();
+        node.restart(PATIENCE).await.unwrap();
+    }
+    let after = report_when(&d.cluster.cli(), "a report", |_| true).await;
+    assert!(watched(&after) >= watched(&before), "{after}");
 }

@@ -1,11 +1,13 @@
 //! Which time counts as unwatched.
 
-use crate::{Moment, WallTime};
+use crate::{Draft, Moment, Term, WallTime};
 use std::time::Duration;
 
 /// When a node was in contact with a leader.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Contact {
+    /// When the node started.
+    started: WallTime,
     /// The end of the stretch before the present one.
     before: WallTime,
     pub(super) since: WallTime,
@@ -17,6 +19,11 @@ pub struct Contact {
 impl Contact {
     /// A longer time without a leader counts as unwatched.
     pub const GAP_MAX: Duration = Duration::from_secs(2);
+
+    /// For a node that starts now.
+    pub fn new(started: WallTime) -> Contact {
+        Contact { started, ..Contact::default() }
+    }
 
     /// Notes a contact. A clock that steps forward makes a gap too: that time was never watched.
     pub fn note(&mut self, at: Moment, wall: WallTime) {
@@ -44,7 +51,18 @@ impl Contact {
 
     /// The time after `recorded` in which no leader is known to have watched.
     pub fn gap(self, recorded: WallTime) -> Option<(WallTime, WallTime)> {
-        Some((recorded.max(self.before), self.since)).filter(|(from, to)| recorded.0 > 0 && from < to)
+        let (from, to) = (recorded.max(self.before), self.since);
+        // If this node did not run yet, all nodes may have been down.
+        let allowed = if self.started <= recorded { Self::GAP_MAX } else { Duration::ZERO };
+        (recorded.0 > 0 && to.since(from) > allowed).then_some((from, to))
+    }
+
+    /// Records how far a leader that stops has watched. The next one may have just started, and cannot tell.
+    /// A gap that is not recorded yet is left to that leader.
+    pub fn hand_over(self, term: Term, draft: &mut Draft) {
+        if self.gap(draft.progress.watched_until).is_none() {
+            (draft.progress.watched_until, draft.progress.watched_in) = (self.since.max(draft.at), term);
+        }
     }
 }
 
@@ -68,6 +86,26 @@ mod tests {
         assert_eq!(gap(&[(0, 100), (1, 900)], 100), Some((100, 900)), "the clock steps forward");
         assert_eq!(gap(&[(0, 100), (1, 40)], 100), None, "the clock steps back");
         assert_eq!(gap(&[(0, 500)], 0), None, "the record begins");
+    }
+
+    #[test]
+    fn a_hand_over_to_a_node_that_has_just_started_leaves_no_gap_and_hides_none() {
+        let at = |s: u64| WallTime(s * 1_000_000);
+        let node = |started, first_contact| {
+            let mut contact = Contact::new(at(started));
+            contact.note(Moment(0), at(first_contact));
+            contact
+        };
+        let gap = |leader: Contact, next: Contact| {
+            let mut draft = Draft::new(&crate::Journal::default(), at(120));
+            draft.progress.watched_until = at(100);
+            leader.hand_over(Term(2), &mut draft);
+            next.gap(draft.progress.watched_until)
+        };
+        assert_eq!(gap(node(50, 50), node(119, 121)), None);
+        assert_eq!(gap(node(50, 50), node(119, 123)), Some((at(120), at(123))), "no leader for too long");
+        assert_eq!(gap(node(50, 50), node(121, 121)), Some((at(120), at(121))), "all nodes were down");
+        assert_eq!(gap(node(119, 119), node(119, 121)), Some((at(100), at(121))), "the leader had a gap");
     }
 
     #[test]

@@ -15,12 +15,13 @@ use parking_lot::Mutex;
 use primacy_consensus::Consensus;
 use primacy_core::record::{Contact, Trends};
 use primacy_core::{AdminCommand, Command, Draft, WallTime};
-use primacy_runtime::{now, sleep_until, slot_within, wall};
+use primacy_runtime::{now, sleep_until, slot_within, timeout, wall};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedMutexGuard};
 
 const CONTACT_EVERY: Duration = Duration::from_millis(250);
+const HAND_OVER_WITHIN: Duration = Duration::from_millis(500);
 const WRITE_WITHIN: Duration = Duration::from_secs(10);
 
 /// What a node keeps in memory beside the journal.
@@ -44,7 +45,7 @@ impl Recovery {
             neighbours,
             writing: Arc::default(),
             run_started: Notify::new(),
-            contact: Mutex::default(),
+            contact: Mutex::new(Contact::new(wall())),
             trends: Mutex::default(),
             series: Arc::default(),
         }
@@ -77,6 +78,20 @@ impl Recovery {
             }
         };
         tokio::join!(contact, deliveries);
+    }
+
+    /// Records how far this node has watched, if it leads. After a failure, more time may count as unwatched.
+    pub(crate) async fn hand_over(&self) {
+        let write = async {
+            let (_writing, mut draft) = self.draft().await;
+            let term = self.consensus.leadership().borrow().term;
+            self.note_contact();
+            self.contact.lock().hand_over(term, &mut draft);
+            self.consensus.propose(self.command(draft)?, HAND_OVER_WITHIN).await.ok()
+        };
+        if self.keeps_journal() {
+            let _ = timeout(HAND_OVER_WITHIN, write).await;
+        }
     }
 
     /// Begins a change. No other change begins on this node before the guard is dropped.
