@@ -153,8 +153,7 @@ impl Outlook {
             need_operator(forecasts.last_mut(), &remedy);
         }
         if group.paused.is_some() {
-            let automatic = forecasts.iter_mut().filter(|forecast| forecast.ms.is_some());
-            need_operator(automatic, &format!("run `primacy resume {}`", spec.name));
+            need_operator(&mut forecasts, &format!("run `primacy resume {}`", spec.name));
         }
         let pause =
             plan::failover_pause(group, view, now).filter(|_| spec.failover == FailoverMode::Automatic);

@@ -167,6 +167,9 @@ fn a_switchover_needs_a_member_that_follows_the_primary() {
     scene.answers("north", NOW, |s| s.role = link(false));
     let down = "replication link of north is down; wait until it has synchronised";
     assert_eq!(outcome(scene.switchover("north")), down);
+    scene.group.paused =
+        Some(primacy_core::Pause { by: "operator".to_owned(), reason: None, at: primacy_core::WallTime(1) });
+    assert!(outcome(scene.switchover("north")).contains("the group is paused; run `primacy resume "));
     // It has all that the primary took over, and nothing that the primary has written since.
     scene.answers("north", NOW, |s| {
         (s.replid, s.offset_bytes, s.role) = ("h0".to_owned(), 1_000, link(true));

@@ -110,7 +110,11 @@ fn link_and_lag(
     let link_up = view
         .answer(name, to, now)
         .is_some_and(|(_, s)| matches!(&s.role, MemberRole::Replica { link_up: true, .. }));
-    let detail = if link_up { "is up" } else { "is down; wait until it has synchronised" };
+    let detail = match (link_up, &group.paused) {
+        (true, _) => "is up".to_owned(),
+        (false, None) => "is down; wait until it has synchronised".to_owned(),
+        (false, Some(_)) => format!("is down, and the group is paused; run `primacy resume {name}`"),
+    };
     list.check("link_up", link_up && chosen.in_lineage, format!("replication link of {to} {detail}"));
     let at_primary = view.freshest(name, &primary.member).map_or(0, |(_, s)| s.offset_bytes);
     let at_primary =
