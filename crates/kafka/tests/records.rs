@@ -2,6 +2,7 @@
 
 use crate::common;
 use crate::common::{Pair, assert_same, create_topic, partitions, until, until_copied, write};
+use crate::groups::eventually;
 use primacy_kafka::Mirror;
 use primacy_kafka::mirror::{Mode, TopicState};
 use rdkafka::admin::{AdminOptions, NewPartitions};
@@ -91,13 +92,12 @@ async fn records_of_every_kind_keep_their_offsets_and_bytes() {
     }
     // A consumer of the newer protocol finds its group on the standby, and continues where it was.
     common::consume(&pair.b, "r-codecs", "r-consumer", "consumer", 10).await;
-    // A group that is deleted on both clusters is not created again.
-    for cluster in [&pair.a, &pair.b] {
-        let deleted = common::admin(cluster).delete_groups(&["r-classic"], &AdminOptions::new()).await;
-        deleted.unwrap().remove(0).unwrap();
-    }
+    // A deleted group leaves the standby too, and is not created again.
+    admin.delete_groups(&["r-classic"], &AdminOptions::new()).await.unwrap().remove(0).unwrap();
+    let is_gone = async || common::group(&pair.b, "r-codecs", "r-classic").await.is_empty();
+    eventually("the deletion", is_gone).await;
     mirror.copy_offsets().await.unwrap();
-    assert!(common::group(&pair.b, "r-codecs", "r-classic").await.is_empty());
+    assert!(is_gone().await);
 
     let status = until(&mirror, "live", |s| s.mode == Mode::Live && s.lag.records == 0).await;
     assert!(status.topics.values().all(|t| t.state == TopicState::Aligned), "{status:?}");
