@@ -29,16 +29,20 @@ async fn the_first_client_of_a_starting_node_is_served_unless_its_gate_has_no_gr
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quick_rolling_restart_turns_no_earlier_time_into_unwatched_time() {
+async fn a_leader_that_stops_records_how_far_it_has_watched() {
     let mut d = Deployment::start_serving(with_gates()).await.unwrap();
     let watched = |report: &serde_json::Value| report["groups"][0]["availability"]["up_ms"].as_f64();
     let before =
         report_when(&d.cluster.cli(), "some watched time", |report| watched(report) > Some(8_000.0)).await;
-    for id in [1, 2, 3, 1, 2, 3] {
-        let node = d.cluster.node_mut(id).unwrap();
-        node.process().terminate(PATIENCE).await.unwrap();
-        node.restart(PATIENCE).await.unwrap();
+    // In this order no next leader keeps a majority, and afterwards no node remembers that time.
+    let leader = d.cluster.leader().await.unwrap();
+    for id in [leader % 3 + 1, leader, (leader + 1) % 3 + 1] {
+        d.cluster.node(id).unwrap().process().terminate(PATIENCE).await.unwrap();
     }
-    let after = report_when(&d.cluster.cli(), "a report", |_| true).await;
+    (1..=3).try_for_each(|id| d.cluster.node_mut(id)?.respawn()).unwrap();
+    let after = report_when(&d.cluster.cli(), "the unwatched time", |report| {
+        report["groups"][0]["availability"]["unknown_ms"].as_f64() > Some(0.0)
+    })
+    .await;
     assert!(watched(&after) >= watched(&before), "{after}");
 }
