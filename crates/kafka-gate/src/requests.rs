@@ -16,7 +16,7 @@ use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
 use primacy_core::Moment;
 use primacy_kafka::hold::CopyQuestion;
-use primacy_runtime::now;
+use primacy_runtime::{now, timeout};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +29,9 @@ const DECODED_BYTES_MAX: usize = 4 << 20;
 /// How long a connection may lead to another broker than that of its port: enough to ask for metadata.
 const SUBSTITUTE_FOR: Duration = Duration::from_secs(1);
 
+/// A client that has moved to this gate connects to the ports of its brokers within this time.
+const MOVED_IDLE_MAX: Duration = Duration::from_secs(5);
+
 /// Passes requests on until the client closes its stream.
 pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     mut pipe: Pipe<R, W>,
@@ -40,7 +43,8 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     let peer_port =
         connection.port.and_then(|port| connection.session.gate.peers.lock().peer_port(port)).map(Arc::new);
     let (mut questions, mut library) = (CoordinatorQuestions::default(), None);
-    while pipe.begin().await? {
+    let mut has_moved = false;
+    while has_next(&mut pipe, has_moved).await? {
         let producers = &connection.session.gate.producers;
         let admission = if bare_tokens > 0 {
             Admission::default()
@@ -67,6 +71,8 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
             // Java asks a listed port that it is connected to before any other gate. If this gate falls silent,
             // that costs it further timeouts, and its records expire.
             request.peer_port = peer_port.clone().filter(|_| !is_java);
+            has_moved =
+                library == Some(ClientLibrary::Librdkafka) && peer_port.is_some() && request.peer.is_none();
             request.reset = questions.reset(&request, library, &mut pipe).await?;
             let is_answered =
                 pass(&mut pipe, &mut request, connection, admission.alias, &mut bare_tokens).await?;
@@ -154,6 +160,19 @@ fn check_peers(connection: &Connection<'_>, connected_at: Moment) -> io::Result<
         return Err(io::ErrorKind::ConnectionAborted.into());
     }
     Ok(())
+}
+
+/// Waits for the next request. The connection over which librdkafka `has_moved` to this gate ends when it is idle. If
+/// this gate fell silent, the client would ask there for another one, and lose a second timeout.
+async fn has_next<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
+    pipe: &mut Pipe<R, W>,
+    has_moved: bool,
+) -> io::Result<bool> {
+    if has_moved {
+        timeout(MOVED_IDLE_MAX, pipe.begin()).await.unwrap_or(Ok(false))
+    } else {
+        pipe.begin().await
+    }
 }
 
 /// Reads the start of a frame, and refuses a request that does not pass.

@@ -63,12 +63,16 @@ async fn a_client_of_one_gate_is_sent_back_to_it_and_moves_when_it_is_lost() {
     transaction(&billing, TOPIC, "second", 9, true).await;
 
     wait_for("the peer port to be no broker for Java", PATIENCE, async || {
-        ensure!(!lists_itself(&peer_port, "apache-kafka-java"), "it lists itself");
+        ensure!(!lists_itself(&mut TcpStream::connect(&peer_port)?, "apache-kafka-java"), "it lists itself");
         Ok(())
     })
     .await
     .unwrap();
-    assert!(lists_itself(&peer_port, "librdkafka"));
+    let mut moved = TcpStream::connect(&peer_port).unwrap();
+    assert!(lists_itself(&mut moved, "librdkafka"));
+    assert_eq!(moved.read(&mut [0]).unwrap(), 0, "the gate ends that connection when it is idle");
+    send_all(&producer, TOPIC, "later", 9).await;
+    transaction(&billing, TOPIC, "third", 9, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -143,8 +147,8 @@ async fn a_java_consumer_moves_to_a_gate_that_was_away_when_it_started() {
 }
 
 /// Whether a port is in its own metadata. A library could ask another port.
-fn lists_itself(address: &str, software: &str) -> bool {
-    let mut stream = TcpStream::connect(address).unwrap();
+fn lists_itself(stream: &mut TcpStream, software: &str) -> bool {
+    let address = stream.peer_addr().unwrap().to_string();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let mut ask = |key: u8, version: u8, body: &[u8]| {
         let header = [0, 0, 0, u8::try_from(10 + body.len()).unwrap(), 0, key, 0, version, 0, 0, 0, 1, 0, 0];
