@@ -44,10 +44,15 @@ where
     change.await?;
     acknowledged(&load, 0, Some(primary)).await?;
     acknowledged(&load, load.progress().acked + RECORDS, Some(primary)).await?;
-    let ledger = load.stop().await;
-    let gap = ledger.longest_writer_gap(began..Instant::now());
-    ensure!(gap.ended, "a writer did not continue after {primary} was replaced");
-    Ok(Outage { longest: gap.length(), caused_us, ledger })
+    // The load outlasts the window. Otherwise the time that it takes to stop would count as a wait without an end.
+    let window = began..Instant::now();
+    let longest = wait_for("the end of the longest wait", DEADLINE, async || {
+        let gap = load.ledger().longest_writer_gap(window.clone());
+        ensure!(gap.ended, "a writer did not continue after {primary} was replaced");
+        Ok(gap.length())
+    })
+    .await?;
+    Ok(Outage { longest, caused_us, ledger: load.stop().await })
 }
 
 /// Waits for this number of records in all, with the last one not acknowledged by `before`.
