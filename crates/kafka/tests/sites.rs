@@ -146,9 +146,13 @@ fn the_offsets_of_many_groups_are_copied_in_few_round_trips_and_deleted_by_the_n
         let next = MirrorAtHost::start(wan.host("west").unwrap(), pair.plan("m-"));
         until(&next.mirror, "the deletions begin", |s| s.deleting_groups == 100).await;
         until(&next.mirror, "the deletions end", |s| s.deleting_groups == 0).await;
-        for name in names.into_iter().step_by(9) {
-            eventually(name, async || group(&pair.b, "m-orders", name).await.is_empty()).await;
-        }
+        eventually("the standby lists the other groups alone", async || {
+            let listed = common::group_names(&pair.b).await;
+            (0..GROUPS)
+                .map(|n| format!("m-{n}"))
+                .all(|name| listed.contains(&name) != deleted.contains(&name))
+        })
+        .await;
         assert_eq!(group(&pair.b, "m-orders", "m-101").await, [(0, 101)].into());
     })
     .unwrap();

@@ -465,3 +465,13 @@ pub async fn group(cluster: &KafkaCluster, topic: &str, group: &str) -> BTreeMap
     };
     tokio::task::spawn_blocking(ask).await.unwrap()
 }
+
+/// The names of all consumer groups.
+pub async fn group_names(cluster: &KafkaCluster) -> Vec<String> {
+    let admin = admin(cluster);
+    let ask = move || {
+        let listed = admin.inner().fetch_group_list(None, DEADLINE).unwrap();
+        listed.groups().iter().map(|group| group.name().to_owned()).collect()
+    };
+    tokio::task::spawn_blocking(ask).await.unwrap()
+}
