@@ -1,5 +1,6 @@
 use super::*;
 use crate::recovery::report_when;
+use primacy_testbed::RedisServer;
 
 /// Connects as soon as the port is open. A pause between the attempts would miss the start of the node.
 async fn first_connection(gate: &str) -> TcpStream {
@@ -25,6 +26,25 @@ async fn the_first_client_of_a_starting_node_is_served_unless_its_gate_has_no_gr
     let mut served = first_connection(node.gate(GROUP).unwrap()).await;
     let mut refused = first_connection(node.gate("mistyped").unwrap()).await;
     assert_eq!(ask(&mut served, "SET k v").await.unwrap(), "+OK\r\n");
+    assert_eq!(tokio::time::timeout(PATIENCE, refused.read(&mut [0; 8])).await.unwrap().unwrap(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_client_of_a_relay_of_bytes_waits_for_a_primary_but_not_for_ever() {
+    let mut options = with_gates();
+    options.cluster.gate_lines = vec!["relay = \"bytes\"".to_owned()];
+    let mut d = Deployment::start_serving(options).await.unwrap();
+    harness::at_rest(&d).await;
+    let node = d.cluster.node_mut(2).unwrap();
+    let gate = node.gate(GROUP).unwrap().to_owned();
+    node.process().terminate(PATIENCE).await.unwrap();
+    node.respawn().unwrap();
+    assert_eq!(ask(&mut first_connection(&gate).await, "SET k v").await.unwrap(), "+OK\r\n");
+
+    d.cluster.nodes().iter().try_for_each(Node::kill).unwrap();
+    d.group.servers().try_for_each(RedisServer::kill).unwrap();
+    d.cluster.node_mut(2).unwrap().respawn().unwrap();
+    let mut refused = first_connection(&gate).await;
     assert_eq!(tokio::time::timeout(PATIENCE, refused.read(&mut [0; 8])).await.unwrap().unwrap(), 0);
 }
 

@@ -149,6 +149,11 @@ impl Gates {
         !self.of(group).iter().all(|entrance| entrance.is_closed())
     }
 
+    /// When the first clients of a gate of that group stop waiting for its upstream.
+    pub(super) fn waits_until(&self, group: &GroupName, at: Moment) -> Option<Moment> {
+        self.of(group).iter().filter_map(|entrance| entrance.waits_until(at)).min()
+    }
+
     /// Makes the gates of a group match its state. Returns whether they lead to a primary.
     pub(super) fn follow(
         &self,
@@ -164,13 +169,14 @@ impl Gates {
         }
         self.hand_over(name, group);
         let way = self.way(services, name, group, at);
+        let upstream = if let Destination::To(upstream) = &way { Some(upstream) } else { None };
         let mut leads = false;
         for entrance in entrances {
             if entrance.is_ended() || entrance.is_unusable(group) {
                 entrance.close();
                 continue;
             }
-            entrance.fit(group, &services.latest());
+            entrance.fit(group, &services.latest(), upstream, at);
             match (&*entrance.relay(), &way) {
                 (Relay::Unknown, _) => {}
                 (Relay::Redis(gate), _) => {

@@ -259,7 +259,8 @@ impl SiteServices {
             };
             let is_told = self.gates.has(name) || changed.contains(name);
             let again = (is_told && self.notify_gates(name, known, leads, at)).then(|| at.after(CLOSING));
-            timers.set(name, self.leases.next_end(name, at).into_iter().chain(again).chain(look_at).min());
+            let next = [self.leases.next_end(name, at), again, look_at, self.gates.waits_until(name, at)];
+            timers.set(name, next.into_iter().flatten().min());
         }
         if has_other_tail {
             self.notify_followers();

@@ -10,7 +10,7 @@ use primacy_core::{Group, GroupName, Moment};
 use primacy_gate::{Gate, GateOptions, GateStats, RelayMode, Upstream};
 use primacy_kafka_gate::KafkaGate;
 use primacy_redis_gate::{ReadReason, RedisGate};
-use primacy_runtime::watch;
+use primacy_runtime::{now, watch};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -39,13 +39,15 @@ pub(crate) struct Entrance {
     /// Copies of its listeners, for a gate that replaces it at the same address. Empty once it drains.
     listeners: Mutex<Listeners>,
     is_ended: AtomicBool,
+    opened_at: Moment,
     totals: Totals,
 }
 
 pub(super) type Listeners = BTreeMap<SocketAddr, Arc<std::net::TcpListener>>;
 
 pub(super) enum Relay {
-    /// The node does not know the group yet. New connections wait in the queue of the listener.
+    /// The node does not know the group yet, or has no upstream for a relay of bytes. New connections wait in the queue
+    /// of the listener.
     Unknown,
     Tcp(TcpGate),
     Redis(RedisGate),
@@ -61,26 +63,23 @@ pub(super) struct TcpGate {
 impl Entrance {
     /// Opens a gate without an upstream. `listeners` has its addresses.
     pub(super) fn open(config: &GateConfig, listeners: &Listeners) -> Result<Entrance, StartError> {
-        let mut own = Listeners::new();
-        let mut take = |address| {
-            let listener = listeners.get(&address).ok_or_else(|| io::ErrorKind::NotFound.into());
-            let copy = listener.and_then(|listener| {
-                own.insert(address, listener.clone());
-                TcpListener::from_std(listener.try_clone()?)
-            });
+        let addresses = config.broker_addresses().chain([config.listen]);
+        let own: Listeners = addresses.filter_map(|at| Some((at, listeners.get(&at)?.clone()))).collect();
+        let take = |address| {
+            let listener = own.get(&address).ok_or_else(|| io::ErrorKind::NotFound.into());
+            let copy = listener.and_then(|listener| TcpListener::from_std(listener.try_clone()?));
             copy.map_err(|error| StartError::Listen { key: "gate.listen", address, error })
         };
-        let listener = take(config.listen)?;
         let relay = match kafka::options(config) {
             None => Relay::Unknown,
             Some(options) => {
                 let brokers = config.broker_addresses().map(take).collect::<Result<_, _>>()?;
-                Relay::Kafka(KafkaGate::spawn(listener, brokers, options))
+                Relay::Kafka(KafkaGate::spawn(take(config.listen)?, brokers, options))
             }
         };
         let (config, relay, listeners) = (config.clone(), Mutex::new(relay), Mutex::new(own));
         let (is_ended, totals) = (AtomicBool::new(false), Totals::default());
-        Ok(Entrance { config, reported: Once::new(), relay, listeners, is_ended, totals })
+        Ok(Entrance { config, reported: Once::new(), relay, listeners, is_ended, opened_at: now(), totals })
     }
 
     pub(crate) fn group(&self) -> &GroupName {
@@ -91,14 +90,23 @@ impl Entrance {
         self.relay.lock()
     }
 
+    /// Until when its first clients wait for an upstream, if they still do.
+    pub(super) fn waits_until(&self, at: Moment) -> Option<Moment> {
+        let until = self.opened_at.after(redis::WAIT_MAX);
+        (at < until && matches!(*self.relay(), Relay::Unknown)).then_some(until)
+    }
+
     /// Takes the relay that the group needs. Only the group says whether its members are Redis servers, and speak TLS.
-    pub(super) fn fit(&self, group: &Group, node: &NodeConfig) {
+    pub(super) fn fit(&self, group: &Group, node: &NodeConfig, upstream: Option<&Upstream>, at: Moment) {
         let reads_commands = redis::reads_commands(&self.config, group);
+        if !reads_commands && upstream.is_none() && self.waits_until(at).is_some() {
+            return;
+        }
         let mut relay = self.relay();
         match (&*relay, reads_commands) {
             (Relay::Redis(gate), true) => gate.renew_tls(redis::tls(node, &self.config)),
             (Relay::Kafka(_), _) | (Relay::Tcp(_), false) => {}
-            (Relay::Unknown | Relay::Redis(_), false) => self.relay_bytes(&mut relay),
+            (Relay::Unknown | Relay::Redis(_), false) => self.relay_bytes(&mut relay, upstream),
             (Relay::Unknown | Relay::Tcp(_), true) => self.replace(&mut relay, |listener| {
                 let (options, tls) = (redis::options(&self.config), redis::tls(node, &self.config));
                 Relay::Redis(RedisGate::spawn(listener, options, tls))
@@ -106,8 +114,8 @@ impl Entrance {
         }
     }
 
-    fn relay_bytes(&self, relay: &mut Relay) {
-        self.replace(relay, |listener| Relay::Tcp(TcpGate::open(&self.config, listener)));
+    fn relay_bytes(&self, relay: &mut Relay, upstream: Option<&Upstream>) {
+        self.replace(relay, |listener| Relay::Tcp(TcpGate::open(&self.config, listener, upstream)));
     }
 
     fn replace(&self, relay: &mut Relay, open: impl FnOnce(TcpListener) -> Relay) {
@@ -175,7 +183,7 @@ impl Entrance {
         let mut relay = self.relay();
         match &*relay {
             // Without an upstream, that relay ends each connection.
-            Relay::Unknown => self.relay_bytes(&mut relay),
+            Relay::Unknown => self.relay_bytes(&mut relay, None),
             Relay::Tcp(gate) => gate.lead(None),
             Relay::Redis(gate) => gate.close(),
             Relay::Kafka(gate) => gate.lead(None),
@@ -233,8 +241,8 @@ impl Entrance {
 }
 
 impl TcpGate {
-    fn open(config: &GateConfig, listener: TcpListener) -> TcpGate {
-        let (upstream, led) = watch::channel(None);
+    fn open(config: &GateConfig, listener: TcpListener, upstream: Option<&Upstream>) -> TcpGate {
+        let (upstream, led) = watch::channel(upstream.cloned());
         let options = GateOptions {
             name: format!("{}@{}", config.group, config.listen),
             proxy_protocol: config.proxy_protocol,
