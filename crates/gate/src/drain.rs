@@ -8,8 +8,8 @@ use std::time::Duration;
 /// Follows the turns of one connection's client and target.
 #[derive(Default)]
 pub(crate) struct Drain {
-    /// Whether the client spoke last.
-    is_unanswered: bool,
+    /// Whether the target spoke last. A new connection stays for its first request, which clients do not repeat.
+    is_answered: bool,
     /// Runs from the last reply, once the gate stops.
     quiet: Option<Sleep>,
 }
@@ -27,8 +27,8 @@ impl Drain {
         (request, reply): (bool, bool),
         quiet: Option<Duration>,
     ) -> bool {
-        self.is_unanswered = request || (self.is_unanswered && !reply);
-        let Some(quiet) = quiet.filter(|_| !self.is_unanswered) else { return false };
+        self.is_answered = !request && (self.is_answered || reply);
+        let Some(quiet) = quiet.filter(|_| self.is_answered) else { return false };
         if reply {
             self.quiet = None;
         }

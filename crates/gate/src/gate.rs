@@ -56,7 +56,7 @@ impl Gate {
     /// Closes the listener, and ends each connection once its last request has a reply and the target has sent nothing
     /// more for `quiet`. The gate does not read the protocol, so any byte of the target counts as that reply.
     pub fn drain(&self, quiet: Duration) {
-        self.port.close();
+        self.port.drain();
         self.controller.drain(quiet);
     }
 

@@ -15,18 +15,40 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// The pause after `accept` fails. While file descriptors are short, it would fail again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// Linux queues no more connections for a listener by default.
+const QUEUED_MAX: usize = 4096;
+
+type Admit = Arc<dyn Fn(TcpStream) + Send + Sync>;
 
 /// A listener and the task that accepts its connections. Dropping it closes the listener.
 pub struct Port {
     listener: Arc<Mutex<Option<TcpListener>>>,
+    admit: Admit,
     _accepting: Task<()>,
 }
 
 impl Port {
     /// Gives each connection of `listener` to `admit`. `gate` is the name in the log.
-    pub fn open(listener: TcpListener, gate: String, admit: impl Fn(TcpStream) + Send + 'static) -> Port {
+    pub fn open(
+        listener: TcpListener,
+        gate: String,
+        admit: impl Fn(TcpStream) + Send + Sync + 'static,
+    ) -> Port {
+        let admit: Admit = Arc::new(admit);
         let listener = Arc::new(Mutex::new(Some(listener)));
-        Port { _accepting: spawn(accept(listener.clone(), gate, admit)), listener }
+        Port { _accepting: spawn(accept(listener.clone(), gate, admit.clone())), listener, admit }
+    }
+
+    /// Closes the listener, and admits the connections in its queue. The kernel would reset them.
+    pub fn drain(&self) {
+        let Some(Ok(listener)) = self.listener.lock().take().map(TcpListener::into_std) else { return };
+        let queued: Vec<_> = listener.incoming().take(QUEUED_MAX).map_while(Result::ok).collect();
+        drop(listener);
+        for client in queued {
+            if let Ok(client) = client.set_nonblocking(true).and_then(|()| TcpStream::from_std(client)) {
+                (self.admit)(client);
+            }
+        }
     }
 
     /// The listener is closed when this returns.
@@ -41,7 +63,7 @@ impl Drop for Port {
     }
 }
 
-async fn accept(listener: Arc<Mutex<Option<TcpListener>>>, gate: String, admit: impl Fn(TcpStream)) {
+async fn accept(listener: Arc<Mutex<Option<TcpListener>>>, gate: String, admit: Admit) {
     loop {
         match poll_fn(|cx| listener.lock().as_ref().map_or(Poll::Pending, |open| open.poll_accept(cx))).await
         {

@@ -2,7 +2,7 @@
 
 #![allow(clippy::print_stdout)]
 
-use crate::common::{TestGate, eventually, options, read_to_the_end, server, soon, upstream_to};
+use crate::common::{TestGate, echo, eventually, options, read_to_the_end, server, soon, upstream_to};
 use primacy_gate::GateOptions;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -168,4 +168,16 @@ async fn a_draining_gate_refuses_connections_at_once() {
     fixture.gate.drain(Duration::ZERO);
     let refusal = std::net::TcpStream::connect(fixture.address).unwrap_err();
     assert_eq!(refusal.kind(), std::io::ErrorKind::ConnectionRefused);
+}
+
+// With one thread, the gate accepts nothing before the drain.
+#[tokio::test]
+async fn a_draining_gate_serves_the_connections_in_its_queue() {
+    let fixture = TestGate::new(Some(upstream_to(echo().await))).await;
+    let queued = std::net::TcpStream::connect(fixture.address).unwrap();
+    fixture.gate.drain(Duration::ZERO);
+    queued.set_nonblocking(true).unwrap();
+    let mut client = TcpStream::from_std(queued).unwrap();
+    client.write_all(b"first").await.unwrap();
+    assert_eq!(read_to_the_end(&mut client).await, b"first");
 }

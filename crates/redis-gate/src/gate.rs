@@ -147,7 +147,7 @@ impl RedisGate {
 
     /// Closes the listener, and ends each connection once its requests have their replies.
     pub fn drain(&self) {
-        self.port.close();
+        self.port.drain();
         self.shared.change(|view| view.is_draining = true);
     }
 

@@ -111,7 +111,9 @@ pub(crate) struct RequestReader {
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum State {
+    /// The client has sent nothing yet.
     #[default]
+    New,
     Between,
     Array,
     LongArray,
@@ -131,7 +133,9 @@ impl RequestReader {
         let mut rest = Bytes::copy_from_slice(read);
         while let Some(first) = rest.first() {
             match self.state {
-                State::Between => self.state = if *first == b'*' { State::Array } else { State::Inline },
+                State::New | State::Between => {
+                    self.state = if *first == b'*' { State::Array } else { State::Inline };
+                }
                 State::Array | State::LongArray => self.take_array(&mut rest, commands, to),
                 State::Inline => self.take_line(&mut rest, commands, to),
                 State::Raw => to.push_back(piece(std::mem::take(&mut rest), Kind::Raw, Part::Piece)),
@@ -164,6 +168,7 @@ impl RequestReader {
         matches!(self.state, State::LongArray | State::Raw)
     }
 
+    /// False before the first request.
     pub(crate) fn is_between_requests(&self) -> bool {
         matches!(self.state, State::Between | State::Raw)
     }
