@@ -47,7 +47,7 @@ impl Api {
             cluster: self.config.cluster.name.clone(),
             revision: self.consensus.read(|state| state.revision.0),
             leader,
-            warnings: super::warnings::of(&self.config, &self.consensus, &nodes),
+            warnings: super::warnings::of(&self.config, &self.consensus, &self.neighbours, &nodes),
             nodes,
         }
     }

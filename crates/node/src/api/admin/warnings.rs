@@ -2,10 +2,11 @@
 
 use crate::api::caller::quoted;
 use crate::api::versions::WITHOUT_AUDIT;
+use crate::observe::Neighbours;
 use primacy_config::NodeConfig;
 use primacy_config::RENEW_BEFORE;
 use primacy_consensus::Consensus;
-use primacy_core::{State, Token, WallTime};
+use primacy_core::{GroupName, NodeId, State, Token, WallTime};
 use primacy_runtime::wall;
 use primacy_wire::v1;
 use std::time::Duration;
@@ -15,7 +16,12 @@ const EMERGENCY_SHOWN: Duration = Duration::from_hours(24);
 /// A webhook that works has an alert by then.
 const ALERT_WITHIN: Duration = Duration::from_secs(15);
 
-pub(super) fn of(config: &NodeConfig, consensus: &Consensus, nodes: &[v1::NodeStatus]) -> Vec<String> {
+pub(super) fn of(
+    config: &NodeConfig,
+    consensus: &Consensus,
+    neighbours: &Neighbours,
+    nodes: &[v1::NodeStatus],
+) -> Vec<String> {
     let at = wall();
     let named = |is: &dyn Fn(&v1::NodeStatus) -> bool| {
         let names: Vec<String> =
@@ -34,7 +40,26 @@ pub(super) fn of(config: &NodeConfig, consensus: &Consensus, nodes: &[v1::NodeSt
                 .then(|| "no identity has the role admin; on the host of a node run: primacy access grant NAME admin --as-node node.toml".to_owned());
             no_admin.into_iter().chain(emergency(state, at)).chain(tokens(state, at)).chain(alerts(state, at))
         });
-    open.into_iter().chain(old).chain(of_nodes).chain(of_state).collect()
+    let of_gates = nodes.iter().filter_map(|node| {
+        let gates = neighbours.gates.at(NodeId(node.id));
+        consensus.read(|state| gates_without_group(state, &gates))
+    });
+    open.into_iter().chain(old).chain(of_nodes).chain(of_gates).chain(of_state).collect()
+}
+
+/// Names the gates of one node by their addresses, because a caller may not know of every group.
+fn gates_without_group(state: &State, gates: &[v1::GateStatus]) -> Option<String> {
+    let exists = |group: &str| group.parse().is_ok_and(|name: GroupName| state.groups.contains_key(&name));
+    // A new cluster has its gates before its groups.
+    let mut closed = gates.iter().filter(|gate| !state.groups.is_empty() && !exists(&gate.group));
+    let v1::GateStatus { node_id, listen, .. } = closed.next()?;
+    let others = match closed.count() {
+        0 => String::new(),
+        count => format!(" (and {count} more)"),
+    };
+    Some(format!(
+        "n{node_id}: the gate at {listen}{others} is closed, because its group does not exist; apply that group, or correct [[gate]] in node.toml and reload"
+    ))
 }
 
 fn certificate(node: &v1::NodeStatus, at: WallTime) -> Vec<String> {
