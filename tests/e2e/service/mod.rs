@@ -9,7 +9,7 @@ mod restart;
 
 use crate::harness::{self, GROUP, PATIENCE};
 use anyhow::ensure;
-use primacy_testbed::{Deployment, DeploymentOptions, Node, wait_for};
+use primacy_testbed::{Deployment, DeploymentOptions, Node, Signal, wait_for};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -23,6 +23,11 @@ fn with_gates() -> DeploymentOptions {
 fn edit(node: &Node, change: impl FnOnce(String) -> String) {
     let file = node.dir().join("node.toml");
     std::fs::write(&file, change(std::fs::read_to_string(&file).unwrap())).unwrap();
+}
+
+fn reload(node: &Node, change: impl FnOnce(String) -> String) {
+    edit(node, change);
+    node.process().signal(Signal::SIGHUP).unwrap();
 }
 
 /// Sends an inline command, and returns the reply. That is empty if the connection ends.

@@ -1,11 +1,6 @@
 use super::*;
 use crate::security::wait_at_least;
-use primacy_testbed::{Signal, ports};
-
-fn reload(node: &Node, change: impl FnOnce(String) -> String) {
-    edit(node, change);
-    node.process().signal(Signal::SIGHUP).unwrap();
-}
+use primacy_testbed::ports;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reload_changes_gates_and_hooks_and_a_wrong_file_changes_nothing() {

@@ -27,6 +27,11 @@ async fn the_first_client_of_a_starting_node_is_served_unless_its_gate_has_no_gr
     let mut refused = first_connection(node.gate("mistyped").unwrap()).await;
     assert_eq!(ask(&mut served, "SET k v").await.unwrap(), "+OK\r\n");
     assert_eq!(tokio::time::timeout(PATIENCE, refused.read(&mut [0; 8])).await.unwrap().unwrap(), 0);
+
+    let warning = format!("n2: the gate at {} is closed, because its group", node.gate("mistyped").unwrap());
+    status_says(&d, &warning, true).await;
+    reload(d.cluster.node(2).unwrap(), |text| text.replace("mistyped", GROUP));
+    status_says(&d, "n2: the gate at", false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
