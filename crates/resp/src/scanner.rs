@@ -16,11 +16,17 @@ pub struct Scanner {
     /// The nested frames that have not begun.
     frames_left: usize,
     error: Option<Error>,
+    skips_pushes: bool,
 }
 
 impl Scanner {
     /// The scanner cuts longer lines. This is enough for a redirect to the longest host name.
     pub const LINE_BYTES_MAX: usize = 300;
+
+    /// A scanner for which a push inside an aggregate is none of its elements. Redis 7.0 sends a client its own messages so.
+    pub fn skipping_pushes() -> Scanner {
+        Scanner { skips_pushes: true, ..Scanner::default() }
+    }
 
     /// Takes the next bytes, and returns how many of them complete the present frame. None if the frame continues
     /// behind them. After an error, every call returns that error.
@@ -61,7 +67,9 @@ impl Scanner {
             Body::Frames(count @ ..=LENGTH_MAX) => (count, 0),
             Body::Bytes(_) | Body::Frames(_) => return Err(Error::TooLong),
         };
-        self.frames_left = self.frames_left.saturating_sub(1).checked_add(frames).ok_or(Error::TooLong)?;
+        let elements = usize::from(!(self.skips_pushes && line.starts_with(b">")));
+        self.frames_left =
+            self.frames_left.saturating_sub(elements).checked_add(frames).ok_or(Error::TooLong)?;
         self.skip_bytes = bytes.saturating_add(1);
         Ok(())
     }
