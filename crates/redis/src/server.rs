@@ -4,6 +4,7 @@ use crate::actions::PROBE_KEY;
 use crate::conf::GATE_RIGHTS;
 use crate::info::{self, Replication};
 use crate::link::{Link, Session, log_in};
+use crate::users::User;
 use crate::{Links, reply};
 use parking_lot::Mutex;
 use primacy_core::view::MemberRole;
@@ -54,6 +55,8 @@ pub struct CommandInfo {
     pub is_read_only: bool,
     /// Whether it has the flag `blocking`.
     pub may_block: bool,
+    /// Whether a module has added it.
+    pub is_of_module: bool,
 }
 
 impl Server {
@@ -103,6 +106,27 @@ impl Server {
         Ok(answers.iter().filter_map(reply::refusal).any(|no| matches!(&*no.code, "NOREPLICAS" | "READONLY")))
     }
 
+    /// Whether a user may run each of these commands, which come with their ACL categories. None if the server does not tell.
+    pub async fn rights<const N: usize>(
+        &self,
+        user: &[u8],
+        commands: [(&str, &[&str]); N],
+    ) -> io::Result<Option<[bool; N]>> {
+        let (session, mut question) = (self.link.session(WITHIN).await.map_err(failed)?, redis::pipe());
+        question.cmd("ACL").arg("GETUSER").arg(user);
+        let answer = session
+            .ask_until(&question, now().after(WITHIN))
+            .await
+            .map_err(failed)?
+            .pop()
+            .unwrap_or(Value::Nil);
+        if reply::refusal(&answer).is_some_and(|no| no.code == "BUSY") {
+            return Err(unexpected(&answer));
+        }
+        Ok(User::of_reply(&answer)
+            .map(|user| commands.map(|(command, categories)| user.may_run(command, categories))))
+    }
+
     /// Its commands and subcommands, those of modules included.
     pub async fn commands(&self) -> io::Result<Vec<CommandInfo>> {
         let answer = self.ask_apart(redis::pipe().cmd("COMMAND")).await?.pop().unwrap_or(Value::Nil);
@@ -144,7 +168,9 @@ fn command_info(command: &Value) -> Option<CommandInfo> {
     let flags = reply::items(flags)?;
     let has = |wanted| flags.iter().any(|flag| reply::text(flag) == Some(wanted));
     let name = reply::text(name)?.to_ascii_lowercase();
-    Some(CommandInfo { name, is_read_only: has("readonly"), may_block: has("blocking") })
+    // Redis 6 has no such flag.
+    let is_of_module = has("module") || name.contains('.');
+    Some(CommandInfo { name, is_of_module, is_read_only: has("readonly"), may_block: has("blocking") })
 }
 
 fn unexpected(answer: &Value) -> io::Error {

@@ -8,6 +8,8 @@ use redis::Value;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 
+const ADMIN: [&str; 3] = ["@admin", "@dangerous", "@slow"];
+
 /// The login and the commands of a user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct User {
@@ -59,7 +61,12 @@ impl User {
 
     /// Whether the user may run `command`, which must be one of the category `@admin`.
     pub(crate) fn may(&self, command: &str) -> bool {
-        std::iter::once(&self.commands).chain(&self.selectors).any(|rules| allows(rules, command))
+        self.may_run(command, &ADMIN)
+    }
+
+    /// The same for a command of these categories.
+    pub(crate) fn may_run(&self, command: &str, categories: &[&str]) -> bool {
+        std::iter::once(&self.commands).chain(&self.selectors).any(|rules| allows(rules, command, categories))
     }
 }
 
@@ -74,7 +81,7 @@ pub(crate) fn hash(password: &str) -> String {
 }
 
 /// The last rule that covers the command decides. A right for a part of the command counts as the whole.
-fn allows(rules: &str, command: &str) -> bool {
+fn allows(rules: &str, command: &str, categories: &[&str]) -> bool {
     let is_part =
         |part: &str, whole: &str| part.strip_prefix(whole).is_some_and(|rest| rest.starts_with('|'));
     let verdict = |rule: &str| {
@@ -86,7 +93,8 @@ fn allows(rules: &str, command: &str) -> bool {
         let covers = name == command
             || is_part(command, name)
             || sign == "+" && is_part(name, command)
-            || matches!(name, "@all" | "@admin" | "@dangerous" | "@slow");
+            || name == "@all"
+            || categories.contains(&name);
         covers.then_some(sign == "+")
     };
     rules.to_lowercase().split(' ').rev().find_map(verdict).unwrap_or(false)
@@ -109,8 +117,11 @@ mod tests {
             ("-@all +@read", false),
             ("", false),
         ] {
-            assert_eq!(allows(rules, "slaveof"), expected, "{rules}");
+            assert_eq!(allows(rules, "slaveof", &ADMIN), expected, "{rules}");
         }
-        assert!(!allows("+@all -config +config|get", "config|set") && allows("+config", "config|set"));
+        assert!(
+            !allows("+@all -config +config|get", "config|set", &ADMIN)
+                && allows("+config", "config|set", &ADMIN)
+        );
     }
 }
