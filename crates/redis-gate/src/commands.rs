@@ -1,12 +1,15 @@
 //! What each command means to a gate.
 //!
-//! The server's own table says which commands only read, so modules and new versions work. This file adds what no
-//! flag says. An unknown command is a write.
+//! The server's own table says which of its commands only read, so new versions work. This file adds what no flag says.
+//! The flags of a module prove nothing. So its commands count as scripts, as do unknown ones, unless they are known reads.
 
+use crate::blocking;
+use crate::defect::Defect;
+use crate::handles::Handle;
 use crate::request::words;
-use crate::timeouts;
+use crate::standby_commands::STANDBY_COMMANDS;
 use primacy_redis::CommandInfo;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 /// The longest name with its subcommand.
 const NAME_BYTES_MAX: usize = 64;
@@ -16,26 +19,31 @@ const NAME_BYTES_MAX: usize = 64;
 pub(crate) enum Kind {
     /// It changes at most its session, and its reply says nothing of the data.
     Session,
-    /// The same, and any member can answer it.
+    /// The same, and a standby answers it while there is no primary.
     Ping,
     /// It reads data, and a standby can answer it.
     Read,
     /// It changes no data, and only the primary can answer it.
     Query,
-    /// It sends a message. A fence delays it, and a replica accepts it.
-    Publish,
-    /// It may write. A fence delays it, and a replica runs it up to its first write.
-    Script,
-    /// It may write.
+    /// It may write. A replica refuses it, and so does a fence.
     Write,
+    /// It sends a message. A replica accepts it.
+    Publish,
+    /// It may do anything, and may report success at a replica.
+    Script,
     /// Requests and replies may not pair up after it.
     Raw,
 }
 
 impl Kind {
-    /// Whether it does no harm to send it twice.
-    pub(crate) fn is_repeatable(self) -> bool {
-        self <= Kind::Query
+    /// Whether it must not run twice.
+    pub(crate) fn has_effect(self) -> bool {
+        self >= Kind::Write
+    }
+
+    /// Whether its reply leaves open if a primary has run it.
+    pub(crate) fn runs_at_replica(self) -> bool {
+        self >= Kind::Publish
     }
 
     /// Whether its reply may show a write.
@@ -51,6 +59,7 @@ pub(crate) enum Verb {
     Hello,
     Set(Setting),
     SetInfo,
+    ClientId,
     Tracking,
     Caching,
     Subscribe(Channels),
@@ -73,7 +82,10 @@ pub(crate) enum Verb {
 /// A setting of a session that its last command decides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Setting {
+    Login,
+    Protocol,
     Database,
+    /// A server of another version may refuse this one and the rest.
     Name,
     Library,
     LibraryVersion,
@@ -95,11 +107,19 @@ pub(crate) struct Class {
     pub(crate) verb: Option<Verb>,
     /// Whether the server may delay its reply until something happens.
     pub(crate) blocks: bool,
+    /// Whether the application chooses the words of its reply. The gate never interprets them.
+    pub(crate) is_opaque: bool,
+    pub(crate) handle: Option<Handle>,
 }
 
 impl Class {
     pub(crate) const fn of(kind: Kind) -> Class {
-        Class { kind, verb: None, blocks: false }
+        Class { kind, verb: None, blocks: false, is_opaque: matches!(kind, Kind::Script), handle: None }
+    }
+
+    /// Whether it may change the user of its connection.
+    pub(crate) fn is_login(self) -> bool {
+        matches!(self.verb, Some(Verb::Auth | Verb::Hello | Verb::Reset))
     }
 
     /// Whether the gate needs all of such a request to follow the session.
@@ -109,7 +129,7 @@ impl Class {
     }
 }
 
-const VERBS: [(&str, Kind, Verb); 31] = [
+const VERBS: [(&str, Kind, Verb); 32] = [
     ("auth", Kind::Session, Verb::Auth),
     ("hello", Kind::Session, Verb::Hello),
     ("select", Kind::Session, Verb::Set(Setting::Database)),
@@ -117,6 +137,7 @@ const VERBS: [(&str, Kind, Verb); 31] = [
     ("client|no-evict", Kind::Session, Verb::Set(Setting::NoEvict)),
     ("client|no-touch", Kind::Session, Verb::Set(Setting::NoTouch)),
     ("client|setinfo", Kind::Session, Verb::SetInfo),
+    ("client|id", Kind::Session, Verb::ClientId),
     ("client|tracking", Kind::Session, Verb::Tracking),
     ("client|caching", Kind::Session, Verb::Caching),
     ("subscribe", Kind::Session, Verb::Subscribe(Channels::Names)),
@@ -136,27 +157,42 @@ const VERBS: [(&str, Kind, Verb); 31] = [
     ("waitaof", Kind::Query, Verb::Wait),
     ("monitor", Kind::Raw, Verb::Monitor),
     ("eval", Kind::Script, Verb::Eval),
-    ("eval_ro", Kind::Read, Verb::Eval),
+    ("eval_ro", Kind::Query, Verb::Eval),
     ("evalsha", Kind::Script, Verb::EvalSha),
-    ("evalsha_ro", Kind::Read, Verb::EvalSha),
+    ("evalsha_ro", Kind::Query, Verb::EvalSha),
     ("script|load", Kind::Query, Verb::ScriptLoad),
     ("script|flush", Kind::Query, Verb::ScriptFlush),
 ];
 
 const KINDS: [(Kind, &str); 6] = [
     // A server that is busy with a script answers the last three, and tells no offset.
-    (Kind::Session, "client|capa client|getname client|id command script|kill function|kill function|stats"),
+    (
+        Kind::Session,
+        "client|capa client|getname client|getredir command script|kill function|kill function|stats",
+    ),
     (Kind::Ping, "ping echo"),
-    // A cursor belongs to one server. The rest is about the primary's memory, or about the server itself.
     (
         Kind::Query,
-        "scan sscan hscan zscan touch object memory|usage ft.aggregate ft.cursor info role time lastsave pubsub \
+        "scan sscan hscan zscan touch object memory|usage fcall_ro info role time lastsave pubsub \
          config|get client|info client|list client|trackinginfo acl|whoami script|exists function|list module|list \
          slowlog|get slowlog|len cluster|slots cluster|shards cluster|info cluster|nodes",
     ),
     (Kind::Publish, "publish spublish"),
     (Kind::Script, "fcall"),
     (Kind::Raw, "sync psync replconf client|reply script|debug debug|protocol"),
+];
+
+const READ_ONLY_SCRIPTS: [&str; 3] = ["eval_ro", "evalsha_ro", "fcall_ro"];
+/// With `WITHCURSOR` these leave a cursor at their server.
+const SEARCHES: [&str; 2] = ["ft.aggregate", "ft.hybrid"];
+
+const HANDLES: [(Handle, &str); 6] = [
+    (Handle::Cursor(1), "scan"),
+    (Handle::Cursor(2), "sscan hscan zscan"),
+    (Handle::IdArguments, "client|kill client|unblock client|tracking"),
+    (Handle::IdList, "client|list client|info"),
+    (Handle::IdReply, "client|id client|getredir client|trackinginfo"),
+    (Handle::IdField, "hello"),
 ];
 
 /// The commands of a server.
@@ -166,27 +202,54 @@ pub(crate) struct Commands(HashMap<Box<[u8]>, Entry>);
 struct Entry {
     class: Class,
     has_subcommands: bool,
+    is_search: bool,
 }
 
 impl Commands {
-    pub(crate) fn new(of_server: &[CommandInfo]) -> Commands {
+    /// `added` are further commands that a standby may answer, if the server calls them read-only.
+    pub(crate) fn new(of_server: &[CommandInfo], added: &[String]) -> Commands {
         let mut table = Commands(HashMap::new());
         let own =
             || KINDS.iter().flat_map(|(kind, names)| names.split_whitespace().map(|name| (name, *kind)));
         for info in of_server {
             let container = info.name.split('|').next().unwrap_or_default();
-            let is_harmless = |(name, kind): (&str, Kind)| name == container && kind.is_repeatable();
+            let is_harmless = |(name, kind): (&str, Kind)| name == container && !kind.has_effect();
             if !own().any(is_harmless) {
-                let kind = if info.is_read_only { Kind::Read } else { Kind::Write };
-                table.insert(&info.name, Class { kind, verb: None, blocks: info.may_block });
+                let kind = match (info.is_of_module, info.is_read_only) {
+                    (_, true) if Defect::TrustsReadOnlyFlag.is_on() => Kind::Read,
+                    (true, _) => Kind::Script,
+                    (false, true) => Kind::Query,
+                    (false, false) => Kind::Write,
+                };
+                table.insert(
+                    &info.name,
+                    Class { blocks: info.may_block && !info.is_of_module, ..Class::of(kind) },
+                );
             }
         }
         own().for_each(|(name, kind)| table.insert(name, Class::of(kind)));
         for (name, kind, verb) in VERBS {
-            table.insert(name, Class { kind, verb: Some(verb), blocks: false });
+            table.insert(name, Class { verb: Some(verb), ..Class::of(kind) });
         }
-        for name in timeouts::COMMANDS.map(|(name, _)| name) {
+        for name in blocking::COMMANDS.map(|(name, _)| name) {
             table.entry(name).class.blocks = true;
+        }
+        for name in READ_ONLY_SCRIPTS {
+            table.entry(name).class.is_opaque = true;
+        }
+        for name in SEARCHES {
+            table.entry(name).is_search = true;
+        }
+        for (handle, names) in HANDLES {
+            names.split(' ').for_each(|name| table.entry(name).class.handle = Some(handle));
+        }
+        let reads: HashSet<&str> =
+            STANDBY_COMMANDS.split(' ').chain(added.iter().map(String::as_str)).collect();
+        for info in of_server.iter().filter(|info| info.is_read_only && reads.contains(&*info.name)) {
+            let class = &mut table.entry(&info.name).class;
+            if class.handle.is_none() {
+                (class.kind, class.is_opaque) = (Kind::Read, class.is_opaque && !info.is_of_module);
+            }
         }
         table
     }
@@ -195,15 +258,16 @@ impl Commands {
     pub(crate) fn classify(&self, request: &[u8]) -> Class {
         let (mut words, mut name) = (words(request), [0; NAME_BYTES_MAX]);
         let Some(command) = words.next() else { return Class::of(Kind::Raw) };
-        let Some(mut entry) = self.find(&mut name, 0, command) else { return Class::of(Kind::Write) };
+        let Some(mut entry) = self.find(&mut name, 0, command) else { return Class::of(Kind::Script) };
         if entry.has_subcommands {
             name[command.len()] = b'|';
             entry =
                 words.next().and_then(|word| self.find(&mut name, command.len() + 1, word)).unwrap_or(entry);
         }
         let mut class = entry.class;
-        class.blocks = class.blocks && !timeouts::lacks_block_option(request);
-        if class.blocks && class.kind == Kind::Read {
+        class.blocks = class.blocks && !blocking::lacks_block_option(request);
+        let leaves_cursor = entry.is_search && words.any(|word| word.eq_ignore_ascii_case(b"withcursor"));
+        if (class.blocks || leaves_cursor) && class.kind == Kind::Read {
             class.kind = Kind::Query;
         }
         class
@@ -225,7 +289,7 @@ impl Commands {
     }
 
     fn entry(&mut self, name: &str) -> &mut Entry {
-        let unknown = Entry { class: Class::of(Kind::Write), has_subcommands: false };
+        let unknown = Entry { class: Class::of(Kind::Script), has_subcommands: false, is_search: false };
         self.0.entry(name.as_bytes().into()).or_insert(unknown)
     }
 }
@@ -235,23 +299,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_the_server_calls_read_only_may_go_to_a_standby() {
-        let info =
-            |name: &str, may_block| CommandInfo { name: name.to_owned(), is_read_only: true, may_block };
-        let reads = ["get", "json.get", "xinfo|stream", "object|freq", "scan"].map(|name| info(name, false));
-        let commands = Commands::new(&[&reads[..], &[info("xread", true)]].concat());
+    fn only_known_reads_may_go_to_a_standby() {
+        let info = |name: &str, is_read_only| CommandInfo {
+            name: name.to_owned(),
+            is_read_only,
+            may_block: false,
+            is_of_module: name.contains('.'),
+        };
+        let reads = "get json.get xinfo|stream xinfo|groups object|freq scan xread eval_ro ft.aggregate ft.dictadd my.get";
+        let writes = ["blpop", "client|kill", "json.set"].map(|name| info(name, false));
+        let of_server: Vec<_> = reads.split(' ').map(|name| info(name, true)).chain(writes).collect();
+        let commands =
+            Commands::new(&of_server, &["my.get", "xinfo|groups", "scan", "json.set"].map(str::to_owned));
         for (request, kind, blocks) in [
             ("GeT a", Kind::Read, false),
             ("JSON.GET a", Kind::Read, false),
-            ("XINFO STREAM a", Kind::Read, false),
-            ("XINFO other a", Kind::Write, false),
-            ("xinfo|stream a", Kind::Write, false),
+            ("JSON.SET a . 1", Kind::Script, false),
+            ("FT.DICTADD a b", Kind::Script, false),
+            ("FT.AGGREGATE a *", Kind::Read, false),
+            ("FT.AGGREGATE a * WithCursor", Kind::Query, false),
+            ("MY.GET a", Kind::Read, false),
+            ("EVAL_RO a 0", Kind::Query, false),
+            ("XINFO GROUPS a", Kind::Read, false),
+            ("XINFO STREAM a", Kind::Query, false),
+            ("XINFO other a", Kind::Script, false),
+            ("xinfo|stream a", Kind::Script, false),
             ("OBJECT FREQ a", Kind::Query, false),
             ("SCAN 0", Kind::Query, false),
             ("XREAD STREAMS block 0", Kind::Read, false),
             ("XREAD BLOCK 0 STREAMS a $", Kind::Query, true),
             ("BLPOP a 0", Kind::Write, true),
-            ("UNKNOWN a", Kind::Write, false),
+            ("UNKNOWN a", Kind::Script, false),
             ("CLIENT REPLY OFF", Kind::Raw, false),
             ("CLIENT KILL ID 1", Kind::Write, false),
         ] {

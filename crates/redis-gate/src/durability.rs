@@ -5,9 +5,10 @@
 //! One barrier is in flight at a time. Without a lease only generations pass, each after all standbys have confirmed
 //! it (ADR 0065).
 
+use crate::route::Route;
 use futures::future::{BoxFuture, OptionFuture};
 use parking_lot::{Mutex, RwLock};
-use primacy_core::Moment;
+use primacy_core::{Epoch, Moment};
 use primacy_gate::{Counters, DurabilityTracker, StreamEnd, add};
 use primacy_runtime::{now, sleep, watch};
 use std::collections::{BTreeMap, VecDeque};
@@ -20,6 +21,8 @@ use tokio::sync::Notify;
 
 /// The pause after a barrier or a confirmation that failed.
 const PAUSE: Duration = Duration::from_millis(50);
+/// Two pings to the replicas. A message or a write takes more of the stream.
+const PINGS_BYTES: u64 = 28;
 
 pub(crate) struct Durability {
     source: RwLock<Source>,
@@ -29,6 +32,9 @@ pub(crate) struct Durability {
     /// The last generation whose barrier was answered, and the offset in that answer.
     answered: AtomicU64,
     answered_bytes: AtomicU64,
+    /// The offset of the promotion, and the last generation whose barrier found nothing but pings behind it.
+    start_bytes: u64,
+    unused: AtomicU64,
     /// The last generation that may pass.
     released: AtomicU64,
     /// Since when barriers fail; 0 while they do not.
@@ -46,6 +52,7 @@ struct Source {
 pub(crate) struct Handover {
     /// None if its lineage does not continue this one.
     pub(crate) end_bytes: Option<u64>,
+    pub(crate) successor: Option<Epoch>,
     /// Whether this primary accepted no write behind that.
     pub(crate) is_complete: bool,
     /// The last generation whose writes it has.
@@ -63,6 +70,16 @@ pub(crate) enum Wait {
     Covered(u64),
 }
 
+/// What the held replies need next.
+pub(crate) struct Needs {
+    /// The generation of a barrier that must be sent now.
+    pub(crate) barrier: Option<u64>,
+    /// A generation and its offset, which all standbys must confirm.
+    pub(crate) confirmation: Option<(u64, u64)>,
+    /// The stream must become durable up to here.
+    pub(crate) covered_bytes: Option<u64>,
+}
+
 type WaitFor = fn(u64) -> Wait;
 
 #[derive(Default)]
@@ -70,6 +87,8 @@ struct State {
     /// The last generation that has ended, and the last one that needs a barrier.
     ended: u64,
     wanted: u64,
+    /// Whether the barrier of the last generation is in flight.
+    is_asking: bool,
     /// Generations with their offsets, from the answer until the release.
     unreleased: VecDeque<(u64, u64)>,
     /// By the id of the connection.
@@ -78,7 +97,7 @@ struct State {
 }
 
 impl Durability {
-    pub(crate) fn new(tracker: Arc<dyn DurabilityTracker>) -> Durability {
+    pub(crate) fn new(tracker: Arc<dyn DurabilityTracker>, start_bytes: u64) -> Durability {
         Durability {
             source: RwLock::new(Source { covered: tracker.covered(), tracker }),
             holds_replies: AtomicBool::new(true),
@@ -86,6 +105,8 @@ impl Durability {
             work: Notify::new(),
             answered: AtomicU64::new(0),
             answered_bytes: AtomicU64::new(0),
+            start_bytes,
+            unused: AtomicU64::new(0),
             released: AtomicU64::new(0),
             failing_since_us: AtomicU64::new(0),
             handover: OnceLock::new(),
@@ -129,6 +150,11 @@ impl Durability {
         self.answered_bytes.load(Ordering::SeqCst)
     }
 
+    /// Whether the primary had taken no write and no message when it answered the barrier of this generation.
+    pub(crate) fn was_unused(&self, generation: u64) -> bool {
+        generation <= self.unused.load(Ordering::SeqCst)
+    }
+
     /// Asks for a barrier that is sent after this call, and returns its generation.
     pub(crate) fn enlist(&self) -> u64 {
         let mut state = self.state.lock();
@@ -169,17 +195,21 @@ impl Durability {
         self.handover.get().copied()
     }
 
-    pub(crate) fn hand_over(&self, end_bytes: Option<u64>, is_complete: bool) {
+    /// `next` is none if its lineage does not continue this one.
+    pub(crate) fn hand_over(&self, next: Option<&Route>) {
+        let (end_bytes, successor) = next.map(|next| (next.lineage.start.offset_bytes, next.epoch)).unzip();
+        let is_complete = next.is_some_and(|next| next.has_all);
         let state = self.state.lock();
         let saved = state.unreleased.iter().rfind(|(_, offset)| Some(*offset) <= end_bytes);
         let generation = saved.map_or(self.released.load(Ordering::SeqCst), |(generation, _)| *generation);
-        self.handover.get_or_init(|| Handover { end_bytes, is_complete, generation });
+        self.handover.get_or_init(|| Handover { end_bytes, successor, is_complete, generation });
     }
 
     /// Sends barriers and releases generations, until it is dropped.
     pub(crate) async fn run(&self, counters: &Counters) {
         loop {
             self.follow(self.tracker(), counters).await;
+            self.state.lock().is_asking = false;
         }
     }
 
@@ -190,22 +220,15 @@ impl Durability {
         let mut confirmation: Option<BoxFuture<'static, Option<u64>>> = None;
         while Arc::ptr_eq(&tracker, &self.tracker()) {
             let covered_bytes = *covered.borrow_and_update();
-            let (is_leased, holds) = (tracker.is_leased(), self.holds_replies());
-            let wanted_bytes = {
-                let mut state = self.state.lock();
-                self.release(&mut state, |_, offset| !holds || (is_leased && offset <= covered_bytes));
-                self.wake(&mut state, covered_bytes);
-                if barrier.is_none() && !self.has_passed(Wait::Answered(state.wanted)) {
-                    state.ended += 1;
-                    add(&counters.barriers, 1);
-                    barrier = Some(Box::pin(ask(tracker.clone(), state.ended)));
-                }
-                if let Some(last) = state.unreleased.back().filter(|_| !is_leased && confirmation.is_none()) {
-                    confirmation = Some(Box::pin(confirm(tracker.clone(), *last)));
-                }
-                Some(state.wanted_bytes).filter(|wanted| holds && *wanted > covered_bytes)
-            };
-            if let Some(wanted) = wanted_bytes.filter(|wanted| *wanted > told_bytes) {
+            let needs = self.settle(&*tracker, covered_bytes);
+            if let Some(generation) = needs.barrier {
+                add(&counters.barriers, 1);
+                barrier = Some(Box::pin(ask(tracker.clone(), generation)));
+            }
+            if let Some(last) = needs.confirmation.filter(|_| confirmation.is_none()) {
+                confirmation = Some(Box::pin(confirm(tracker.clone(), last)));
+            }
+            if let Some(wanted) = needs.covered_bytes.filter(|wanted| *wanted > told_bytes) {
                 tracker.want(wanted);
                 told_bytes = wanted;
             }
@@ -214,24 +237,48 @@ impl Durability {
                 Some((generation, answer)) = OptionFuture::from(barrier.as_mut()) => {
                     barrier = None;
                     add(&counters.barriers_failed, usize::from(answer.is_err() && self.failing_since().is_none()));
-                    let since = answer.is_err().then(|| self.failing_since().unwrap_or_else(now));
-                    self.failing_since_us.store(since.map_or(0, |since| since.0), Ordering::SeqCst);
-                    if let Ok(StreamEnd::At(offset)) = answer {
-                        self.note_answer(generation, offset);
-                    }
+                    self.note_answer(generation, answer.ok(), now());
                 }
                 Some(confirmed) = OptionFuture::from(confirmation.as_mut()) => {
                     confirmation = None;
-                    self.release(&mut self.state.lock(), |generation, _| Some(generation) <= confirmed);
+                    confirmed.inspect(|generation| self.note_confirmed(*generation));
                 }
-                Ok(()) = covered.changed(), if wanted_bytes.is_some() => {}
+                Ok(()) = covered.changed(), if needs.covered_bytes.is_some() => {}
                 () = self.work.notified() => {}
             }
         }
     }
 
-    fn note_answer(&self, generation: u64, offset: u64) {
+    /// Releases what is durable, and wakes its connections.
+    pub(crate) fn settle(&self, tracker: &dyn DurabilityTracker, covered_bytes: u64) -> Needs {
+        let (is_leased, holds) = (tracker.is_leased(), self.holds_replies());
         let mut state = self.state.lock();
+        self.release(&mut state, |_, offset| !holds || (is_leased && offset <= covered_bytes));
+        self.wake(&mut state, covered_bytes);
+        let asks = !state.is_asking && !self.has_passed(Wait::Answered(state.wanted));
+        state.ended += u64::from(asks);
+        state.is_asking |= asks;
+        Needs {
+            barrier: asks.then_some(state.ended),
+            confirmation: state.unreleased.back().copied().filter(|_| !is_leased),
+            covered_bytes: Some(state.wanted_bytes).filter(|wanted| holds && *wanted > covered_bytes),
+        }
+    }
+
+    pub(crate) fn note_confirmed(&self, confirmed: u64) {
+        self.release(&mut self.state.lock(), |generation, _| generation <= confirmed);
+    }
+
+    /// `answer` is none if the barrier has failed.
+    pub(crate) fn note_answer(&self, generation: u64, answer: Option<StreamEnd>, at: Moment) {
+        let since = answer.is_none().then(|| self.failing_since().unwrap_or(at));
+        self.failing_since_us.store(since.map_or(0, |since| since.0), Ordering::SeqCst);
+        let mut state = self.state.lock();
+        state.is_asking = false;
+        let Some(StreamEnd::At(offset)) = answer else { return };
+        if offset <= self.start_bytes + PINGS_BYTES {
+            self.unused.store(generation, Ordering::SeqCst);
+        }
         state.unreleased.push_back((generation, offset));
         state.wanted_bytes = state.wanted_bytes.max(offset);
         self.answered_bytes.store(offset, Ordering::SeqCst);

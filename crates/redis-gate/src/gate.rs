@@ -1,24 +1,26 @@
 //! One gate: it accepts clients, and follows its route.
 
+use crate::clients::GateClient;
 use crate::commands::Commands;
 use crate::primary::Primary;
 use crate::route::{GateTls, RedisGateOptions, Route, Stage};
-use crate::shared::{ReadReason, Shared, View};
-use crate::standby::Standby;
-use crate::{connection, scripts};
+use crate::shared::{Job, ReadReason, Shared};
+use crate::{scripts, sockets};
 use parking_lot::Mutex;
 use primacy_core::Address;
 use primacy_gate::{GateStats, Port, add};
 use primacy_redis::Server;
-use primacy_runtime::{Task, now, sleep, spawn, timeout, watch};
+use primacy_runtime::{Task, now, sleep, spawn, watch};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::net::TcpListener;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 /// How long requests wait until a new primary has the scripts, and accepts writes.
 const READY_WITHIN: Duration = Duration::from_secs(2);
-const READY_PAUSE: Duration = Duration::from_millis(1);
+/// The pause between two questions for that, at first and later.
+const READY_PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
 /// The first and the longest pause after the table of commands could not be read.
 const TABLE_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
 
@@ -27,6 +29,7 @@ pub struct RedisGate {
     shared: Arc<Shared>,
     leading: Mutex<Leading>,
     port: Port,
+    _jobs: Task<()>,
 }
 
 /// The tasks of the present route.
@@ -35,8 +38,6 @@ struct Leading {
     primary: Option<Task<()>>,
     standby: Option<Task<()>>,
     loading: Option<Loading>,
-    /// The primary that a switchover replaces, while subscribers may still be there.
-    left: Option<Arc<Primary>>,
 }
 
 /// The gate's scripts on their way to the next primary.
@@ -49,18 +50,18 @@ struct Loading {
 impl RedisGate {
     /// Accepts connections on `listener`. Their requests wait until there is a route.
     pub fn spawn(listener: TcpListener, options: RedisGateOptions, tls: GateTls) -> RedisGate {
-        let shared = Arc::new(Shared::new(options, tls, now()));
+        let (sender, jobs) = unbounded_channel();
+        let shared = Arc::new(Shared::new(options, tls, sender, now()));
         let (gate, ids) = (shared.clone(), AtomicU64::new(0));
         let port = Port::open(listener, shared.options.name.clone(), move |client| {
-            let is_serving = connection::may_serve(&gate.view(), &gate.options, now());
+            let is_serving = gate.may_serve(&gate.view(), now());
             let Some(slot) = gate.counters.slot(gate.options.connections_max).filter(|_| is_serving) else {
                 return add(&gate.counters.refused, 1);
             };
             add(&gate.counters.accepted, 1);
-            spawn(connection::serve(client, gate.clone(), ids.fetch_add(1, Ordering::Relaxed), slot))
-                .detach();
+            spawn(sockets::serve(client, gate.clone(), ids.fetch_add(1, Ordering::Relaxed), slot)).detach();
         });
-        RedisGate { shared, leading: Mutex::default(), port }
+        RedisGate { _jobs: spawn(do_jobs(shared.clone(), jobs)), shared, leading: Mutex::default(), port }
     }
 
     /// New connections use these settings.
@@ -71,78 +72,45 @@ impl RedisGate {
     /// Leads to the primary of `route`. Without one, requests wait.
     pub fn lead(&self, route: Option<&Route>) {
         let (mut leading, before) = (self.leading.lock(), self.shared.view());
-        let mut view = View::clone(&before);
-        if let Some(old) = view.primary.take_if(|old| route.is_none_or(|route| route.epoch != old.epoch)) {
-            leading.hand_over(old, route);
-            view.standby = None;
-        }
-        let mut is_news = false;
-        if let Some(route) = route {
-            is_news = self.follow(route, &mut view, &mut leading, before.primary.is_some());
-        }
-        let stage = route.map(|route| &route.stage).filter(|_| view.primary.is_some());
-        view.may_connect = matches!(stage, Some(Stage::Open(_) | Stage::Opening));
-        view.closed_since =
-            if let Some(Stage::Open(_)) = stage { None } else { before.closed_since.or(Some(now())) };
-        view.next =
-            if let Some(Stage::Leaving { next, .. }) = stage { Some(next.address().clone()) } else { None };
-        let of = |view: &View| {
-            let members = (view.primary.as_ref().map(Arc::as_ptr), view.standby.as_ref().map(Arc::as_ptr));
-            (members, view.next.clone(), view.may_connect, view.closed_since)
-        };
-        if is_news || of(&view) != of(&before) {
-            let (gate, epoch) = (&self.shared.options.name, route.map(|route| route.epoch.0));
-            if view.closed_since.is_some() != before.closed_since.is_some() {
-                tracing::info!(
-                    gate,
-                    epoch,
-                    "the gate {}",
-                    if view.closed_since.is_some() { "holds requests" } else { "opened" }
-                );
-            }
-            self.shared.change(|shown| {
-                let (commands, is_draining) = (shown.commands.clone(), shown.is_draining);
-                *shown = View { commands, is_draining, is_ended: false, ..view };
+        self.shared.follow(route, now());
+        let view = self.shared.view();
+        if view.primary.as_ref().map(Arc::as_ptr) != before.primary.as_ref().map(Arc::as_ptr) {
+            leading.primary = view.primary.clone().map(|primary| {
+                let scripts =
+                    before.primary.is_some().then(|| leading.load_scripts(&primary.server, &self.shared));
+                spawn(serve(self.shared.clone(), primary, scripts))
             });
+        }
+        if view.standby.as_ref().map(Arc::as_ptr) != before.standby.as_ref().map(Arc::as_ptr) {
+            let members = view.standby.clone().zip(view.primary.clone());
+            leading.standby =
+                members.map(|(standby, primary)| spawn(async move { standby.measure(&primary).await }));
+        }
+        match route.map(|route| &route.stage) {
+            Some(Stage::Open(_)) => drop(leading.loading.take_if(|loading| *loading.is_done.borrow())),
+            Some(Stage::Leaving { next, .. }) => drop(leading.load_scripts(next, &self.shared)),
+            Some(Stage::Closed | Stage::Opening) | None => {}
+        }
+        if view.closed_since.is_some() != before.closed_since.is_some() {
+            let (gate, epoch) = (&self.shared.options.name, route.map(|route| route.epoch.0));
+            let does = if view.closed_since.is_some() { "holds requests" } else { "opened" };
+            tracing::info!(gate, epoch, "the gate {does}");
         }
     }
 
-    /// Returns whether connections must be woken although the view is the same.
-    fn follow(&self, route: &Route, view: &mut View, leading: &mut Leading, is_successor: bool) -> bool {
-        self.shared.standbys.lock().clone_from(&route.standbys);
-        if view.primary.is_none() {
-            let Some(tracker) = route.tracker.clone() else { return false };
-            let primary = Arc::new(Primary::new(route, tracker));
-            let scripts = is_successor.then(|| leading.load_scripts(&route.primary, &self.shared));
-            leading.primary = Some(spawn(serve(self.shared.clone(), primary.clone(), scripts)));
-            view.primary = Some(primary);
-        }
-        let Some(primary) = view.primary.clone() else { return false };
-        let until_us = match &route.stage {
-            Stage::Open(until) => {
-                leading.left = None;
-                leading.loading.take_if(|loading| *loading.is_done.borrow());
-                until.map_or(u64::MAX, |until| until.0)
-            }
-            Stage::Leaving { next, is_planned } => {
-                leading.left = is_planned.then(|| primary.clone());
-                leading.load_scripts(next, &self.shared);
-                0
-            }
-            Stage::Closed | Stage::Opening => 0,
-        };
-        let has_changed = primary.durability.renew(route.tracker.as_ref(), route.holds_replies);
-        let was_over = primary.until_us.swap(until_us, Ordering::SeqCst) <= now().0;
-        let wanted = route.local_standby.as_ref().zip(self.shared.options.local_reads);
-        if wanted.map(|(server, _)| server.address())
-            != view.standby.as_ref().map(|known| known.server.address())
-        {
-            view.standby =
-                wanted.map(|(server, reads)| Arc::new(Standby::new(server.clone(), reads.stale_max)));
-            leading.standby =
-                view.standby.clone().map(|standby| spawn(async move { standby.measure(&primary).await }));
-        }
-        has_changed || (was_over && until_us > 0)
+    /// Has `wake` called when [`Self::has_stopped`] or [`Self::is_closed`] may have become true. Only the first call counts.
+    pub fn on_change(&self, wake: impl Fn() + Send + Sync + 'static) {
+        self.shared.on_change.get_or_init(|| Box::new(wake));
+    }
+
+    /// In a switchover: whether it holds new requests and has read its last replies, so that the primary may be fenced.
+    pub fn has_stopped(&self) -> bool {
+        self.shared.view().has_stopped()
+    }
+
+    /// Its open connections, and the last ones that were closed.
+    pub fn clients(&self) -> Vec<GateClient> {
+        self.shared.clients.lock().list()
     }
 
     /// Closes the listener, and ends each connection once its requests have their replies.
@@ -163,8 +131,8 @@ impl RedisGate {
     pub fn is_closed(&self) -> bool {
         let leading = self.leading.lock();
         let is_loading = leading.loading.as_ref().is_some_and(|loading| !*loading.is_done.borrow());
-        let is_moving = leading.left.as_ref().is_some_and(|left| left.has_subscribers() || is_loading);
-        self.shared.view().closed_since.is_some() && !is_moving
+        let view = self.shared.view();
+        view.closed_since.is_some() && !view.has_subscribers_to_move() && (view.left.is_none() || !is_loading)
     }
 
     /// What the gate has counted so far.
@@ -190,14 +158,6 @@ impl Drop for RedisGate {
 }
 
 impl Leading {
-    fn hand_over(&mut self, old: Arc<Primary>, next: Option<&Route>) {
-        let next = next.filter(|next| next.lineage.previous.as_ref() == Some(&old.replid));
-        let is_complete = next.is_some_and(|next| next.has_all);
-        old.until_us.store(0, Ordering::SeqCst);
-        old.durability.hand_over(next.map(|next| next.lineage.start.offset_bytes), is_complete);
-        (self.primary, self.standby, self.left) = (None, None, is_complete.then_some(old));
-    }
-
     /// Returns whether that is done.
     fn load_scripts(&mut self, into: &Server, shared: &Shared) -> watch::Receiver<bool> {
         self.loading.take_if(|loading| loading.address != *into.address());
@@ -214,19 +174,45 @@ impl Leading {
     }
 }
 
+async fn do_jobs(shared: Arc<Shared>, mut jobs: UnboundedReceiver<Job>) {
+    while let Some(job) = jobs.recv().await {
+        let primary = shared.view().primary.clone();
+        let work = async move {
+            match (job, primary) {
+                (Job::LookUp(rights), Some(primary)) => rights.look_up(&primary.server).await,
+                (Job::LookUp(_), None) => {}
+                (Job::LoadScript(member, body), _) => scripts::load(&member, &[body]).await,
+            }
+        };
+        spawn(work).detach();
+    }
+}
+
 /// What a gate does for the primary of one epoch. `scripts` is none unless it has just replaced another one.
 async fn serve(shared: Arc<Shared>, primary: Arc<Primary>, scripts: Option<watch::Receiver<bool>>) {
     let prepare = async {
         if let Some(mut scripts) = scripts {
             // A new primary refuses writes until a replica attaches. It would accept the rest of a pipeline then.
             let ready = async {
+                let began = now();
                 while primary.server.is_fenced().await.unwrap_or(true) {
-                    sleep(READY_PAUSE).await;
+                    sleep(if now().since(began) < READY_WITHIN { READY_PAUSES.0 } else { READY_PAUSES.1 })
+                        .await;
                 }
                 scripts.wait_for(|is_done| *is_done).await
             };
-            // Requests go on in either case.
-            let _ = timeout(READY_WITHIN, ready).await;
+            // Requests go on in either case. The time counts from when the leader has opened the primary.
+            let late = async {
+                while shared.view().closed_since.is_some() {
+                    sleep(READY_PAUSES.1).await;
+                }
+                sleep(READY_WITHIN).await;
+            };
+            tokio::select! {
+                biased;
+                _ = ready => {}
+                () = late => {}
+            }
         }
         primary.is_ready.store(true, Ordering::SeqCst);
         shared.wake_all();
@@ -240,7 +226,16 @@ async fn read_commands(shared: &Shared, primary: &Server) {
     loop {
         match primary.commands().await {
             Ok(commands) => {
-                let commands = Arc::new(Commands::new(&commands));
+                let is_read =
+                    |name: &String| commands.iter().any(|info| info.name == *name && info.is_read_only);
+                for command in shared.options.standby_commands.iter().filter(|name| !is_read(name)) {
+                    tracing::warn!(
+                        gate = shared.options.name,
+                        command,
+                        "the primary has no read-only command of this name; correct standby_commands in node.toml"
+                    );
+                }
+                let commands = Arc::new(Commands::new(&commands, &shared.options.standby_commands));
                 return shared.change(|view| view.commands = commands);
             }
             Err(error) if (pause_max / 2..pause_max).contains(&pause) => tracing::warn!(

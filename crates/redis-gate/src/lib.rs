@@ -1,4 +1,4 @@
-//! A gate that reads the commands of Redis (ADR 0066).
+//! A gate that reads the commands of Redis (ADR 0066, ADR 0084).
 //!
 //! The problem: a relay of bytes cannot tell a read from a write, nor which request a reply belongs to. So it must
 //! send everything to the primary, ask for the offset after the reply, and close each connection in a switch. The idea:
@@ -7,26 +7,36 @@
 //!
 //! This crate must not know who decides about the primary, or what makes a write safe.
 //!
-//! What must hold, whatever the machine does: no request that may have had an effect is sent twice, and no held reply
-//! passes before its writes are durable.
+//! What must hold, whatever the machine does: a client gets what one server could have given it, or an error, or a closed
+//! connection. No held reply passes before its writes are durable.
 
+mod blocking;
 mod buffer;
+mod clients;
 mod commands;
 mod connection;
+mod defect;
+mod departures;
 mod durability;
 mod gate;
-mod link;
+mod handles;
 mod primary;
+mod reader;
 mod reply;
 mod request;
+mod rights;
 mod route;
 mod scripts;
 mod session;
+mod settings;
 mod shared;
+mod sockets;
 mod standby;
-mod timeouts;
+mod standby_commands;
+mod view;
 
+pub use clients::{ClientLink, GateClient};
 pub use gate::RedisGate;
-pub use request::frame_requests;
-pub use route::{GateTls, LocalReads, RedisGateOptions, Route, Stage};
+pub use reader::frame_requests;
+pub use route::{GateTls, LocalReads, MissedMessages, RedisGateOptions, Route, Stage};
 pub use shared::ReadReason;

@@ -43,7 +43,7 @@ impl Primary {
             server: route.primary.clone(),
             is_far: route.is_far,
             patience: tracker.patience(),
-            durability: Durability::new(tracker),
+            durability: Durability::new(tracker, route.lineage.start.offset_bytes),
             mark: AtomicU64::new(0),
             until_us: AtomicU64::new(0),
             is_ready: AtomicBool::new(false),

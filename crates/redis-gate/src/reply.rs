@@ -1,11 +1,6 @@
 //! What the first bytes of a reply say.
 
-use crate::commands::Kind;
 use crate::request::words;
-use primacy_resp::{Decoder, Limits, Protocol, Value};
-
-const READ_ONLY: &[u8] = b"READONLY You can't write against a read only replica";
-const NO_REPLICAS: &[u8] = b"NOREPLICAS Not enough good replicas to write";
 
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,31 +33,13 @@ pub(crate) fn outcome(reply: &[u8], is_in_transaction: bool) -> Outcome {
     }
 }
 
-/// The refusal in the reply to a request of this kind. Only the server's own words count: a script may return any error.
-pub(crate) fn refusal(reply: &[u8], kind: Kind) -> Option<Refusal> {
-    of_error(reply.strip_prefix(b"-")?, kind)
-}
-
-/// The refusal of a script in the reply to `EXEC`. The server is the same for all of a transaction, so none has written.
-pub(crate) fn refusal_in_transaction(mut reply: &[u8]) -> Option<Refusal> {
-    const LIMITS: Limits = Limits { protocol: Protocol::Resp3, ..Limits::REPLIES };
-    if !contains(reply, READ_ONLY) && !contains(reply, NO_REPLICAS) {
-        return None;
-    }
-    let Ok(Some(Value::Array(replies))) = Decoder::new(&LIMITS).value(&mut reply) else { return None };
-    replies
-        .iter()
-        .find_map(|reply| if let Value::Error(error) = reply { of_error(error, Kind::Script) } else { None })
-}
-
-fn of_error(error: &[u8], kind: Kind) -> Option<Refusal> {
+/// The refusal in a reply whose words are the server's own.
+pub(crate) fn refusal(reply: &[u8]) -> Option<Refusal> {
+    let error = reply.strip_prefix(b"-")?;
     let error = error.strip_prefix(b"EXECABORT Transaction discarded because of: ").unwrap_or(error);
-    // Redis 6 puts its own words before the error of a script.
-    let is_wrapped = kind == Kind::Script && error.starts_with(b"ERR Error running script");
-    let says = |text: &[u8]| error.starts_with(text) || (is_wrapped && contains(error, text));
-    if says(NO_REPLICAS) {
+    if error.starts_with(b"NOREPLICAS ") {
         Some(Refusal::Fenced)
-    } else if says(READ_ONLY) || says(b"READONLY Can not run script") || says(b"UNBLOCKED force unblock") {
+    } else if error.starts_with(b"READONLY ") || error.starts_with(b"UNBLOCKED force unblock") {
         Some(Refusal::Demoted)
     } else {
         is_redirect(error).then_some(Refusal::Redirect)
@@ -76,24 +53,20 @@ fn is_redirect(error: &[u8]) -> bool {
     address.is_some_and(|(host, port)| !host.contains(' ') && port.parse::<u16>().is_ok())
 }
 
-/// Whether this is an error that a server sends instead of running a request of this kind.
-pub(crate) fn is_early_error(reply: &[u8], kind: Kind) -> bool {
-    const OF_ALL: [&str; 5] =
-        ["-BUSY Redis is busy", "-BUSY Valkey is busy", "-NOAUTH ", "-NOSCRIPT ", "-EXECABORT "];
-    // A script passes these on from a command, and may have written before.
-    const OF_COMMANDS: [&str; 3] = ["-NOPERM ", "-ERR unknown command", "-ERR wrong number of arguments"];
-    let mut errors = OF_ALL.iter().chain(OF_COMMANDS.iter().filter(|_| kind != Kind::Script));
-    errors.any(|error| reply.starts_with(error.as_bytes()))
+/// Whether a server sends this error of its own instead of running a request.
+pub(crate) fn is_early_error(reply: &[u8]) -> bool {
+    ["-BUSY ", "-NOAUTH ", "-NOPERM ", "-EXECABORT ", "-ERR wrong number of arguments"]
+        .iter()
+        .any(|error| reply.starts_with(error.as_bytes()))
 }
 
-/// Whether this is `NOREPLICAS` without the place in a script at which it arose.
-pub(crate) fn is_bare_refusal(reply: &[u8]) -> bool {
-    reply.strip_prefix(b"-").and_then(|error| error.strip_prefix(NO_REPLICAS)) == Some(b".\r\n")
+pub(crate) fn integer(reply: &[u8]) -> Option<u64> {
+    crate::handles::number(reply.strip_prefix(b":")?.trim_ascii_end())
 }
 
 /// Whether this is a replica's answer to `ROLE` or `HELLO`.
 pub(crate) fn shows_replica(reply: &[u8]) -> bool {
-    reply.starts_with(b"*5\r\n") || contains(reply, b"\r\nrole\r\n$7\r\nreplica\r\n")
+    reply.starts_with(b"*5\r\n") || find(reply, b"\r\nrole\r\n$7\r\nreplica\r\n").is_some()
 }
 
 /// Whether no request asked for this frame.
@@ -106,6 +79,6 @@ pub(crate) fn is_push(frame: &[u8], is_subscribed_in_resp2: bool) -> bool {
     }
 }
 
-fn contains(bytes: &[u8], text: &[u8]) -> bool {
-    bytes.windows(text.len()).any(|window| window == text)
+pub(crate) fn find(bytes: &[u8], text: &[u8]) -> Option<usize> {
+    bytes.windows(text.len()).position(|window| window == text)
 }

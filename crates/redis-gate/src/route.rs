@@ -17,6 +17,19 @@ pub struct RedisGateOptions {
     pub local_reads: Option<LocalReads>,
     /// How long requests wait for a primary. The gate closes their connections then.
     pub wait_max: Duration,
+    /// What a failover does to subscribers.
+    pub on_missed_messages: MissedMessages,
+    /// Further commands that a standby may answer, in lower case.
+    pub standby_commands: Vec<String>,
+}
+
+/// What becomes of a subscriber that may have missed messages in a failover.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MissedMessages {
+    /// It goes on at the next primary.
+    Ignore,
+    /// Its connection is closed.
+    Close,
 }
 
 /// When the standby at the gate's site may answer a read. It always has the earlier writes of the same connection.

@@ -81,17 +81,6 @@ impl Scripts {
         Some(body)
     }
 
-    /// Whether the script may begin with `#!`. A server refuses such a script before it runs, and any other at its first write.
-    pub(crate) fn may_declare_flags(&self, used: &ScriptUse<'_>) -> bool {
-        match used {
-            ScriptUse::Load { body, .. } => body.starts_with(b"#!"),
-            ScriptUse::Call(hash) => {
-                self.by_hash.get(hash).is_none_or(|script| script.body.starts_with(b"#!"))
-            }
-            ScriptUse::Flush => false,
-        }
-    }
-
     pub(crate) fn bodies(&self) -> Vec<Bytes> {
         self.by_hash.values().map(|script| script.body.clone()).collect()
     }

@@ -1,12 +1,14 @@
 //! The record of a session: what a client has set at its server, and how to set that at another one.
 
 use crate::commands::{Channels, Class, Kind, Setting, Verb};
+use crate::handles::Handle;
 use crate::reply::Outcome;
 use crate::request::{Origin, Part, Request, words};
+use crate::settings::Settings;
 use bytes::Bytes;
 use primacy_resp::command;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use zeroize::Zeroizing;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
 /// A longer transaction cannot move.
 const TRANSACTION_BYTES_MAX: usize = 8 << 20;
@@ -19,13 +21,12 @@ const SUBSCRIBE: [(Channels, &str); 3] =
 
 #[derive(Clone, Default)]
 pub(crate) struct Session {
-    /// Rises with each change of the [`Greeting`].
-    pub(crate) version: u64,
+    /// Another allocation after each change, while a connection to a member has the former one.
+    pub(crate) settings: Arc<Settings>,
     pub(crate) is_resp3: bool,
     pub(crate) has_quit: bool,
-    /// `AUTH` with its arguments.
-    login: Zeroizing<Vec<u8>>,
-    settings: BTreeMap<Setting, Vec<u8>>,
+    /// The greatest kind of its requests that have succeeded or may have written.
+    pub(crate) greatest: Option<Kind>,
     tracking: Vec<Bytes>,
     subscriptions: [BTreeSet<Vec<u8>>; 3],
     watch: Watch,
@@ -50,14 +51,9 @@ struct Transaction {
     requests: Vec<Request>,
     bytes: usize,
     kind: Kind,
-}
-
-/// The commands that a new connection begins with.
-pub(crate) struct Greeting {
-    pub(crate) bytes: Zeroizing<Vec<u8>>,
-    /// The first ones must succeed. A server of another version may refuse the rest.
-    pub(crate) required: usize,
-    pub(crate) commands: usize,
+    /// How many commands the server has queued, and the places of those with a cursor or an id.
+    queued: usize,
+    handles: Vec<(usize, Handle)>,
 }
 
 /// The state of a session if the requests that were sent succeed.
@@ -69,6 +65,8 @@ pub(crate) struct Outlook {
     pub(crate) is_subscribed: bool,
     pub(crate) is_tracking: bool,
     pub(crate) is_caching: bool,
+    /// Whether a login is under way, so that the user is unknown.
+    pub(crate) is_logging_in: bool,
     is_resp3: bool,
     is_incomplete: bool,
 }
@@ -76,6 +74,7 @@ pub(crate) struct Outlook {
 impl Outlook {
     pub(crate) fn note(&mut self, class: Class) {
         self.is_caching = class.verb == Some(Verb::Caching);
+        self.is_logging_in |= class.is_login();
         self.is_resp3 &= !matches!(class.verb, Some(Verb::Hello | Verb::Reset));
         match (class.verb, &mut self.transaction) {
             (Some(Verb::Reset), _) | (Some(Verb::Exec | Verb::Discard), Some(_)) => {
@@ -109,9 +108,7 @@ impl Outlook {
     pub(crate) fn can_follow(self, class: Class) -> bool {
         let changes_replies =
             matches!(class.verb, Some(Verb::Auth | Verb::Hello | Verb::Subscribe(_) | Verb::Unsubscribe(_)));
-        // Redis 7.0 puts a message to the client itself in the middle of the reply to `EXEC`.
-        let hears_itself = class.kind == Kind::Publish && self.is_subscribed;
-        class.kind != Kind::Raw && !(self.transaction.is_some() && (changes_replies || hears_itself))
+        class.kind != Kind::Raw && !(self.transaction.is_some() && changes_replies)
     }
 }
 
@@ -119,10 +116,15 @@ impl Session {
     /// Takes in how a request of the client has ended.
     pub(crate) fn apply(&mut self, request: &Request, outcome: Outcome) {
         let verb = request.class.verb;
+        if outcome != Outcome::Failed || request.class.is_opaque {
+            self.greatest = self.greatest.max(Some(request.class.kind));
+        }
         match (verb, outcome, &mut self.transaction) {
             (_, Outcome::Queued, Some(open))
             | (Some(Verb::Multi | Verb::Watch), Outcome::Failed, Some(open)) => {
                 self.is_incomplete |= !open.push(request) && request.class.is_followed();
+                open.handles.extend(request.class.handle.map(|handle| (open.queued, handle)));
+                open.queued += usize::from(outcome == Outcome::Queued);
             }
             (Some(Verb::Exec), _, Some(_)) | (Some(Verb::Discard), Outcome::Done, Some(_)) => {
                 let ran =
@@ -152,7 +154,7 @@ impl Session {
         let word_is =
             |at, text: &[u8]| words(&request.bytes).nth(at).is_some_and(|w| w.eq_ignore_ascii_case(text));
         match verb {
-            Verb::Auth => self.log_in(request.bytes.to_vec()),
+            Verb::Auth => self.set(Setting::Login, request.bytes.to_vec()),
             Verb::Hello => self.hello(&request.bytes),
             Verb::Set(setting) => self.set(setting, request.bytes.to_vec()),
             Verb::SetInfo if word_is(2, b"lib-name") => self.set(Setting::Library, request.bytes.to_vec()),
@@ -176,13 +178,16 @@ impl Session {
             Verb::Watch if self.watch == Watch::None => self.watch = Watch::Open,
             Verb::Unwatch => self.watch = Watch::None,
             Verb::Multi => {
-                self.transaction = Some(Transaction { requests: Vec::new(), bytes: 0, kind: Kind::Query });
+                let (requests, handles) = (Vec::new(), Vec::new());
+                self.transaction =
+                    Some(Transaction { requests, bytes: 0, kind: Kind::Query, queued: 0, handles });
             }
-            Verb::Reset => *self = Session { version: self.version + 1, ..Session::default() },
+            Verb::Reset => *self = Session { greatest: self.greatest, ..Session::default() },
             Verb::Quit => self.has_quit = true,
             Verb::Watch
             | Verb::Exec
             | Verb::Discard
+            | Verb::ClientId
             | Verb::Wait
             | Verb::Monitor
             | Verb::Eval
@@ -196,25 +201,19 @@ impl Session {
         let mut words = words(request).skip(1);
         let Some(protocol) = words.next() else { return };
         self.is_resp3 = protocol == b"3";
-        self.version += 1;
+        self.set(Setting::Protocol, command(&[b"HELLO", protocol]));
         while let Some((option, first)) = words.next().zip(words.next()) {
             if option.eq_ignore_ascii_case(b"auth") {
-                self.log_in(command(&[b"AUTH", first, words.next().unwrap_or_default()]));
+                self.set(Setting::Login, command(&[b"AUTH", first, words.next().unwrap_or_default()]));
             } else {
                 self.set(Setting::Name, command(&[b"CLIENT", &b"SETNAME"[..], first]));
             }
         }
     }
 
-    fn log_in(&mut self, command: Vec<u8>) {
-        self.login = Zeroizing::new(command);
-        self.version += 1;
-    }
-
     fn set(&mut self, setting: Setting, command: Vec<u8>) {
-        if self.settings.get(&setting) != Some(&command) {
-            self.settings.insert(setting, command);
-            self.version += 1;
+        if setting == Setting::Login || !self.settings.has(setting, &command) {
+            Arc::make_mut(&mut self.settings).set(setting, command);
         }
     }
 
@@ -233,6 +232,7 @@ impl Session {
             is_subscribed: self.is_subscribed(),
             is_tracking: !self.tracking.is_empty(),
             is_caching: self.caching.is_some(),
+            is_logging_in: false,
             is_resp3: self.is_resp3,
             is_incomplete: self.is_incomplete,
         }
@@ -244,6 +244,11 @@ impl Session {
 
     pub(crate) fn is_in_transaction(&self) -> bool {
         self.transaction.is_some()
+    }
+
+    /// The places of the cursors and ids in the reply to the next `EXEC`.
+    pub(crate) fn queued_handles(&self) -> &[(usize, Handle)] {
+        self.transaction.as_ref().map_or(&[], |open| &open.handles)
     }
 
     /// The memory of the open transaction.
@@ -268,16 +273,7 @@ impl Session {
         if self.is_resp3 && !self.tracking.is_empty() { b">2\r\n$10\r\ninvalidate\r\n_\r\n" } else { b"" }
     }
 
-    pub(crate) fn greeting(&self) -> Greeting {
-        let hello = if self.is_resp3 { command(&["HELLO", "3"]) } else { Vec::new() };
-        let first = [&*self.login, &hello].into_iter().filter(|command| !command.is_empty());
-        let commands: Vec<&[u8]> = first.chain(self.settings.values()).map(Vec::as_slice).collect();
-        let optional = self.settings.range(Setting::Name..).count();
-        let bytes = Zeroizing::new(commands.concat());
-        Greeting { bytes, required: commands.len() - optional, commands: commands.len() }
-    }
-
-    /// The requests that follow the greeting at the primary. A standby would pass on the wrong messages, and refuse the
+    /// The requests that follow the settings at the primary. A standby would pass on the wrong messages, and refuse the
     /// writes of a transaction.
     pub(crate) fn restoration(&self) -> VecDeque<Request> {
         let restore = |bytes: Bytes, verb| {
@@ -299,9 +295,10 @@ impl Session {
         requests.extend(self.caching.clone().map(|caching| restore(caching, Verb::Caching)));
         if let Some(open) = &self.transaction {
             requests.push_back(restore(command(&["MULTI"]).into(), Verb::Multi));
-            requests.extend(
-                open.requests.iter().map(|queued| Request::own(queued.bytes.clone(), Origin::Silent)),
-            );
+            requests.extend(open.requests.iter().map(|queued| {
+                let class = Class { handle: queued.class.handle, ..Class::of(Kind::Session) };
+                Request::new(queued.bytes.clone(), class, Part::Whole, Origin::Silent)
+            }));
         }
         requests
     }

@@ -1,18 +1,24 @@
 //! What the connections of a gate share.
 
-use crate::commands::Commands;
-use crate::primary::Primary;
+use crate::clients::Clients;
+use crate::departures::Departures;
+use crate::handles::Aliases;
+use crate::rights::Rights;
 use crate::route::{GateTls, RedisGateOptions};
 use crate::scripts::Scripts;
-use crate::standby::Standby;
+use crate::view::View;
+use bytes::Bytes;
 use parking_lot::Mutex;
-use primacy_core::{Address, Moment};
+use primacy_core::Moment;
 use primacy_gate::Counters;
 use primacy_redis::Server;
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::task::Waker;
+use std::sync::{Arc, OnceLock};
+use tokio::sync::mpsc::UnboundedSender;
+
+/// Each time that it knows so many more users, the gate forgets those without a connection.
+const USERS_BATCH: usize = 1_024;
 
 /// Why a member answered a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,29 +55,10 @@ impl ReadReason {
     ];
 }
 
-/// Where a gate leads.
-#[derive(Clone)]
-pub(crate) struct View {
-    pub(crate) primary: Option<Arc<Primary>>,
-    pub(crate) standby: Option<Arc<Standby>>,
-    /// The member that is about to become the primary.
-    pub(crate) next: Option<Address>,
-    /// Whether connections to the primary may be opened.
-    pub(crate) may_connect: bool,
-    /// None while the gate is open.
-    pub(crate) closed_since: Option<Moment>,
-    pub(crate) commands: Arc<Commands>,
-    pub(crate) is_draining: bool,
-    pub(crate) is_ended: bool,
-}
-
-impl View {
-    /// Since when the gate is closed, or its primary is lost without a successor.
-    pub(crate) fn without_primary_since(&self) -> Option<Moment> {
-        // A gate that holds no replies serves also where its node cannot log in.
-        let holding = self.primary.as_ref().filter(|primary| primary.durability.holds_replies());
-        self.closed_since.or_else(|| holding?.durability.failing_since())
-    }
+/// What a connection needs of the control user.
+pub(crate) enum Job {
+    LookUp(Arc<Rights>),
+    LoadScript(Server, Bytes),
 }
 
 pub(crate) struct Shared {
@@ -85,23 +72,24 @@ pub(crate) struct Shared {
     pub(crate) moved: AtomicU64,
     /// The requests and replies that all connections keep.
     pub(crate) memory_bytes: AtomicUsize,
-    pub(crate) wakers: Mutex<HashMap<u64, Waker>>,
+    /// Locked after the view.
+    pub(crate) clients: Mutex<Clients>,
+    pub(crate) departures: Departures,
+    pub(crate) aliases: Mutex<Aliases>,
+    pub(crate) on_change: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    rights: Mutex<HashMap<Box<[u8]>, Arc<Rights>>>,
+    jobs: UnboundedSender<Job>,
     view: Mutex<Arc<View>>,
     version: AtomicU64,
 }
 
 impl Shared {
-    pub(crate) fn new(options: RedisGateOptions, tls: GateTls, at: Moment) -> Shared {
-        let view = View {
-            primary: None,
-            standby: None,
-            next: None,
-            may_connect: false,
-            closed_since: Some(at),
-            commands: Arc::new(Commands::new(&[])),
-            is_draining: false,
-            is_ended: false,
-        };
+    pub(crate) fn new(
+        options: RedisGateOptions,
+        tls: GateTls,
+        jobs: UnboundedSender<Job>,
+        at: Moment,
+    ) -> Shared {
         Shared {
             options,
             tls: Mutex::new(tls),
@@ -111,8 +99,13 @@ impl Shared {
             reads: Default::default(),
             moved: AtomicU64::new(0),
             memory_bytes: AtomicUsize::new(0),
-            wakers: Mutex::default(),
-            view: Mutex::new(Arc::new(view)),
+            clients: Mutex::default(),
+            departures: Departures::default(),
+            aliases: Mutex::default(),
+            on_change: OnceLock::new(),
+            rights: Mutex::default(),
+            jobs,
+            view: Mutex::new(Arc::new(View::closed(at))),
             version: AtomicU64::new(0),
         }
     }
@@ -134,6 +127,44 @@ impl Shared {
     }
 
     pub(crate) fn wake_all(&self) {
-        self.wakers.lock().values().for_each(Waker::wake_by_ref);
+        self.clients.lock().wake_all();
+    }
+
+    /// Whether a request could get an answer, now or after a short wait.
+    pub(crate) fn may_serve(&self, view: &View, at: Moment) -> bool {
+        let is_overdue =
+            view.without_primary_since().is_some_and(|since| at.since(since) >= self.options.wait_max);
+        !view.is_ended
+            && (!is_overdue || view.standby.as_ref().is_some_and(|standby| standby.check(at).is_ok()))
+    }
+
+    /// Notes that a connection has no request under way in a switchover.
+    pub(crate) fn note_stopped(&self, view: &View, id: u64) {
+        let mut busy = view.stopping.as_ref().map(|busy| busy.lock());
+        let is_last = busy.as_mut().is_some_and(|busy| busy.remove(&id) && busy.is_empty());
+        drop(busy);
+        if is_last {
+            self.tell_node();
+        }
+    }
+
+    pub(crate) fn tell_node(&self) {
+        self.on_change.get().inspect(|wake| wake());
+    }
+
+    pub(crate) fn rights_of(&self, user: &[u8]) -> Arc<Rights> {
+        let mut all = self.rights.lock();
+        if let Some(known) = all.get(user) {
+            return known.clone();
+        }
+        if all.len().is_multiple_of(USERS_BATCH) {
+            all.retain(|_, rights| Arc::strong_count(rights) > 1);
+        }
+        all.entry(user.into()).or_insert_with(|| Arc::new(Rights::new(user))).clone()
+    }
+
+    pub(crate) fn start(&self, job: Job) {
+        // A gate that is dropped needs no more jobs done.
+        let _ = self.jobs.send(job);
     }
 }

@@ -124,6 +124,40 @@ impl Standby {
         Poll::Pending
     }
 
+    /// Takes in an offset of the primary.
+    pub(crate) fn note_sample(&self, asked_at: Moment, offset: u64) {
+        let mut state = self.state.lock();
+        state.samples.retain(|(at, _)| asked_at.since(*at) <= self.stale_max);
+        if asked_at > state.reset_at {
+            state.samples.push_back((asked_at, offset));
+        }
+        self.work.notify_one();
+    }
+
+    /// Returns the number of a question for its position.
+    pub(crate) fn begin_question(&self) -> u64 {
+        let mut state = self.state.lock();
+        state.asked += 1;
+        state.asked
+    }
+
+    /// Takes in the answer, if there is one. Returns whether a read still waits for its mark.
+    pub(crate) fn note_position(
+        &self,
+        question: u64,
+        position: Option<&ServerPosition>,
+        replid: &str,
+        at: Moment,
+    ) -> bool {
+        let mut state = self.state.lock();
+        (state.is_answering, state.answered) = (position.is_some(), question);
+        position.inspect(|position| state.take_in(position, replid, at));
+        let (waiting, is_behind) = (std::mem::take(&mut state.waiting), state.wanted.is_some());
+        drop(state);
+        waiting.into_values().for_each(Waker::wake);
+        is_behind
+    }
+
     /// Measures it until this is dropped.
     pub(crate) async fn measure(&self, primary: &Primary) {
         let every = (self.stale_max / SAMPLES_IN_STALE_MAX).min(SAMPLE_EVERY_MAX);
@@ -136,12 +170,7 @@ impl Standby {
             if let Ok(StreamEnd::At(offset)) = tracker.barrier().await
                 && (tracker.is_leased() || tracker.confirm(offset).await.is_ok())
             {
-                let mut state = self.state.lock();
-                state.samples.retain(|(at, _)| asked_at.since(*at) <= self.stale_max);
-                if asked_at > state.reset_at {
-                    state.samples.push_back((asked_at, offset));
-                }
-                self.work.notify_one();
+                self.note_sample(asked_at, offset);
             }
             sleep(every).await;
         }
@@ -150,11 +179,7 @@ impl Standby {
     async fn ask(&self, replid: &str, every: Duration) {
         let mut in_vain = 0;
         loop {
-            let question = {
-                let mut state = self.state.lock();
-                state.asked += 1;
-                state.asked
-            };
+            let question = self.begin_question();
             // A leader closes the control connections of other nodes before it acts.
             let twice = async {
                 match self.server.position().await {
@@ -163,14 +188,8 @@ impl Standby {
                 }
             };
             let position = timeout(ANSWERS_WITHIN, twice).await.ok().and_then(Result::ok);
-            let waiting = {
-                let mut state = self.state.lock();
-                (state.is_answering, state.answered) = (position.is_some(), question);
-                position.inspect(|position| state.take_in(position, replid, now()));
-                in_vain = if state.wanted.is_some() { in_vain + 1 } else { 0 };
-                std::mem::take(&mut state.waiting)
-            };
-            waiting.into_values().for_each(Waker::wake);
+            let is_behind = self.note_position(question, position.as_ref(), replid, now());
+            in_vain = if is_behind { in_vain + 1 } else { 0 };
             if in_vain >= QUESTIONS_AT_ONCE {
                 sleep(PAUSE).await;
             }

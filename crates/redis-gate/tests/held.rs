@@ -92,7 +92,8 @@ async fn a_connection_ends_when_either_side_ends_it() {
     let scene = Scene::start(FAR).await;
     let (mut killed, mut done, mut blocked) =
         (scene.client().await, scene.client().await, scene.client().await);
-    let id = killed.ask("CLIENT ID").await;
+    // The last eleven digits are the server's own id.
+    let id = killed.ask("CLIENT ID").await.parse::<u64>().unwrap() % 100_000_000_000;
     ask(&scene.primary, &format!("CLIENT KILL ID {id}")).await;
     assert_eq!(killed.reply().await, CLOSED);
 

@@ -2,10 +2,14 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod client;
+mod departed;
 mod failover;
+mod handles;
 mod held;
 mod memory;
 mod reads;
 mod same_bytes;
 mod scene;
+mod server_rules;
+mod subscribers;
 mod switchover;

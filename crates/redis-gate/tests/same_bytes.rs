@@ -48,7 +48,8 @@ const MOVABLE: [&str; 36] = [
     "SUBSCRIBE a b; PSUBSCRIBE a*; PING",
     "UNSUBSCRIBE a; UNSUBSCRIBE; PUNSUBSCRIBE",
 ];
-const OTHERS: [&str; 8] = [
+const OTHERS: [&str; 9] = [
+    "SUBSCRIBE a; MULTI; EVAL return~redis.call('PUBLISH','a',1) 0; GET a; EXEC",
     "WATCH a",
     "UNWATCH",
     "UNSUBSCRIBE a c",

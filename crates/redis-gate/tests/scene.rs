@@ -5,7 +5,9 @@ use futures::future::BoxFuture;
 use primacy_core::{Epoch, Lineage, Position};
 use primacy_gate::{DurabilityTracker, StreamEnd};
 use primacy_redis::{Access, Links, Server, StreamOffset};
-use primacy_redis_gate::{GateTls, LocalReads, ReadReason, RedisGate, RedisGateOptions, Route, Stage};
+use primacy_redis_gate::{
+    GateTls, LocalReads, MissedMessages, ReadReason, RedisGate, RedisGateOptions, Route, Stage,
+};
 use primacy_runtime::watch;
 use primacy_testbed::{RedisOptions, RedisServer, Workdir};
 use std::io;
@@ -63,10 +65,16 @@ pub(crate) struct Setup {
     pub(crate) holds_replies: bool,
     pub(crate) local_reads: Option<LocalReads>,
     pub(crate) wait_max: Duration,
+    pub(crate) on_missed_messages: MissedMessages,
 }
 
-pub(crate) const NEAR: Setup =
-    Setup { is_far: false, holds_replies: true, local_reads: None, wait_max: SOON };
+pub(crate) const NEAR: Setup = Setup {
+    is_far: false,
+    holds_replies: true,
+    local_reads: None,
+    wait_max: SOON,
+    on_missed_messages: MissedMessages::Ignore,
+};
 pub(crate) const FAR: Setup = Setup { is_far: true, ..NEAR };
 pub(crate) const ASYNC: Setup = Setup { holds_replies: false, ..NEAR };
 pub(crate) const SESSION: Setup =
@@ -87,7 +95,7 @@ pub(crate) async fn ask(server: &RedisServer, commands: &str) -> String {
     Client::connect(server.address()).await.ask(commands).await
 }
 
-async fn number(server: &RedisServer, field: &str) -> u64 {
+pub(crate) async fn number(server: &RedisServer, field: &str) -> u64 {
     server.info_field(field).await.unwrap().parse().unwrap()
 }
 
@@ -110,9 +118,15 @@ impl Scene {
         let links = Links::new(|_| Access::default());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let Setup { is_far, holds_replies, local_reads, wait_max } = setup;
-        let options =
-            RedisGateOptions { name: "shop".to_owned(), connections_max: 100, local_reads, wait_max };
+        let Setup { is_far, holds_replies, local_reads, wait_max, on_missed_messages } = setup;
+        let options = RedisGateOptions {
+            name: "shop".to_owned(),
+            connections_max: 100,
+            local_reads,
+            wait_max,
+            on_missed_messages,
+            standby_commands: Vec::new(),
+        };
         let gate = RedisGate::spawn(listener, options, GateTls::default());
         wait_attached(&primary, &standby).await;
         let (route, tracker) = route_to(&links, &primary, &standby, Epoch(1)).await;
@@ -139,6 +153,12 @@ impl Scene {
     /// Tells the gate that a transition has begun.
     pub(crate) fn announce(&self, is_planned: bool) {
         self.lead(Stage::Leaving { next: server(&self.links, &self.standby), is_planned });
+    }
+
+    /// Begins a switchover, and waits as the leader does before it fences.
+    pub(crate) async fn stop(&self) {
+        self.announce(true);
+        eventually("the last replies", async || self.gate.has_stopped()).await;
     }
 
     pub(crate) async fn fence(&self) {
@@ -195,6 +215,7 @@ impl Scene {
 
     pub(crate) async fn switch_over(&mut self) {
         self.drain().await;
+        self.stop().await;
         self.fence().await;
         self.finish_switchover().await;
     }

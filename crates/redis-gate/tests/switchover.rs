@@ -1,6 +1,6 @@
 //! A switchover shows in no reply.
 
-use crate::client::{CLOSED, eventually};
+use crate::client::{CLOSED, Client, eventually};
 use crate::scene::{ASYNC, FAR, NEAR, SESSION, Scene, ask};
 use primacy_redis_gate::Stage;
 use std::sync::atomic::Ordering::SeqCst;
@@ -40,10 +40,12 @@ async fn a_session_keeps_its_login_settings_transaction_and_scripts() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn requests_that_meet_the_fence_run_once_and_in_order() {
+/// Each with its replies.
+fn pipelines() -> [(String, &'static str); 12] {
     let script = format!("EVAL {INCREMENT} 1");
-    let pipelines = [
+    [
+        ("INCR i; GET i; SELECT 1; INCR i".to_owned(), "1; 1; OK; 1"),
+        ("EVAL redis.pcall('INCR','j')~return~7 0; GET j".to_owned(), "7; 1"),
         ("INCR a; GET a; NONSENSE; INCR a".to_owned(), "1; 1; -ERR; 2"),
         ("MULTI; INCR b; INCR b; EXEC; GET b".to_owned(), "OK; QUEUED; QUEUED; [1 2]; 2"),
         (format!("{script} c; GET c"), "1; 1"),
@@ -54,24 +56,63 @@ async fn requests_that_meet_the_fence_run_once_and_in_order() {
         ("PUBLISH news 1".to_owned(), "1"),
         ("AUTH limited secret; PUBLISH news 1".to_owned(), "OK; 1"),
         ("INCR f; SELECT 1; INCR f; PUBLISH other 1".to_owned(), "1; OK; 1; 0"),
-    ];
-    for setup in [NEAR, FAR, ASYNC, SESSION] {
+    ]
+}
+
+async fn send_pipelines(scene: &Scene) -> Vec<Client> {
+    let mut clients = Vec::new();
+    for (commands, _) in pipelines() {
+        clients.push(scene.client().await);
+        clients.last_mut().unwrap().send(&commands).await;
+    }
+    clients
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gate_stops_after_its_last_replies_so_that_requests_run_once_and_in_order() {
+    for (setup, is_under_way) in [NEAR, FAR, ASYNC, SESSION].into_iter().flat_map(|s| [(s, true), (s, false)])
+    {
         let mut scene = Scene::start(setup).await;
         let mut subscriber = scene.client().await;
         assert_eq!(subscriber.ask("SUBSCRIBE news").await, "[subscribe news 1]");
-        scene.fence().await;
-        let mut clients = Vec::new();
-        for (commands, _) in &pipelines {
-            clients.push(scene.client().await);
-            clients.last_mut().unwrap().send(commands).await;
+        if is_under_way {
+            ask(&scene.primary, "CLIENT PAUSE 60000 WRITE").await;
+        } else {
+            scene.stop().await;
         }
-        scene.wait_blocked(7).await;
-        scene.finish_switchover().await;
-        for (client, (commands, replies)) in clients.iter_mut().zip(&pipelines) {
-            assert_eq!(client.replies(commands.split("; ").count()).await, *replies, "{commands}");
+        let clients = send_pipelines(&scene).await;
+        if is_under_way {
+            scene.wait_blocked(clients.len() as u64).await;
+            scene.announce(true);
+            assert!(subscriber.is_silent().await && !scene.gate.has_stopped());
+            scene.lift().await;
+        }
+        scene.switch_over().await;
+        for (mut client, (commands, replies)) in clients.into_iter().zip(pipelines()) {
+            assert_eq!(client.replies(commands.split("; ").count()).await, replies, "{commands}");
         }
         assert_eq!(subscriber.replies(2).await, "[message news 1]; [message news 1]");
         assert!(subscriber.is_silent().await);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn of_the_requests_that_meet_the_fence_only_plain_commands_are_sent_again() {
+    for setup in [NEAR, FAR, ASYNC, SESSION] {
+        let mut scene = Scene::start(setup).await;
+        scene.fence().await;
+        let clients = send_pipelines(&scene).await;
+        scene.wait_blocked(8).await;
+        scene.finish_switchover().await;
+        for (mut client, (commands, replies)) in clients.into_iter().zip(pipelines()) {
+            let found = client.replies(commands.split("; ").count()).await;
+            if ["EVAL", "PUBLISH", "NONSENSE"].iter().any(|word| commands.contains(word)) {
+                assert!(found.ends_with(CLOSED) || found.ends_with("-NOREPLICAS"), "{commands}: {found}");
+            } else {
+                assert_eq!(found, replies, "{commands}");
+            }
+        }
+        assert_eq!(ask(&scene.primary, "EXISTS a c d e f g h j").await, "0");
     }
 }
 
@@ -88,6 +129,7 @@ async fn a_gate_that_hears_of_the_switchover_last_shows_no_old_data_and_no_error
         let (mut reader, mut script, mut writer) =
             (scene.client().await, scene.client().await, scene.client().await);
         reader.send("GET a").await;
+        eventually("a barrier to fail", async || scene.gate.stats().barriers_failed_total > 0).await;
         script.send("EVAL return~redis.call('GET','a') 0").await;
         writer.send("INCR b").await;
         assert!(reader.is_silent().await && script.is_silent().await && writer.is_silent().await);
@@ -130,12 +172,26 @@ async fn a_rollback_shows_in_no_reply_and_a_lasting_refusal_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_script_that_has_begun_is_not_sent_again() {
+async fn the_reply_of_a_script_is_held_and_never_interpreted() {
     let scene = Scene::start(NEAR).await;
     let (mut client, mut subscriber) = (scene.client().await, scene.client().await);
     subscriber.ask("SUBSCRIBE news").await;
-    let lie = "redis.call('INCR','a')~return~{err=\"READONLY~You~can't~write~against~a~read~only~replica.\"}";
-    assert_eq!(client.ask(&format!("EVAL {lie} 0; GET a")).await, "-READONLY; 1");
+    for error in [
+        "READONLY~You~can't~write~against~a~read~only~replica.",
+        "NOREPLICAS~Not~enough~good~replicas~to~write.",
+        "REDIRECT~127.0.0.1:1",
+        "BUSY~Redis~is~busy",
+    ] {
+        let (code, lie) =
+            (error.split('~').next().unwrap(), "redis.call('INCR',KEYS[1])~return~{err=ARGV[1]}");
+        scene.tracker.covers.store(false, SeqCst);
+        client.send(&format!("EVAL #!lua\n{lie} 1 {code} {error}; GET {code}")).await;
+        eventually("the write", async || ask(&scene.primary, &format!("GET {code}")).await == "1").await;
+        assert!(client.is_silent().await);
+        scene.tracker.covers.store(true, SeqCst);
+        scene.tracker.covered.send(scene.primary.replication().await.unwrap().offset_bytes);
+        assert_eq!(client.replies(2).await, format!("-{code}; 1"));
+    }
     ask(&scene.primary, "CONFIG SET min-replicas-to-write 9").await;
     for call in ["call", "pcall"] {
         let script = format!("redis.call('PUBLISH','news','{call}')~return~redis.{call}('INCR','a')");

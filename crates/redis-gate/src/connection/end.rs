@@ -1,7 +1,7 @@
 //! Ends a connection: when its client is done, when the gate stops, or after too long a wait.
 
-use super::receive::Course;
-use super::{Connection, LOOK_EVERY, Life, Member, may_serve};
+use super::links::{Links, Upstream};
+use super::{Connection, LOOK_EVERY, Life, Member, Mode};
 use crate::request::Request;
 use primacy_gate::add;
 
@@ -9,74 +9,77 @@ impl Connection {
     /// Closes the connection against the will of both sides.
     pub(super) fn cut(&mut self, life: Life) {
         add(&self.shared.counters.cut, usize::from(self.life == Life::Open));
-        (self.life, self.has_progressed) = (self.life.max(life), true);
-        self.subscriber = None;
-        self.ask_barrier();
+        self.close(life);
     }
 
-    /// Ends a connection that is done, or has waited for too long. `is_client_slow`: it does not take its replies.
-    pub(super) fn end_when_due(&mut self, is_client_slow: bool) {
-        let is_idle = self.waiting.is_empty() && self.sent.is_empty() && self.held.is_empty();
-        let has_all = is_idle && self.frame.course == Course::Collected;
+    pub(super) fn close(&mut self, life: Life) {
+        // A message behind a gap must not pass, nor the error of a standby.
+        let may_release =
+            !self.subscriber.is_moving() && (self.sent_to == Member::Primary || self.replies.refusals == 0);
+        self.life = self.life.max(if may_release { life } else { Life::Flushing });
+        self.links = Links::default();
+        self.sent.clear();
+        self.replies.abandon_frame();
+        self.replies.show_refusals();
+        self.cover_probed(None);
+        self.forget_subscriber();
+        self.turn.repeat();
+    }
+
+    /// Ends a connection that is done, or has waited for too long.
+    pub(super) fn end_when_due(&mut self) {
+        let has_all = self.client.waiting.is_empty() && self.is_answered();
         let is_over = match self.life {
-            Life::Open if self.is_raw => self.view.is_draining && has_all,
-            Life::Open => has_all && (self.has_client_ended || self.is_drained()),
-            Life::Closing => self.held.front().is_none_or(|held| held.refusal.is_some() || held.is_dropped),
-            Life::Flushing => false,
+            // Only the server knows the end of the replies.
+            Life::Open if self.mode != Mode::Paired && self.links.open().is_some() => {
+                has_all && self.view.is_draining
+            }
+            Life::Open => has_all && (self.client.has_left() || self.is_drained()),
+            Life::Closing => self.replies.held.is_empty(),
+            Life::Flushing => return,
         };
         if is_over {
-            (self.life, self.has_progressed) = (Life::Flushing, true);
-        }
-        if self.life != Life::Open {
-            (self.link.link, self.standby_link.link, self.next_link) = (None, None, None);
+            return self.close(Life::Flushing);
         }
         // A client that sends a long pipeline before it reads would wait for the gate, and the gate for the client.
-        if is_client_slow
-            && self.life == Life::Open
-            && !self.is_raw
+        if !self.released().is_empty()
+            && (self.life, self.mode) == (Life::Open, Mode::Paired)
             && !self.has_request_room()
             && !self.has_reply_room()
         {
-            if self.sent_to == Member::Standby && !self.sent.is_empty() {
-                self.note_end(Member::Standby);
-            }
+            self.lose_standby();
             self.stop_following();
         }
-        if self.life != Life::Flushing && self.is_overdue() {
+        if self.is_overdue() {
             self.cut(Life::Flushing);
         }
     }
 
     fn is_overdue(&mut self) -> bool {
-        let wait_max = self.shared.options.wait_max;
-        let is_stalled = !self.held.is_empty() || (self.sent.is_empty() && !self.waiting.is_empty());
-        if let Some(since) = self.view.without_primary_since() {
-            // An element that a blocking command takes now would reach no client.
-            if self.has_client_ended && self.waiting.iter().any(|request| request.class.blocks) {
+        let (wait_max, now) = (self.shared.options.wait_max, self.turn.now);
+        if self.view.without_primary_since().is_some_and(|since| self.turn.has_come(since.after(wait_max))) {
+            let needs_primary = self.session.outlook.needs_primary()
+                || (self.sent_to == Member::Primary && !self.sent.is_empty());
+            if needs_primary || !self.shared.may_serve(&self.view, now) {
                 return true;
-            }
-            if self.has_come(since.after(wait_max)) {
-                let needs_primary = self.outlook.needs_primary()
-                    || (self.sent_to == Member::Primary && !self.sent.is_empty());
-                if needs_primary || !may_serve(&self.view, &self.shared.options, self.now) {
-                    return true;
-                }
             }
         }
         let is_failing =
             || self.primary.as_ref().is_some_and(|primary| primary.durability.failing_since().is_some());
-        if self.link.ended_before.is_some() && !is_failing() {
-            self.has_come(self.now.after(LOOK_EVERY));
+        if matches!(self.links.primary, Upstream::Ended { .. }) && !is_failing() {
+            self.turn.has_come(now.after(LOOK_EVERY));
         }
-        if !is_stalled {
+        let is_holding = !self.replies.held.is_empty();
+        let is_waiting =
+            self.sent.is_empty() && !self.replies.is_inside_reply() && !self.client.waiting.is_empty();
+        if !is_holding && !is_waiting {
             let is_repeated =
                 |first: &Request| first.sent_at < Some(first.sent_last_at) && !first.class.blocks;
-            self.stalled_since = self.stalled_since.filter(|_| self.sent.iter().take(2).any(is_repeated));
+            self.client.stalled_since.take_if(|_| !self.sent.iter().take(2).any(is_repeated));
             return false;
         }
-        let patience =
-            self.primary.as_ref().filter(|_| !self.held.is_empty()).map(|primary| primary.patience);
-        let since = *self.stalled_since.get_or_insert(self.now);
-        self.has_come(since.after(patience.unwrap_or(wait_max)))
+        let patience = self.primary.as_ref().filter(|_| is_holding).map(|primary| primary.patience);
+        let since = *self.client.stalled_since.get_or_insert(now);
+        self.turn.has_come(since.after(patience.unwrap_or(wait_max)))
     }
 }

@@ -1,242 +1,231 @@
 //! Reads replies, and pairs them with their requests.
 
-use super::{Connection, Held, Life, Member, REPLY_BYTES_MAX};
-use crate::buffer::poll_read;
+use super::held::{Cover, Hold, ProbedOffset};
+use super::link::{Failure, LinkId};
+use super::replies::Course;
+use super::{Connection, Life, Member, Mode, REPLY_BYTES_MAX};
+use crate::blocking;
+use crate::clients::Interest;
 use crate::commands::{Kind, Verb};
+use crate::defect::Defect;
+use crate::handles::Handle;
 use crate::reply::{self, Outcome, Refusal};
 use crate::request::{Origin, Part, Request};
-use crate::scripts::{self, ScriptUse};
+use crate::rights::Right;
+use crate::scripts::ScriptUse;
+use crate::shared::Job;
 use primacy_redis::offset_in_role;
-use primacy_resp::{Protocol, Scanner, Value};
-use primacy_runtime::spawn;
-use std::task::{Context, Poll};
+use std::sync::Arc;
+use std::time::Duration;
 
-/// The reply that is being read.
-#[derive(Default)]
-pub(super) struct Frame {
-    scanner: Scanner,
-    /// Its bytes at the end of the buffer, while it is collected.
-    pub(super) bytes: usize,
-    /// The frames that it still needs. The reply to `SUBSCRIBE` has one for each channel.
-    frames_left: usize,
-    pub(super) course: Course,
-    /// Whether the first request that the gate did not follow is `MONITOR`, and whether the server accepted that.
-    pub(super) may_monitor: bool,
-    is_monitor: bool,
-}
-
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Course {
-    /// It is paired when it is complete.
-    #[default]
-    Collected,
-    /// It is too long for that, and is paired already. The rest follows its beginning.
-    Streamed,
-    /// The same, and no client gets it.
-    Skipped,
-}
+/// A little less than the default of `slowlog-log-slower-than`.
+const SLOW: Duration = Duration::from_millis(8);
+const BROKEN_REDIRECT: &[u8] = b">2\r\n$21\r\ntracking-redir-broken\r\n";
 
 impl Connection {
-    pub(super) fn receive(&mut self, cx: &mut Context<'_>) {
-        if self.life != Life::Open {
-            return;
-        }
-        let is_expected = !self.sent.is_empty() || self.frame.course != Course::Collected;
-        let from = if is_expected { self.sent_to } else { Member::Primary };
-        // A session that reads from the standby gets no pushes. So nothing but the end can come from the other member.
-        match from {
-            Member::Primary => drop(self.standby_link.link.take_if(|link| link.has_failed(cx))),
-            Member::Standby => {
-                if self.link.is_open() && self.link.link.as_mut().is_some_and(|link| link.has_failed(cx)) {
-                    self.note_end(Member::Primary);
-                }
-            }
-        }
-        if self.frame.bytes >= self.share_of(REPLY_BYTES_MAX) {
-            self.pair(from, false);
-        }
-        if !self.has_reply_room() && !self.make_room() {
-            return;
-        }
-        let Some(mut stream) = self.link_to(from).and_then(|link| link.stream.take()) else { return };
-        let is_alive = poll_read(cx, &mut *stream, |read| !read.is_empty() && self.take_in(read, from));
-        if let Some(link) = self.link_to(from) {
-            link.stream = Some(stream);
-        }
-        self.has_progressed |= is_alive.is_ready();
-        if is_alive == Poll::Ready(false) {
-            self.note_end(from);
+    /// Whether the driver should read from this link.
+    pub(crate) fn wants_replies(&mut self, id: LinkId) -> bool {
+        self.life == Life::Open && (self.has_reply_room() || self.replying_member(id).is_none())
+    }
+
+    /// No bytes: the link has ended, or could not be opened.
+    pub(crate) fn take_replies(&mut self, id: LinkId, read: &[u8]) {
+        self.turn.repeat();
+        let taken = match self.replying_member(id) {
+            _ if read.is_empty() => Err(Failure::Ended),
+            Some(from) => self.take_frames(read, from),
+            None => self.link(id).map_or(Ok(()), |link| link.take_answers(read)),
+        };
+        if let Err(failure) = taken {
+            self.note_failure(id, failure);
         }
     }
 
-    /// Returns false if the bytes are no RESP.
-    fn take_in(&mut self, mut read: &[u8], from: Member) -> bool {
+    /// None if nothing for the client can come on this link. A session that reads from the standby gets no pushes.
+    fn replying_member(&mut self, id: LinkId) -> Option<Member> {
+        let is_expected = !self.sent.is_empty() || self.replies.is_inside_reply();
+        let from = if is_expected { self.sent_to } else { Member::Primary };
+        self.links.to(from).is_some_and(|link| link.id == id && link.is_ready()).then_some(from)
+    }
+
+    /// Lets replies pass without what would have to be read behind them, once they fill their room.
+    pub(super) fn limit_replies(&mut self) {
+        if self.replies.collected().len() >= self.share_of(REPLY_BYTES_MAX) && self.life == Life::Open {
+            self.count_frames();
+            let was_held = self.replies.held.len();
+            self.pair(if self.sent.is_empty() { Member::Primary } else { self.sent_to });
+            let is_kept = self.replies.held.get(was_held).is_some_and(|held| held.bytes > 0);
+            self.replies.frame.course = if is_kept { Course::Streamed } else { Course::Skipped };
+            self.turn.repeat();
+        }
+        if !self.has_reply_room() {
+            self.cover_probed(None);
+        }
+    }
+
+    fn take_frames(&mut self, mut read: &[u8], from: Member) -> Result<(), Failure> {
         while !read.is_empty() && self.life == Life::Open {
-            if self.is_raw && self.sent.is_empty() && self.frame.course == Course::Collected {
+            if self.mode != Mode::Paired && self.sent.is_empty() && !self.replies.is_inside_reply() {
                 self.take_raw(read);
                 break;
             }
-            let Ok(end) = self.frame.scanner.scan(read, |_| ()) else { return false };
+            let end = self.replies.frame.scanner.scan(read, |_| ()).map_err(|_| Failure::Ended)?;
             let taken;
             (taken, read) = read.split_at(end.unwrap_or(read.len()));
-            self.append(taken);
+            self.replies.append(taken);
             if end.is_some() {
-                self.end_frame(from);
+                self.count_frames();
+                self.replies.frame.frames_left -= 1;
+                if self.replies.frame.frames_left == 0
+                    && std::mem::take(&mut self.replies.frame.course) == Course::Collected
+                {
+                    self.pair(from);
+                }
             }
         }
-        true
-    }
-
-    fn append(&mut self, bytes: &[u8]) {
-        let count = match (self.frame.course, self.held.back_mut()) {
-            (Course::Skipped, _) => return,
-            (Course::Collected, _) => &mut self.frame.bytes,
-            (Course::Streamed, Some(held)) => &mut held.bytes,
-            (Course::Streamed, None) => &mut self.released_bytes,
-        };
-        *count += bytes.len();
-        self.replies.append(bytes);
-    }
-
-    fn end_frame(&mut self, from: Member) {
-        self.count_frames();
-        self.frame.frames_left -= 1;
-        if self.frame.frames_left == 0 {
-            if self.frame.course == Course::Collected {
-                self.pair(from, true);
-            }
-            (self.frame.course, self.frame.frames_left) = (Course::Collected, 0);
-        }
+        Ok(())
     }
 
     fn count_frames(&mut self) {
-        if self.frame.frames_left == 0 {
+        if self.replies.frame.frames_left == 0 {
             let confirms = |request: &&Request| {
                 matches!(request.class.verb, Some(Verb::Subscribe(_) | Verb::Unsubscribe(_)))
-                    && matches!(self.reply().first(), Some(b'*' | b'>'))
+                    && matches!(self.replies.collected().first(), Some(b'*' | b'>'))
                     && !self.is_push()
             };
             let request = self.sent.front().filter(confirms);
-            self.frame.frames_left = request.map_or(1, |request| self.seen.confirmations(request));
+            self.replies.frame.frames_left =
+                request.map_or(1, |request| self.session.seen.confirmations(request));
         }
-    }
-
-    fn reply(&self) -> &[u8] {
-        &self.replies[self.replies.len() - self.frame.bytes..]
     }
 
     fn is_push(&self) -> bool {
-        reply::is_push(self.reply(), !self.seen.is_resp3 && self.seen.is_subscribed())
-    }
-
-    pub(super) fn drop_reply(&mut self) {
-        self.replies.drop_last(std::mem::take(&mut self.frame.bytes));
+        let seen = &self.session.seen;
+        reply::is_push(self.replies.collected(), !seen.is_resp3 && seen.is_subscribed())
     }
 
     /// Gives the collected bytes to their request.
-    fn pair(&mut self, from: Member, is_whole: bool) {
-        if !is_whole {
-            self.count_frames();
-        }
+    fn pair(&mut self, from: Member) {
         let request = if self.is_push() { None } else { self.sent.pop_front() };
-        let was_held = self.held.len();
-        match request {
-            None => self.hold(None, Outcome::Done, None, true),
-            Some(request) => match request.origin {
-                Origin::Client | Origin::Conflict => self.take_reply(request, from, is_whole),
-                Origin::Probe => self.take_probe(),
-                Origin::Restore | Origin::Silent => self.take_own_reply(request),
-            },
+        let Some(request) = request else { return self.take_push() };
+        match request.origin {
+            Origin::Client | Origin::Conflict => return self.take_reply(request, from),
+            Origin::Probe => self.take_probe(),
+            Origin::LastEntry => self.take_last_entry(),
+            Origin::LastMessage => self.note_last_message(),
+            Origin::Identify => {
+                let present =
+                    reply::integer(self.replies.collected()).map(|id| self.translator(from).present_id(id));
+                self.identity.shown_id.inspect(|shown| self.shared.aliases.lock().set(*shown, present));
+            }
+            Origin::Restore | Origin::Silent => {
+                if let Some(refusal) = reply::refusal(self.replies.collected()) {
+                    self.replies.replace_collected(&[]);
+                    self.replies.hold(Some(request), Outcome::Failed, Hold::Refused(refusal), self.turn.now);
+                } else if request.origin == Origin::Restore && self.replies.collected().starts_with(b"-") {
+                    self.cut(Life::Closing);
+                }
+            }
         }
-        if !is_whole {
-            let is_kept = self.held.get(was_held).is_some_and(|held| held.bytes > 0);
-            self.frame.course = if is_kept { Course::Streamed } else { Course::Skipped };
-        }
-        self.has_progressed = true;
+        self.replies.replace_collected(&[]);
     }
 
-    fn take_reply(&mut self, request: Request, from: Member, is_whole: bool) {
-        let (reply, class) = (self.reply(), request.class);
-        let mut outcome = reply::outcome(reply, self.seen.is_in_transaction());
-        let mut refusal = match (from, outcome) {
-            // The primary may have the script, the module or the user that the standby lacks.
-            (Member::Standby, Outcome::Failed)
-                if class.kind != Kind::Session && !reply.starts_with(b"-WRONGTYPE") =>
-            {
-                Some(Refusal::Demoted)
-            }
-            (Member::Primary, Outcome::Failed) => reply::refusal(reply, class.kind),
-            (Member::Primary, Outcome::Done)
-                if (class.verb, class.kind) == (Some(Verb::Exec), Kind::Script) && is_whole =>
-            {
-                reply::refusal_in_transaction(reply)
-            }
-            (Member::Primary | Member::Standby, _) => None,
-        };
-        // A script may return any error, and may have published before it was refused.
-        let is_of_script = class.kind == Kind::Script && !reply.starts_with(b"-EXECABORT");
-        let is_redone_at_replica = class.kind == Kind::Publish
-            || refusal.take_if(|refusal| is_of_script && *refusal == Refusal::Demoted).is_some();
-        refusal.take_if(|refusal| {
-            is_of_script && *refusal == Refusal::Fenced && !self.may_repeat_script(&request)
-        });
-        let has_run = match outcome {
-            Outcome::Done | Outcome::Nil => true,
-            Outcome::Queued => false,
-            Outcome::Failed => {
-                !(refusal.is_some()
-                    || self.seen.is_in_transaction()
-                    || reply::is_early_error(reply, class.kind))
-            }
-        };
-        let shows_data = from == Member::Primary && class.kind.shows_data() && has_run;
+    fn take_push(&mut self) {
+        let push = self.replies.collected();
+        if push.starts_with(BROKEN_REDIRECT)
+            && let Some(shown) = self.translator(Member::Primary).reply(Handle::IdReply, &[], push)
+        {
+            self.replies.replace_collected(&shown);
+        }
+        self.subscriber.note_message(self.turn.now);
+        let hold = Hold::Until(self.cover_by_barrier());
+        self.replies.hold(None, Outcome::Done, hold, self.turn.now);
+    }
+
+    fn take_reply(&mut self, request: Request, from: Member) {
+        let mut outcome = reply::outcome(self.replies.collected(), self.session.seen.is_in_transaction());
+        let mut hold = self.judge_reply(&request, outcome, from);
         if request.origin == Origin::Conflict && outcome == Outcome::Done {
-            self.answer_nil();
+            self.replies.replace_collected(if self.session.seen.is_resp3 { b"_\r\n" } else { b"*-1\r\n" });
             outcome = Outcome::Nil;
         }
-        if matches!(outcome, Outcome::Done | Outcome::Nil | Outcome::Queued) {
+        if self.translate_reply(&request, outcome, from).is_none() {
+            hold = Hold::Unknown;
+        }
+        if outcome != Outcome::Failed {
             self.note_script(&request);
+        } else if request.class.is_login() && self.replies.collected().starts_with(b"-WRONGPASS") {
+            self.note_refused_login();
         }
-        self.seen.apply(&request, outcome);
-        let version = self.seen.version;
-        if let Some(link) = self.link_to(from) {
-            link.version = version;
+        let round_trip = self.links.to(from).map_or(Duration::ZERO, |link| link.round_trip);
+        if !request.class.blocks && self.turn.now.since(request.sent_last_at) >= SLOW + round_trip {
+            self.identity.interest = Interest::Logged;
         }
-        self.link.refuses_probes &= !matches!(class.verb, Some(Verb::Auth | Verb::Hello | Verb::Reset));
-        let is_hidden = refusal.is_some() && (from == Member::Standby || self.hides(refusal, &request));
-        self.hold(Some(request), outcome, refusal.filter(|_| is_hidden), shows_data);
-        if let Some(held) = self.held.back_mut() {
-            held.is_redone_at_replica = is_redone_at_replica && is_whole;
+        self.session.seen.apply(&request, outcome);
+        let settings = &self.session.seen.settings;
+        if let Some(link) = self.links.to(from).filter(|link| !Arc::ptr_eq(&link.settings, settings)) {
+            link.settings = settings.clone();
+            self.note_settings();
         }
-        if from == Member::Primary && matches!(refusal, Some(Refusal::Demoted | Refusal::Redirect)) {
-            self.link.offset = Some(u64::MAX);
-        }
+        self.replies.hold(Some(request), outcome, hold, self.turn.now);
     }
 
-    /// Whether a script that answers `NOREPLICAS` is sent again: the server has not begun it, or a switch is under way.
-    fn may_repeat_script(&self, request: &Request) -> bool {
-        let declares_flags = || match ScriptUse::of(request) {
-            Some(used) => self.shared.scripts.lock().may_declare_flags(&used),
-            None => request.class.verb != Some(Verb::Exec),
-        };
-        self.view.closed_since.is_some()
-            || !self.is_current()
-            || (reply::is_bare_refusal(self.reply()) && declares_flags())
+    /// The only place at which the words of a reply decide what has run.
+    fn judge_reply(&self, request: &Request, outcome: Outcome, from: Member) -> Hold {
+        let (reply, class) = (self.replies.collected(), request.class);
+        if from == Member::Standby {
+            // The primary may have the script, the module or the user that the standby lacks.
+            let lacks = outcome == Outcome::Failed
+                && class.kind != Kind::Session
+                && !reply.starts_with(b"-WRONGTYPE");
+            return if lacks { Hold::Refused(Refusal::Demoted) } else { Hold::None };
+        }
+        // In a transaction no script runs before `EXEC`, whose reply has those of scripts only as its elements.
+        let is_in_transaction = self.session.seen.is_in_transaction();
+        let is_of_server = !class.is_opaque || is_in_transaction || Defect::ReadsScriptErrors.is_on();
+        if outcome == Outcome::Failed && is_of_server {
+            match reply::refusal(reply) {
+                Some(refusal) if self.hides(refusal, request) => return Hold::Refused(refusal),
+                Some(_) => return Hold::None,
+                None if is_in_transaction || reply::is_early_error(reply) => return Hold::None,
+                None => {}
+            }
+        }
+        if outcome == Outcome::Queued || !class.kind.shows_data() {
+            Hold::None
+        } else if request.is_probed {
+            Hold::Probed
+        } else {
+            Hold::Until(self.cover_by_barrier())
+        }
     }
 
     /// Whether the client should not see this refusal of the primary. One that has become a replica, as after a restart,
     /// never takes a write again before a switch.
-    fn hides(&self, refusal: Option<Refusal>, request: &Request) -> bool {
-        let may_be_replaced = refusal == Some(Refusal::Demoted)
-            || self.primary.as_ref().is_some_and(|primary| primary.may_be_replaced(self.now));
-        refusal == Some(Refusal::Redirect) || (may_be_replaced && !self.is_raw && request.part == Part::Whole)
+    fn hides(&self, refusal: Refusal, request: &Request) -> bool {
+        let may_be_replaced = refusal == Refusal::Demoted
+            || self.primary.as_ref().is_some_and(|primary| primary.may_be_replaced(self.turn.now));
+        refusal == Refusal::Redirect
+            || (may_be_replaced && self.mode == Mode::Paired && request.part == Part::Whole)
     }
 
-    fn answer_nil(&mut self) {
-        let mut nil = Vec::new();
-        Value::NilArray.encode(if self.seen.is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 }, &mut nil);
-        self.drop_reply();
-        self.append(&nil);
+    /// None if a cursor or an id would pass as the server has it.
+    fn translate_reply(&mut self, request: &Request, outcome: Outcome, from: Member) -> Option<()> {
+        let (reply, queued) = (self.replies.collected(), self.session.seen.queued_handles());
+        let shown = match (request.class.handle, request.class.verb, outcome) {
+            (Some(handle), ..) => self.translator(from).reply(handle, &request.bytes, reply),
+            (None, Some(Verb::Exec), Outcome::Done) if !queued.is_empty() => {
+                Some(self.translator(from).transaction(queued, reply)?)
+            }
+            (None, ..) => None,
+        };
+        if let Some(shown) = shown {
+            if request.class.verb == Some(Verb::ClientId) {
+                self.identity.shown_id = self.identity.shown_id.or(reply::integer(&shown));
+            }
+            self.replies.replace_collected(&shown);
+        }
+        Some(())
     }
 
     fn note_script(&self, request: &Request) {
@@ -247,143 +236,90 @@ impl Connection {
         let successor =
             self.view.primary.as_ref().filter(|_| !self.is_current()).map(|next| next.server.clone());
         for member in self.shared.standbys.lock().iter().cloned().chain(successor) {
-            let body = body.clone();
-            spawn(async move { scripts::load(&member, &[body]).await }).detach();
+            self.shared.start(Job::LoadScript(member, body.clone()));
         }
     }
 
-    fn take_own_reply(&mut self, request: Request) {
-        let (refusal, has_failed) =
-            (reply::refusal(self.reply(), Kind::Write), self.reply().starts_with(b"-"));
-        self.drop_reply();
-        if refusal.is_some() {
-            self.hold(Some(request), Outcome::Failed, refusal, false);
-            if let Some(held) = self.held.back_mut() {
-                held.is_dropped = true;
-            }
-        } else if has_failed && request.origin == Origin::Restore {
-            self.cut(Life::Closing);
+    /// After the last such answer, writes the ids into the `XREAD` that follows, for the case that it is sent again.
+    fn take_last_entry(&mut self) {
+        let Some(open) = self.links.open_mut() else { return };
+        open.last_entries.push(blocking::last_entry(self.replies.collected()));
+        let Some(read) = self.sent.front_mut().filter(|next| next.is_of_client()) else { return };
+        if let Some(bytes) = blocking::with_last_entries(&read.bytes, &std::mem::take(&mut open.last_entries))
+        {
+            self.client.request_bytes = self.client.request_bytes + bytes.len() - read.bytes.len();
+            read.bytes = bytes.into();
+        } else if reply::refusal(self.replies.collected()).is_none() {
+            read.part = Part::Final;
         }
     }
 
     fn take_probe(&mut self) {
-        let reply = self.reply();
-        let offset = offset_in_role(reply);
-        let is_replica = offset.is_none() && reply::shows_replica(reply);
-        self.link.refuses_probes |= reply.starts_with(b"-NOPERM") || reply.starts_with(b"-ERR");
-        self.drop_reply();
-        if offset.is_none()
-            && !is_replica
-            && self.sent.front().is_some_and(|next| next.origin == Origin::Probe)
-        {
-            return;
+        let reply = self.replies.collected();
+        let offset = offset_in_role(reply).zip(self.links.open());
+        let offset = offset.map(|(bytes, open)| ProbedOffset { bytes, proven_by: open.proven_by });
+        if reply.starts_with(b"-NOPERM") || reply.starts_with(b"-ERR") {
+            self.identity.rights.withdraw(Right::Role);
         }
-        self.link.offset = if is_replica { Some(u64::MAX) } else { offset.max(self.link.offset) };
-        let first = self.held.iter().rposition(|held| held.offset.is_some()).map_or(0, |last| last + 1);
-        let mut was_replica = false;
-        for held in self.held.range_mut(first..) {
-            held.offset = offset;
-            held.offset_before = if was_replica { Some(u64::MAX) } else { held.offset_before };
-            let Some(request) = held.request.as_mut().filter(|request| request.is_probed) else { continue };
-            request.is_probed = false;
-            if is_replica && held.is_redone_at_replica && request.part == Part::Whole && !self.is_raw {
-                (held.refusal, self.is_refused) = (Some(Refusal::Demoted), true);
-                was_replica |= request.class.kind == Kind::Script;
+        if offset.is_none() && reply::shows_replica(reply) && !Defect::TrustsScriptAtReplica.is_on() {
+            for held in self.replies.held.iter_mut().filter(|held| held.hold == Hold::Probed) {
+                if held.is_repeatable() {
+                    held.hold = Hold::Refused(Refusal::Redirect);
+                    self.replies.refusals += 1;
+                } else if held.needs_proof() {
+                    held.hold = Hold::Unknown;
+                }
             }
         }
-        if offset.is_none() {
-            self.ask_barrier();
+        self.cover_probed(offset);
+    }
+
+    /// Gives the offset to the replies that wait for a probe. Without one, a barrier covers them.
+    pub(super) fn cover_probed(&mut self, offset: Option<ProbedOffset>) {
+        let mut cover = offset.map(|offset| Cover { offset: Some(offset), generation: None });
+        for at in (0..self.replies.held.len()).rev() {
+            match self.replies.held[at].hold {
+                Hold::Probed => {
+                    self.replies.held[at].hold =
+                        Hold::Until(*cover.get_or_insert_with(|| self.cover_by_barrier()))
+                }
+                Hold::Until(Cover { offset: Some(_), .. }) => break,
+                Hold::Until(Cover { generation: Some(generation), .. }) => {
+                    self.replies.held[at].hold = Hold::Until(Cover { offset, generation: Some(generation) });
+                }
+                Hold::None | Hold::Refused(_) | Hold::Until(_) | Hold::Unknown => {}
+            }
         }
     }
 
-    /// Appends the collected bytes to the held replies.
-    fn hold(
-        &mut self,
-        request: Option<Request>,
-        outcome: Outcome,
-        refusal: Option<Refusal>,
-        shows_data: bool,
-    ) {
-        let is_probed = request.as_ref().is_some_and(|request| request.is_probed);
-        let needs_barrier = shows_data && !is_probed && self.needs_offsets();
-        self.is_refused |= refusal.is_some();
-        self.held.push_back(Held {
-            read_at: self.now,
-            request,
-            bytes: std::mem::take(&mut self.frame.bytes),
-            outcome,
-            refusal,
-            is_dropped: refusal == Some(Refusal::Redirect),
-            is_redone_at_replica: false,
-            shows_data,
-            offset: None,
-            offset_before: self.link.offset,
-            generation: self
-                .primary
-                .as_ref()
-                .filter(|_| needs_barrier)
-                .map(|primary| primary.durability.enlist()),
-        });
-    }
-
-    /// Has a barrier cover the held replies whose probe may not come.
-    pub(super) fn ask_barrier(&mut self) {
-        let Some(primary) = &self.primary else { return };
-        let mut generation = None;
-        for held in self.held.iter_mut().rev().take_while(|held| held.offset.is_none()) {
-            if let Some(request) = &mut held.request {
-                request.is_probed = false;
-            }
-            if held.shows_data && held.generation.is_none() {
-                held.generation = Some(*generation.get_or_insert_with(|| primary.durability.enlist()));
-            }
-        }
+    fn cover_by_barrier(&self) -> Cover {
+        // Without its link, only a barrier can show that a script has not run at a replica.
+        let primary = self.primary.as_ref().filter(|_| self.needs_offsets() || self.links.open().is_none());
+        Cover { offset: None, generation: primary.map(|primary| primary.durability.enlist()) }
     }
 
     /// Holds bytes that the gate cannot pair.
     fn take_raw(&mut self, read: &[u8]) {
-        // A monitor may touch no key, and would see each barrier that its own lines cause.
-        self.frame.is_monitor |= std::mem::take(&mut self.frame.may_monitor) && read.starts_with(b"+OK");
-        let (mut at, mut end, is_switching) = (0, None, self.view.closed_since.is_some());
-        let ends = |line: &[u8]| {
-            reply::refusal(line, Kind::Write).is_some_and(|no| is_switching || no == Refusal::Redirect)
-        };
-        while let Ok(Some(length)) =
-            self.frame.scanner.scan(&read[at..], |line| end = end.or(ends(line).then_some(at)))
+        if self.mode == Mode::MonitorRequested {
+            self.mode = if read.starts_with(b"+") { Mode::Monitor } else { Mode::Raw };
+        }
+        // Where no barrier holds back the replies of a replica, its redirect would lead the client away from the gate.
+        let (mut rest, mut redirects) = (if self.needs_offsets() { &[] } else { read }, false);
+        while let Ok(Some(length)) = self
+            .replies
+            .frame
+            .scanner
+            .scan(rest, |line| redirects |= reply::refusal(line) == Some(Refusal::Redirect))
         {
-            at += length;
+            rest = &rest[length..];
         }
-        self.append(&read[..end.unwrap_or(read.len())]);
-        self.hold(None, Outcome::Done, None, !self.frame.is_monitor);
-        if end.is_some() {
-            self.cut(Life::Closing);
-        }
-    }
-
-    /// Called when the replies have no room. Returns whether they have some again.
-    fn make_room(&mut self) -> bool {
-        let Some(first) = self.held.iter().position(|held| held.refusal.is_some()) else {
-            self.ask_barrier();
-            return false;
+        let hold = match self.mode {
+            _ if redirects => Hold::Unknown,
+            // A monitor may touch no key, and would see each barrier that its own lines cause.
+            Mode::Monitor => Hold::None,
+            Mode::Paired | Mode::Raw | Mode::MonitorRequested => Hold::Until(self.cover_by_barrier()),
         };
-        // The replies behind a refusal pass only in the rare case that one of their requests had an effect.
-        let start = self.released_bytes + self.held.range(..first).map(|held| held.bytes).sum::<usize>();
-        let rest = self.replies[start..].to_vec();
-        self.replies.drop_last(rest.len());
-        let mut at = 0;
-        for held in self.held.range_mut(first..) {
-            let bytes = &rest[at..at + held.bytes];
-            at += held.bytes;
-            if held.request.is_some() {
-                (held.bytes, held.is_dropped) = (0, true);
-            } else {
-                self.replies.append(bytes);
-            }
-        }
-        self.replies.append(&rest[at..]);
-        if self.frame.course == Course::Streamed && self.held.back().is_some_and(|held| held.is_dropped) {
-            self.frame.course = Course::Skipped;
-        }
-        self.has_reply_room()
+        self.replies.append(read);
+        self.replies.hold(None, Outcome::Done, hold, self.turn.now);
     }
 }

@@ -1,283 +1,335 @@
-//! Takes requests back after a refusal, a lost connection or a switch. Closes the connection where that is not safe.
+//! Takes requests back after a refusal, a lost link or a switch. Closes the connection where that is not safe.
 //!
-//! A request is sent again only if it certainly had no effect: it writes nothing, the server refused it, or it ran behind
-//! the end of the stream that the next primary has. The one exception is a command that was blocked (ADR 0066).
+//! A request was not sent, was answered, or has an unknown outcome. The gate sends again only a read, or a command that
+//! the server itself refused while no later one has run. An unknown outcome closes the connection. The one exception is a
+//! command that was blocked (ADR 0066).
 
-use super::held::{Held, is_void};
-use super::links::PrimaryLink;
-use super::receive::{Course, Frame};
-use super::{Connection, LOOK_EVERY, Life, Member};
+use super::held::{Held, Hold};
+use super::links::{SideLink, Upstream};
+use super::{Connection, LOOK_EVERY, Life, Member, Mode};
 use crate::commands::Verb;
+use crate::defect::Defect;
 use crate::durability::{Handover, Wait};
-use crate::request::{Origin, Part, Request};
-use primacy_core::Moment;
+use crate::primary::Primary;
+use crate::reply::{Outcome, Refusal};
+use crate::request::{Part, Request};
 use primacy_gate::add;
-use primacy_resp::command;
-use std::task::Context;
 use std::time::Duration;
 
-/// How long a replaced primary may take for its last replies. Its fence delays scripts for two seconds at most.
+/// How long a replaced primary may take for its last replies. It unblocks its clients when it becomes a replica.
 const LAST_REPLIES_WITHIN: Duration = Duration::from_secs(3);
 /// The shortest and the longest pause before a refused request is sent again.
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
-/// A command without a reply for this long, and for two round trips, is blocked.
-const BLOCKED_AFTER: Duration = Duration::from_millis(20);
+/// A server has read a command after this time, and two round trips.
+const ARRIVES_WITHIN: Duration = Duration::from_millis(20);
+/// A switchover does not wait for the rest of a long request whose client is silent for so long.
+const UPLOAD_PAUSE_MAX: Duration = Duration::from_millis(250);
+
+/// What the gate takes a blocking command without a reply for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Blocked {
+    /// The server can still tell.
+    Unknown,
+    /// The primary is lost.
+    NotRun,
+}
 
 impl Connection {
-    pub(super) fn recover(&mut self, cx: &Context<'_>) {
+    pub(super) fn recover(&mut self) {
         if self.life == Life::Flushing {
             return;
         }
-        if self.sent_to == Member::Standby && !(self.sent.is_empty() && self.held.is_empty()) {
+        if self.is_at_standby() {
             return self.recover_at_standby();
         }
         let Some(primary) = &self.primary else {
-            self.primary.clone_from(&self.view.primary);
-            self.has_progressed |= self.primary.is_some();
-            return;
+            return self.primary.clone_from(&self.view.primary);
         };
         if let Some(handover) = primary.durability.handover() {
             // The view follows the handover in a moment, and wakes the connection.
             if !self.is_current() {
-                self.leave(handover);
+                self.leave(&primary.clone(), handover);
             }
-        } else if let Some(generation) = self.link.ended_before.filter(|_| self.life == Life::Open) {
-            if !primary.durability.has_passed(Wait::Answered(generation)) {
-                primary.durability.wake_at(Wait::Answered(generation), self.id, cx.waker());
-                if self.held.is_empty() && !self.sent.is_empty() {
-                    self.take_back(true);
-                }
-            } else if self.sent_to == Member::Standby {
-                // A client that only reads looks idle to the primary, which may have a `timeout`.
-                (self.link, self.retry_at) = (PrimaryLink::default(), self.now.after(RETRY_PAUSES.1));
-            } else {
+        } else if let Upstream::Ended { generation } = self.links.primary {
+            if primary.durability.has_passed(Wait::Answered(generation)) {
                 // The server is well, and has closed this connection: by `CLIENT KILL`, `timeout` or a limit.
-                self.pass_refusals();
-                self.life = self.life.max(Life::Closing);
+                return self.close(Life::Closing);
             }
-        } else if self.held.front().is_some_and(|held| held.refusal.is_some()) && self.life == Life::Open {
-            self.retry();
+            primary.durability.wake_at(Wait::Answered(generation), self.identity.id, &self.turn.waker);
+            // The standby may answer the reads meanwhile.
+            if self.replies.held.is_empty() && !self.sent.is_empty() {
+                self.take_back(|_| true);
+                self.leave_link();
+            }
+        } else if let Some(Hold::Refused(refusal)) = self.replies.held.front().map(|held| held.hold) {
+            self.retry(refusal);
         }
+    }
+
+    /// Whether the client may have the reply to each request that was sent.
+    pub(super) fn is_answered(&self) -> bool {
+        self.sent.is_empty() && self.replies.held.is_empty() && !self.replies.is_inside_reply()
+    }
+
+    pub(super) fn is_at_standby(&self) -> bool {
+        self.sent_to == Member::Standby
+            && (!self.sent.is_empty() || self.replies.refusals > 0 || self.replies.is_inside_reply())
+    }
+
+    /// Whether a fence now could leave the outcome of a request unknown, and waiting would prevent that.
+    pub(super) fn has_request_under_way(&mut self) -> bool {
+        if Defect::StopsEarly.is_on() || self.life != Life::Open || !self.is_current() {
+            return false;
+        }
+        let (Some(primary), Some(open)) = (&self.primary, self.links.open()) else { return false };
+        if self.mode != Mode::Paired {
+            return !self
+                .turn
+                .has_come(open.link.written_at.after(ARRIVES_WITHIN + 2 * open.link.round_trip));
+        }
+        if !self.has_reply_room() && !self.released().is_empty() {
+            return false;
+        }
+        let is_unproven = |held: &Held| match held.hold {
+            Hold::Until(cover) if !primary.durability.has_passed(cover.proof()) => {
+                primary.durability.wake_at(cover.proof(), self.identity.id, &self.turn.waker);
+                true
+            }
+            Hold::Until(_) => held.request.as_ref().is_some_and(|request| !request.is_leased),
+            Hold::Probed => true,
+            Hold::None | Hold::Refused(_) | Hold::Unknown => false,
+        };
+        let must_end = |request: &Request| {
+            (request.has_effect() && !request.class.blocks) || request.class.verb == Some(Verb::ScriptLoad)
+        };
+        self.sent.iter().any(must_end)
+            || self.replies.held.iter().filter(|held| held.needs_proof()).any(is_unproven)
+            || (self.links.is_inside_request()
+                && self
+                    .client
+                    .silent_since
+                    .is_none_or(|since| !self.turn.has_come(since.after(UPLOAD_PAUSE_MAX))))
     }
 
     fn recover_at_standby(&mut self) {
         let is_answering = self.view.standby.as_ref().is_some_and(|standby| standby.is_answering());
-        if !is_answering && self.frame.course == Course::Collected {
-            self.note_end(Member::Standby);
-        } else if self.is_refused && self.sent.is_empty() && self.frame.course == Course::Collected {
+        let is_refused = self.replies.refusals > 0;
+        if (!is_answering && !self.replies.is_inside_reply()) || (is_refused && !self.has_reply_room()) {
+            self.lose_standby();
+        } else if is_refused && self.sent.is_empty() && !self.replies.is_inside_reply() {
             self.ask_primary_instead();
         } else {
-            self.has_come(self.now.after(LOOK_EVERY));
+            self.turn.has_come(self.turn.now.after(LOOK_EVERY));
+        }
+    }
+
+    pub(super) fn lose_standby(&mut self) {
+        self.links.standby = SideLink::Failed { at: self.turn.now };
+        if !self.is_at_standby() {
+            return;
+        }
+        self.release();
+        if self.replies.abandon_frame() || self.replies.refusals > 0 {
+            self.ask_primary_instead();
+        } else {
+            self.cut(Life::Flushing);
         }
     }
 
     fn ask_primary_instead(&mut self) {
-        let count = self.held.len() + self.sent.len();
-        self.take_back(false);
-        self.waiting.iter_mut().take(count).for_each(|request| request.needs_primary = true);
+        let count = self.replies.held.len() + self.sent.len();
+        self.take_back(|_| true);
+        self.client.waiting.iter_mut().take(count).for_each(|request| request.needs_primary = true);
     }
 
-    /// Notes that the connection to a member has ended.
-    pub(super) fn note_end(&mut self, member: Member) {
-        self.has_progressed = true;
-        let is_in_use = member == self.sent_to || (member == Member::Primary && self.sent.is_empty());
-        if is_in_use && !self.abandon_frame() {
-            return self.cut(Life::Closing);
-        }
-        if member == Member::Standby {
-            self.standby_link.fail(self.now);
-            self.release_standby_replies();
-            return self.ask_primary_instead();
-        }
-        self.link.link = None;
-        self.ask_barrier();
-        self.link.ended_before = self.primary.as_ref().map(|primary| primary.durability.enlist());
-        if self.has_client_ended || self.seen.has_quit {
-            self.life = Life::Closing;
-        } else if !self.can_move() || (is_in_use && !self.can_repeat_sent(None, true)) {
+    /// Notes that the open link to the primary has ended.
+    pub(super) fn lose_primary(&mut self) {
+        let is_whole = self.is_at_standby() || self.replies.abandon_frame();
+        if self.client.has_left() || self.session.seen.has_quit {
+            self.close(Life::Closing);
+        } else if !(is_whole && self.can_move() && self.can_repeat_sent(Blocked::NotRun)) {
             self.cut(Life::Closing);
+        } else if let Some(primary) = &self.primary {
+            self.links.primary = Upstream::Ended { generation: primary.durability.enlist() };
+            self.cover_probed(None);
         }
-    }
-
-    fn release_standby_replies(&mut self) {
-        while self.held.front().is_some_and(|held| held.refusal.is_none()) {
-            self.pass_first(0);
-        }
-    }
-
-    /// Drops the reply that is being read. Returns false if the client may have its beginning.
-    fn abandon_frame(&mut self) -> bool {
-        self.drop_reply();
-        std::mem::take(&mut self.frame).course != Course::Streamed
     }
 
     fn can_move(&self) -> bool {
-        !self.is_raw && !self.link.is_inside_request && self.told.can_move()
+        self.mode == Mode::Paired && !self.links.is_inside_request() && self.session.told.can_move()
+    }
+
+    /// Whether the gate may drop all held replies, and send their requests again.
+    fn can_repeat_held(&self) -> bool {
+        let held = &self.replies.held;
+        let requests = || held.iter().filter_map(|held| held.request.as_ref());
+        let changes_pushes = |request: &Request| {
+            matches!(
+                request.class.verb,
+                Some(Verb::Subscribe(_) | Verb::Unsubscribe(_) | Verb::Hello | Verb::Reset)
+            )
+        };
+        let is_abandoned = self.client.has_left()
+            && !Defect::RunsAbandonedWrites.is_on()
+            && requests().chain(&self.sent).any(Request::has_effect);
+        // A push would overtake the reply that announces it.
+        let is_reordered = requests().count() < held.len() && requests().any(changes_pushes);
+        held.iter().all(Held::is_repeatable) && !is_abandoned && !is_reordered
+    }
+
+    /// Whether no request without a reply can have had an effect.
+    fn can_repeat_sent(&self, blocked: Blocked) -> bool {
+        let mut is_queued = self.session.seen.is_in_transaction();
+        let arrived_before = self.turn.now.before(ARRIVES_WITHIN + 2 * self.links.round_trip());
+        self.sent.iter().filter(|request| request.is_of_client()).enumerate().all(|(at, request)| {
+            is_queued &= !matches!(request.class.verb, Some(Verb::Exec | Verb::Discard | Verb::Reset));
+            let was_blocked = blocked == Blocked::NotRun
+                && at == 0
+                && request.class.blocks
+                && request.sent_last_at <= arrived_before;
+            request.is_repeatable() || (request.part == Part::Whole && (is_queued || was_blocked))
+        })
     }
 
     /// The first held reply is a refusal of a primary that is not known to be replaced.
-    fn retry(&mut self) {
-        let is_stuck =
-            self.sent.iter().any(|request| request.class.blocks) && self.can_repeat_sent(None, false);
-        if (!self.sent.is_empty() || self.frame.course != Course::Collected) && !is_stuck {
+    fn retry(&mut self, refusal: Refusal) {
+        let is_stuck = !self.has_reply_room() || self.sent.iter().any(|request| request.class.blocks);
+        let is_read = self.sent.is_empty() && !self.replies.is_inside_reply();
+        let is_switching = refusal != Refusal::Fenced || self.view.closed_since.is_some();
+        let is_repeatable =
+            || self.can_repeat_held() && self.mode == Mode::Paired && !self.links.is_inside_request();
+        if !(is_read || is_stuck) {
             return;
         }
-        let changes_session = self.told.outlook().transaction.is_some()
-            || self.told.outlook().is_caching
-            || self
-                .held
-                .iter()
-                .filter_map(|held| held.request.as_ref())
-                .any(|request| request.class.is_followed());
-        let needs_link = is_stuck || changes_session || self.link.is_demoted();
-        let is_repeatable = self.held.iter().all(|held| held.is_repeatable(None))
-            && !self.link.is_inside_request
-            && !self.is_raw
-            && (!needs_link || self.told.can_move());
-        // A subscriber stays until the handover, so that it misses no message.
-        let awaits_handover = self.link.is_demoted() || self.view.closed_since.is_some();
-        if awaits_handover && (!is_repeatable || self.seen.is_subscribed()) {
-            return;
-        }
-        if !is_repeatable {
-            return self.pass_refusals();
-        }
-        if needs_link && !self.abandon_frame() {
-            return self.cut(Life::Closing);
-        }
-        let waited = self.stalled_since.map_or(Duration::ZERO, |since| self.now.since(since));
-        self.retry_at = self.now.after(waited.clamp(RETRY_PAUSES.0, RETRY_PAUSES.1));
-        self.take_back(needs_link);
-        if needs_link {
-            self.link = PrimaryLink::default();
+        let told = self.session.told.outlook();
+        let changes_session =
+            |held: &Held| held.request.as_ref().is_some_and(|request| request.class.is_followed());
+        let needs_link = !is_read
+            || told.transaction.is_some()
+            || told.is_caching
+            || self.replies.held.iter().any(changes_session);
+        // A subscriber would miss messages between two links.
+        let can_change_link = self.can_move()
+            && !told.is_subscribed
+            && !self.replies.is_inside_reply()
+            && self.can_repeat_sent(Blocked::Unknown);
+        if is_repeatable() && (!needs_link || can_change_link) {
+            let waited = self.client.stalled_since.map_or(Duration::ZERO, |since| self.turn.now.since(since));
+            let retry_at = self.turn.now.after(waited.clamp(RETRY_PAUSES.0, RETRY_PAUSES.1));
+            self.take_back(|_| true);
+            if needs_link {
+                self.leave_link();
+                self.links.primary = Upstream::Unreachable { retry_at };
+            } else if let Some(open) = self.links.open_mut() {
+                (open.resumes_at, open.link.settings) = (retry_at, self.session.seen.settings.clone());
+            }
+        } else if !(is_switching && is_repeatable()) && (is_read || !self.awaits_blocking_reply()) {
+            self.replies.show_refusals();
+            self.turn.repeat();
         }
     }
 
-    /// Lets the client see the refusals, because a request behind them had an effect.
-    fn pass_refusals(&mut self) {
-        if self.held.iter().any(|held| held.is_dropped) {
-            return self.cut(Life::Closing);
-        }
-        self.held.iter_mut().for_each(|held| held.refusal = None);
-        (self.is_refused, self.has_progressed) = (false, true);
+    /// Whether the server may be about to refuse the last request too.
+    fn awaits_blocking_reply(&mut self) -> bool {
+        let sent_at = self.sent.back().map(|last| last.sent_last_at).unwrap_or_default();
+        !self.turn.has_come(sent_at.after(ARRIVES_WITHIN + 2 * self.links.round_trip()))
     }
 
     /// Moves to the successor of the primary.
-    fn leave(&mut self, handover: Handover) {
-        if handover.is_complete && self.life == Life::Open && self.awaits_last_replies(handover) {
-            return;
+    fn leave(&mut self, old: &Primary, handover: Handover) {
+        if self.subscriber.is_moving() && (handover.is_complete || !self.move_subscriber(handover)) {
+            return self.cut(Life::Flushing);
         }
-        let holds = self.primary.as_ref().is_some_and(|primary| primary.durability.holds_replies());
-        for _ in 0..self.count_saved(handover, handover.is_complete || !holds) {
+        for _ in 0..self.count_saved(old, handover) {
             self.pass_first(u64::MAX);
         }
-        let is_whole = self.frame.course != Course::Streamed
-            || self.held.back().is_some_and(|held| held.request.is_some());
+        if handover.is_complete && self.awaits_last_replies() {
+            return;
+        }
+        let blocked = if handover.is_complete && self.links.open().is_some() {
+            Blocked::Unknown
+        } else {
+            Blocked::NotRun
+        };
+        let is_whole = self.replies.abandon_frame()
+            || self.replies.held.back().is_some_and(|held| held.request.is_some());
         let can_move = self.life == Life::Open
             && is_whole
             && self.can_move()
-            && self.held.iter().all(|held| held.is_repeatable(Some(handover)))
-            && self.can_repeat_sent(Some(handover), !handover.is_complete || self.link.link.is_none());
-        if !can_move {
+            && self.can_repeat_held()
+            && self.can_repeat_sent(blocked);
+        if !(can_move && self.move_subscriber(handover)) {
             return self.cut(Life::Flushing);
         }
-        if !handover.is_complete && holds {
-            // A message may tell of a write that the next primary lacks.
-            self.held.iter_mut().for_each(|held| held.is_dropped = true);
+        // A message may tell of a write that the next primary lacks.
+        self.take_back(|push| push.is_saved(&old.durability, handover));
+        self.leave_link();
+        while !self.replies.held.is_empty() {
+            self.pass_first(0);
         }
-        self.drop_reply();
-        self.frame = Frame::default();
-        self.take_back(true);
-        self.waiting.iter_mut().for_each(|request| request.mark = None);
-        (self.link, self.mark, self.retry_at) = (PrimaryLink::default(), 0, Moment::default());
+        self.client.waiting.iter_mut().for_each(|request| request.mark = None);
+        (self.links.primary, self.replies.mark) = (Upstream::Absent, 0);
         self.primary.clone_from(&self.view.primary);
         add(&self.shared.moved, 1);
     }
 
     /// How many held replies pass at a handover: those up to the last write that the next primary has. A read behind that
     /// may have run after the next primary took its first write, so it is sent again.
-    fn count_saved(&self, handover: Handover, has_all: bool) -> usize {
-        let Some(durability) = self.primary.as_ref().map(|primary| &primary.durability) else { return 0 };
-        let is_proven = self.link.proven_by.is_some_and(|proof| durability.has_passed(Wait::Answered(proof)));
-        let is_saved = |held: &&Held| {
-            let by_offset = is_proven && held.offset.is_some() && held.offset <= handover.end_bytes;
-            let by_barrier = held.generation.is_some_and(|generation| generation <= handover.generation);
-            !held.is_dropped && (has_all || !held.shows_data || by_offset || by_barrier)
+    fn count_saved(&self, old: &Primary, handover: Handover) -> usize {
+        let (held, durability) = (&self.replies.held, &old.durability);
+        let is_saved = |held: &&Held| match held.hold {
+            // These bytes may be the reply to anything.
+            Hold::Until(cover) if self.mode != Mode::Paired && held.request.is_none() => {
+                durability.releases_offsets() && cover.is_within(durability, handover)
+            }
+            Hold::Refused(_) if held.bytes == 0 => false,
+            Hold::None | Hold::Refused(_) | Hold::Probed | Hold::Until(_) | Hold::Unknown => {
+                held.is_saved(durability, handover)
+            }
         };
-        let passes_raw = self.is_raw && durability.releases_offsets();
-        let mut saved = self.held.range(..self.held.iter().take_while(is_saved).count());
-        saved.rposition(|held| passes_raw || !held.is_repeatable(Some(handover))).map_or(0, |last| last + 1)
+        let saved = held.iter().take_while(is_saved).count();
+        let written = held.range(..saved).rposition(|held| !held.is_repeatable()).map_or(0, |last| last + 1);
+        written
+            + held
+                .range(written..saved)
+                .take_while(|held| held.request.is_none() || held.hold == Hold::None)
+                .count()
     }
 
     /// Whether the old primary may still tell what became of a write, or send a message.
-    fn awaits_last_replies(&mut self, handover: Handover) -> bool {
-        if !self.link.is_open() {
-            return false;
-        }
-        let is_subscriber = self.seen.is_subscribed() && !self.is_raw && !self.link.is_inside_request;
-        if self.link.left_at.is_none() && is_subscriber {
-            self.send_own(Request::own(command(&["PING"]), Origin::Silent));
-        }
-        let until = self.link.left_at.get_or_insert(self.now).after(LAST_REPLIES_WITHIN);
-        let is_probing =
-            self.held.iter().filter_map(|held| held.request.as_ref()).any(|request| request.is_probed);
-        let is_expected = self.is_raw
-            || self.frame.course == Course::Streamed
-            || (!self.sent.is_empty() && (is_subscriber || is_probing))
-            || !self.can_repeat_sent(Some(handover), false);
-        is_expected && !self.has_come(until)
+    fn awaits_last_replies(&mut self) -> bool {
+        let Some(open) = self.links.open_mut().filter(|_| self.mode == Mode::Paired) else { return false };
+        let until = open.left_at.get_or_insert(self.turn.now).after(LAST_REPLIES_WITHIN);
+        let is_expected = self.awaits_last_message()
+            || (self.replies.is_inside_reply()
+                && self.replies.held.back().is_none_or(|held| held.request.is_none()))
+            || self.replies.held.iter().any(|held| held.hold == Hold::Probed && held.needs_proof())
+            || !self.can_repeat_sent(Blocked::Unknown);
+        is_expected && !self.turn.has_come(until)
     }
 
-    /// Whether no request without a reply can have had an effect. `counts_blocked`: one that was blocked has had none.
-    fn can_repeat_sent(&self, handover: Option<Handover>, counts_blocked: bool) -> bool {
-        if self.sent.iter().any(|request| request.part != Part::Whole) {
-            return false;
+    /// Puts all held and sent requests back. Pushes stay if `keeps` says so.
+    fn take_back(&mut self, keeps: impl Fn(&Held) -> bool) {
+        let requests = self.replies.take_back(keeps).into_iter().chain(self.sent.drain(..));
+        for request in requests.rev().filter(Request::is_of_client) {
+            self.client.waiting.push_front(request);
         }
-        let mut is_queued = self.seen.is_in_transaction();
-        let blocked_since = self.now.before(BLOCKED_AFTER + 2 * self.link.round_trip);
-        let mut requests = self.sent.iter().filter(|request| request.is_of_client()).enumerate();
-        is_void(self.link.offset, handover)
-            || requests.all(|(at, request)| {
-                is_queued &= !matches!(request.class.verb, Some(Verb::Exec | Verb::Discard | Verb::Reset));
-                let was_blocked = at == 0 && request.class.blocks && request.sent_last_at <= blocked_since;
-                request.class.kind.is_repeatable() || is_queued || (counts_blocked && was_blocked)
-            })
+        self.client.judge_anew();
+        self.session.seen = self.session.told.clone();
+        self.session.outlook = self.session.seen.outlook();
+        self.note_settings();
+        self.turn.repeat();
     }
 
-    /// Puts all held and sent requests back. Pushes stay, unless they are dropped. `leaves_link`: the session will be
-    /// restored on another connection to the primary.
-    fn take_back(&mut self, leaves_link: bool) {
-        let unreleased = self.replies[self.released_bytes..].to_vec();
-        self.replies.drop_last(unreleased.len());
-        let (mut at, mut requests) = (0, Vec::new());
-        for mut held in std::mem::take(&mut self.held) {
-            let bytes = &unreleased[at..at + held.bytes];
-            at += held.bytes;
-            if let Some(request) = held.request.take() {
-                requests.push(request);
-            } else if !held.is_dropped {
-                self.replies.append(bytes);
-                self.held.push_back(held);
-            }
-        }
-        // The beginning of a push.
-        self.replies.append(&unreleased[at..]);
-        requests.extend(self.sent.drain(..));
-        for request in requests.into_iter().rev().filter(Request::is_of_client) {
-            self.waiting.push_front(request);
-        }
-        if leaves_link {
-            while !self.held.is_empty() && !self.is_current() {
-                self.pass_first(0);
-            }
-            let invalidation = self.told.leave();
+    /// Notes that the session will be restored on another link to a primary.
+    fn leave_link(&mut self) {
+        self.replies.abandon_frame();
+        self.session.seen.leave();
+        let invalidation = self.session.told.leave();
+        if !invalidation.is_empty() {
             self.replies.append(invalidation);
-            self.held.extend((!invalidation.is_empty()).then(|| Held::push(invalidation.len())));
+            self.replies.hold(None, Outcome::Done, Hold::None, self.turn.now);
         }
-        if self.seen.version != self.told.version {
-            self.standby_link.link = None;
-        }
-        self.seen = self.told.clone();
-        (self.is_refused, self.has_progressed) = (false, true);
+        self.session.outlook = self.session.seen.outlook();
     }
 }

@@ -1,98 +1,78 @@
 //! Lets held replies pass, in their order.
 
-use super::{Connection, Held, Life};
-use crate::durability::Wait;
-use crate::primary::Primary;
+use super::held::{Cover, Hold};
+use super::{Connection, Life};
+use crate::durability::{Durability, Wait};
 use std::sync::atomic::Ordering;
-use std::task::Context;
-
-/// Whether a held reply may pass.
-enum Verdict {
-    /// It may. The offset covers what it shows.
-    Passes(u64),
-    Waits(Wait),
-    /// Its probe has not come, or the gate may send its request again.
-    Undecided,
-}
 
 impl Connection {
-    pub(super) fn release(&mut self, cx: &Context<'_>) {
-        if self.life == Life::Flushing {
-            return;
-        }
-        // The replies of a pipeline share their offset.
+    pub(super) fn release(&mut self) {
+        // The replies of a pipeline share their cover.
         let mut passed = None;
-        while let Some(held) = self.held.front() {
-            let cover = (held.offset, held.generation);
-            let verdict = match (passed, &self.primary) {
-                _ if held.refusal.is_some() || held.is_dropped => Verdict::Undecided,
-                _ if !held.shows_data => Verdict::Passes(0),
-                _ if held.request.as_ref().is_some_and(|request| request.is_probed) => Verdict::Undecided,
-                (Some((known, mark)), _) if known == cover => Verdict::Passes(mark),
-                (_, Some(primary)) if self.needs_offsets() => self.judge(held, primary),
-                (_, _) => Verdict::Passes(0),
+        while let Some(held) =
+            self.replies.held.front().filter(|_| self.life != Life::Flushing && !self.subscriber.is_moving())
+        {
+            let (cover, durability) = match (held.hold, &self.primary) {
+                (Hold::Refused(_) | Hold::Probed, _) => return,
+                (Hold::Unknown, _) => return self.cut(Life::Flushing),
+                (Hold::Until(cover), Some(primary)) if passed != Some(cover) => (cover, &primary.durability),
+                (Hold::None | Hold::Until(_), _) => {
+                    self.pass_first(0);
+                    continue;
+                }
             };
-            match (verdict, &self.primary) {
-                (Verdict::Passes(mark), _) => {
-                    if held.shows_data && passed.is_none() {
-                        self.shared.counters.note_hold(self.now.since(held.read_at));
+            match judge(cover, durability) {
+                Ok(mark) => {
+                    if passed.replace(cover).is_none() {
+                        self.shared.counters.note_hold(self.turn.now.since(held.read_at));
                     }
-                    passed = if held.shows_data { Some((cover, mark)) } else { passed };
                     self.pass_first(mark);
                 }
-                (Verdict::Waits(Wait::Covered(_)), Some(primary))
-                    if !primary.durability.releases_offsets() =>
-                {
-                    let generation = primary.durability.enlist();
-                    for held in self.held.iter_mut().filter(|held| held.shows_data) {
-                        held.generation.get_or_insert(generation);
+                Err(Wait::Covered(_)) if !durability.releases_offsets() => {
+                    let generation = durability.enlist();
+                    for held in &mut self.replies.held {
+                        if let Hold::Until(cover) = &mut held.hold {
+                            cover.generation.get_or_insert(generation);
+                        }
                     }
                 }
-                (Verdict::Waits(wait), Some(primary)) => {
-                    return primary.durability.wake_at(wait, self.id, cx.waker());
-                }
-                (Verdict::Waits(_) | Verdict::Undecided, _) => return,
+                Err(wait) => return durability.wake_at(wait, self.identity.id, &self.turn.waker),
             }
-        }
-    }
-
-    fn judge(&self, held: &Held, primary: &Primary) -> Verdict {
-        let durability = &primary.durability;
-        let proof = Wait::Answered(self.link.proven_by.unwrap_or(u64::MAX));
-        match (held.offset, held.generation.map(Wait::Released)) {
-            (Some(offset), _)
-                if durability.has_passed(proof) && durability.has_passed(Wait::Covered(offset)) =>
-            {
-                Verdict::Passes(offset)
-            }
-            (_, Some(released)) if durability.has_passed(released) => {
-                Verdict::Passes(durability.answered_bytes())
-            }
-            (_, Some(released)) => Verdict::Waits(released),
-            (Some(offset), None) if durability.has_passed(proof) => Verdict::Waits(Wait::Covered(offset)),
-            (Some(_), None) => Verdict::Waits(proof),
-            // The group began to hold replies after this one was read.
-            (None, None) => Verdict::Passes(0),
         }
     }
 
     /// Lets the first held reply pass. A standby must have applied `mark` before it answers a later read.
     pub(super) fn pass_first(&mut self, mark: u64) {
-        let Some(held) = self.held.pop_front() else { return };
-        debug_assert!(!held.is_dropped, "a reply passes without its bytes");
-        if mark > self.mark && self.shared.options.local_reads.is_some() {
-            self.mark = mark;
+        let Some(held) = self.replies.release_first() else { return };
+        debug_assert!(held.hold != Hold::Unknown, "a reply with an unknown outcome passes");
+        if mark > self.replies.mark && self.shared.options.local_reads.is_some() {
+            self.replies.mark = mark;
             self.primary.as_ref().inspect(|primary| _ = primary.mark.fetch_max(mark, Ordering::SeqCst));
         }
         if let Some(request) = &held.request {
-            self.has_progressed |= !self.has_request_room();
-            self.told.apply(request, held.outcome);
-            self.request_bytes -= request.weight_bytes();
+            if !self.has_request_room() {
+                self.turn.repeat();
+            }
+            self.session.told.apply(request, held.outcome);
+            self.client.request_bytes -= request.weight_bytes();
         }
-        self.released_bytes += held.bytes;
-        self.stalled_since = None;
-        if self.told.has_quit {
-            self.life = Life::Flushing;
+        self.client.stalled_since = None;
+        if self.session.told.has_quit {
+            self.close(Life::Flushing);
         }
+    }
+}
+
+/// An offset that covers a reply which may pass, or what the reply waits for.
+fn judge(cover: Cover, durability: &Durability) -> Result<u64, Wait> {
+    let passed = |wait| if durability.has_passed(wait) { Ok(()) } else { Err(wait) };
+    let by_offset = cover.offset.map(|offset| {
+        passed(cover.proof())?;
+        passed(Wait::Covered(offset.bytes)).map(|()| offset.bytes)
+    });
+    match (by_offset, cover.generation) {
+        (Some(Ok(mark)), _) => Ok(mark),
+        (_, Some(generation)) => passed(Wait::Released(generation)).map(|()| durability.answered_bytes()),
+        (by_offset, None) => by_offset.unwrap_or(Ok(0)),
     }
 }

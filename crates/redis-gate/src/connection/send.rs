@@ -1,20 +1,20 @@
 //! Chooses the member for each waiting request, and sends it.
 
-use super::{Connection, Life, Member};
-use crate::commands::{Kind, Verb};
-use crate::link::Link;
+use super::links::LastSent;
+use super::{Connection, Life, Member, Mode};
+use crate::blocking;
+use crate::commands::{Class, Kind, Verb};
+use crate::defect::Defect;
+use crate::durability::Wait;
 use crate::request::{Origin, Part, Request};
+use crate::rights::Right;
 use crate::session::Watch;
 use crate::shared::ReadReason;
-use crate::timeouts;
 use bytes::Bytes;
 use primacy_gate::add;
 use primacy_resp::command;
-use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::{Context, Poll, ready};
-use tokio::io::AsyncWrite;
+use std::task::{Poll, ready};
 
 const ROLE: &[u8] = b"*1\r\n$4\r\nROLE\r\n";
 const HELLO: &[u8] = b"*1\r\n$5\r\nHELLO\r\n";
@@ -22,140 +22,179 @@ const DISCARD: &[u8] = b"*1\r\n$7\r\nDISCARD\r\n";
 /// Beside the primary, one barrier for all connections is cheaper than a probe for fewer requests than these.
 const PROBED_PIPELINE_LEAST: usize = 4;
 
+/// How the gate learns where the requests of one turn have run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Probe {
+    /// By a barrier.
+    None,
+    /// `ROLE` follows them.
+    Offset,
+    /// No reply waits for an offset. `HELLO`, which every user may run, follows those that a replica would answer too.
+    Role,
+}
+
 impl Connection {
-    pub(super) fn send(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn send(&mut self) {
         if self.sent.is_empty() {
-            self.outlook = self.seen.outlook();
+            self.session.outlook = self.session.seen.outlook();
         }
-        if self.life == Life::Open {
-            self.connect_next(cx);
-            let is_connected = self.connect_primary(cx);
-            if !self.is_refused {
-                let takes_requests =
-                    self.primary.as_ref().is_some_and(|primary| primary.takes_requests(self.now));
-                let is_restored = is_connected && self.restore(takes_requests);
-                self.send_waiting(cx, takes_requests, is_restored && takes_requests);
-            }
-            self.note_subscriber();
-        }
-        let had_room = self.has_request_room();
-        for link in self.link.link.iter_mut().chain(&mut self.standby_link.link) {
-            if let written @ 1.. = link.flush(cx) {
-                add(&self.shared.counters.sent_bytes, written);
-                self.has_progressed |= !had_room;
+        if self.replies.refusals == 0 && self.life == Life::Open {
+            self.restore();
+            if !self.client.waiting.is_empty() {
+                self.send_waiting();
             }
         }
-        self.pass_on_the_end(cx);
-    }
-
-    /// Sends what restores the session. Returns whether the client's requests may follow.
-    fn restore(&mut self, takes_requests: bool) -> bool {
-        loop {
-            // If `MULTI` failed, the commands behind it would run one by one.
-            if self
-                .sent
-                .back()
-                .is_some_and(|last| last.origin == Origin::Restore && last.class.verb == Some(Verb::Multi))
-            {
-                return false;
-            }
-            let Some(link) = &mut self.link.link else { return false };
-            let Some(next) = link.restoration.front() else { return true };
-            let is_early = matches!(next.class.verb, Some(Verb::Subscribe(_) | Verb::Tracking));
-            let is_free = self.sent.is_empty() || self.sent_to == Member::Primary;
-            let Some(next) = link.restoration.pop_front_if(|_| is_free && (takes_requests || is_early))
-            else {
-                return false;
-            };
-            self.send_own(next);
-        }
-    }
-
-    fn send_waiting(&mut self, cx: &mut Context<'_>, has_primary: bool, may_send: bool) {
-        let (wants_probes, mut before_write) = (self.wants_probes(), None);
-        while let Some(class) =
-            self.waiting.front().map(|next| next.class).filter(|_| self.life == Life::Open)
+        if !self.client.has_left() {
+            self.show_activity();
+        } else if self.client.waiting.is_empty()
+            && self.sent_to == Member::Primary
+            && let Some(link) = self.links.to(Member::Primary)
         {
-            if !self.is_raw && !self.outlook.can_follow(class) {
+            // A server drops a blocked or delayed command when its client is gone.
+            link.finish();
+        }
+    }
+
+    /// Sends what restores the session. Subscriptions go ahead before the primary takes requests.
+    fn restore(&mut self) {
+        while let Some(next) = self.links.open().and_then(|open| open.restoration.front()) {
+            let is_early = next.origin == Origin::Identify
+                || matches!(next.class.verb, Some(Verb::Subscribe(_) | Verb::Tracking));
+            if !(is_early || self.has_primary()) || self.is_at_standby() || !self.is_link_free() {
+                return;
+            }
+            if let Some(next) = self.links.open_mut().and_then(|open| open.restoration.pop_front()) {
+                self.send_own(next);
+            }
+        }
+    }
+
+    fn is_link_free(&self) -> bool {
+        // If `MULTI` failed, the commands behind it would run one by one.
+        let awaits_multi = self
+            .sent
+            .back()
+            .is_some_and(|last| last.origin == Origin::Restore && last.class.verb == Some(Verb::Multi));
+        !awaits_multi && self.is_current() && self.links.open().is_some_and(|open| open.link.is_ready())
+    }
+
+    /// Whether the last request of the client may be blocked. Whatever followed it would run after a fence.
+    fn is_blocked(&self) -> bool {
+        self.sent.iter().rev().find(|request| request.is_of_client()).is_some_and(|last| last.class.blocks)
+    }
+
+    fn send_waiting(&mut self) {
+        let (has_primary, probe, mut before_write) = (self.has_primary(), self.choose_probe(), None);
+        let is_restored = self.is_link_free()
+            && !self.subscriber.is_moving()
+            && self
+                .links
+                .open()
+                .is_some_and(|open| open.restoration.is_empty() && self.turn.has_come(open.resumes_at));
+        while let Some(class) =
+            self.client.waiting.front().map(|next| next.class).filter(|_| self.life == Life::Open)
+        {
+            if self.mode == Mode::Paired && !self.session.outlook.can_follow(class) {
                 self.stop_following();
                 continue;
             }
-            let is_setting =
-                matches!(class.verb, Some(Verb::Auth | Verb::Hello | Verb::Set(_) | Verb::SetInfo));
-            let is_for_any = matches!(class.kind, Kind::Read | Kind::Ping) || (is_setting && !has_primary);
+            let is_greeting = class.kind == Kind::Ping
+                || matches!(class.verb, Some(Verb::Auth | Verb::Hello | Verb::Set(_) | Verb::SetInfo));
             let mut reason = None;
-            if is_for_any {
-                let Poll::Ready(chosen) = self.poll_standby(cx, &mut before_write) else { break };
+            if class.kind == Kind::Read || (is_greeting && !has_primary) {
+                let Poll::Ready(chosen) = self.poll_standby(&mut before_write) else { break };
                 reason = Some(chosen.err().unwrap_or(ReadReason::Fresh));
             }
-            let to = if reason == Some(ReadReason::Fresh) { Member::Standby } else { Member::Primary };
-            if (to == Member::Primary && !may_send) || (to != self.sent_to && !self.sent.is_empty()) {
+            let is_for_standby = reason == Some(ReadReason::Fresh);
+            // A gate that stops completes a long request.
+            let is_open = has_primary
+                || (self.view.stopping.is_some()
+                    && self.mode == Mode::Paired
+                    && self.links.is_inside_request());
+            if !(is_for_standby || (is_restored && is_open && self.may_send_to_primary(class))) {
                 break;
             }
-            let Some(request) = self.waiting.pop_front() else { break };
+            let Some(request) = self.client.waiting.pop_front() else { break };
             before_write = before_write.and_then(|count: usize| count.checked_sub(1));
             if let Some(reason) = reason.filter(|_| class.kind == Kind::Read) {
                 add(&self.shared.reads[reason as usize], 1);
             }
-            match to {
-                Member::Primary => self.send_to_primary(request, wants_probes),
-                Member::Standby => self.enqueue(Member::Standby, None, request),
+            if is_for_standby {
+                self.enqueue(Member::Standby, None, request);
+            } else {
+                self.send_to_primary(request, probe);
             }
         }
-        if self.link.owes_probe && !self.link.is_inside_request {
-            self.probe();
+        self.send_probe(probe);
+    }
+
+    fn may_send_to_primary(&mut self, class: Class) -> bool {
+        // The end of a client that has left follows its requests, and ends the blocked one.
+        if self.is_at_standby() || (self.is_blocked() && !self.client.has_left()) {
+            return false;
         }
+        if class.kind.runs_at_replica()
+            && self.view.closed_since.is_none()
+            && self.view.without_primary_since().is_some()
+            && let Some(primary) = &self.primary
+        {
+            // The server may be a replica, which would leave the outcome unknown.
+            let answer = Wait::Answered(primary.durability.enlist());
+            primary.durability.wake_at(answer, self.identity.id, &self.turn.waker);
+            return false;
+        }
+        !class.kind.has_effect() || self.is_behind_departed()
     }
 
     /// Whether the standby answers the next request. `before_write` caches how many requests wait before the last one
     /// that only the primary can answer.
-    fn poll_standby(
-        &mut self,
-        cx: &mut Context<'_>,
-        before_write: &mut Option<usize>,
-    ) -> Poll<Result<(), ReadReason>> {
+    fn poll_standby(&mut self, before_write: &mut Option<usize>) -> Poll<Result<(), ReadReason>> {
         let reads = self.shared.options.local_reads.ok_or(ReadReason::Strong)?;
         let standby = self.view.standby.clone().ok_or(ReadReason::NoStandby)?;
-        if self.outlook.needs_primary() {
+        if self.session.outlook.needs_primary() {
             return Poll::Ready(Err(ReadReason::Session));
         }
-        if self.waiting.front().is_some_and(|next| next.needs_primary) {
+        if self.client.waiting.front().is_some_and(|next| next.needs_primary) {
             return Poll::Ready(Err(ReadReason::StandbyFailed));
         }
-        standby.check(self.now)?;
+        standby.check(self.turn.now)?;
         if !self.is_current() {
             return Poll::Pending;
         }
-        if self.sent_to == Member::Primary && !(self.sent.is_empty() && self.held.is_empty()) {
+        let (is_at_primary, waiting) =
+            (self.sent_to == Member::Primary && !self.is_answered(), &mut self.client.waiting);
+        if is_at_primary {
             // The read waits for the write before it. A write behind it must not wait for both.
-            let is_write = |request: &Request| !matches!(request.class.kind, Kind::Read | Kind::Ping);
-            *before_write = before_write.or_else(|| self.waiting.iter().rposition(is_write));
+            *before_write =
+                before_write.or_else(|| waiting.iter().rposition(|request| request.class.kind != Kind::Read));
             return if before_write.is_some() {
                 Poll::Ready(Err(ReadReason::Pipeline))
             } else {
                 Poll::Pending
             };
         }
-        if self.waiting.front().is_some_and(|next| next.mark.is_none()) {
+        if waiting.front().is_some_and(|next| next.mark.is_none()) {
             let of_gate = self.primary.as_ref().filter(|_| reads.follows_all_connections);
             let mark = of_gate.map_or(0, |primary| primary.mark.load(Ordering::SeqCst));
-            for request in &mut self.waiting {
+            for request in waiting.iter_mut() {
                 request.mark.get_or_insert(mark);
             }
         }
-        let mark = self.waiting.front().and_then(|next| next.mark).unwrap_or_default().max(self.mark);
-        let question = ready!(self.connect_standby(cx, &standby))?;
-        standby.poll_applied((mark, question), self.now, (self.id, cx.waker()))
+        let mark = waiting.front().and_then(|next| next.mark).unwrap_or_default().max(self.replies.mark);
+        let question = ready!(self.connect_standby(&standby))?;
+        standby.poll_applied((mark, question), self.turn.now, (self.identity.id, &self.turn.waker))
     }
 
-    /// Whether the offsets of the waiting requests should come with their replies.
-    fn wants_probes(&self) -> bool {
-        !self.waiting.is_empty()
-            && self.primary.as_ref().is_some_and(|primary| {
-                (primary.is_far || self.waiting.len() >= PROBED_PIPELINE_LEAST)
-                    && self.needs_offsets()
-                    && primary.durability.releases_offsets()
-            })
+    fn choose_probe(&self) -> Probe {
+        let Some(primary) = self.primary.as_ref().filter(|_| self.needs_offsets()) else {
+            return Probe::Role;
+        };
+        let is_cheaper = primary.is_far || self.client.waiting.len() >= PROBED_PIPELINE_LEAST;
+        if is_cheaper && primary.durability.releases_offsets() && self.may_add(Right::Role) {
+            Probe::Offset
+        } else {
+            Probe::None
+        }
     }
 
     /// Whether replies that show data wait for their offset.
@@ -164,64 +203,84 @@ impl Connection {
             || self.primary.as_ref().is_some_and(|primary| primary.durability.holds_replies())
     }
 
-    fn send_to_primary(&mut self, mut request: Request, wants_probes: bool) {
-        let (before, mut instead) = (self.outlook, None);
-        if let Some(kind) = before.transaction {
-            request.class.blocks = false;
-            if request.class.verb == Some(Verb::Exec) {
-                let is_lost = before.watch == Watch::Lost;
-                request.class.kind = if is_lost { Kind::Session } else { kind };
-                request.origin = if is_lost { Origin::Conflict } else { Origin::Client };
-                instead = is_lost.then(|| DISCARD.to_vec());
-            }
-        } else if let Some(sent_at) = request.sent_at.filter(|_| request.class.blocks) {
-            instead = timeouts::shortened(&request.bytes, self.now.since(sent_at));
-        }
-        let (class, mut after) = (request.class, before);
+    fn send_to_primary(&mut self, mut request: Request, probe: Probe) {
+        let instead = self.adapt(&mut request);
+        let (class, mut after) = (request.class, self.session.outlook);
         after.note(class);
-        let may_be_delayed = matches!(class.kind, Kind::Script | Kind::Publish);
-        if before.allows_probe() && !self.link.is_inside_request {
-            self.link.owes_role |= may_be_delayed;
-            // If the write before a delayed command is refused, this offset shows whether that command had an effect.
-            let is_behind_write =
-                !self.sent.is_empty() && self.link.unprobed.is_some_and(|kind| kind != class.kind);
-            let ends_probes = class.blocks || !after.allows_probe() || request.part == Part::Piece;
-            let may_be_last = matches!(class.verb, Some(Verb::Quit | Verb::Auth | Verb::Hello | Verb::Reset));
-            if (may_be_delayed && (is_behind_write || !self.link.is_probed))
-                || (self.link.owes_probe && (ends_probes || may_be_last))
-            {
-                self.probe();
-            }
-            if class.verb == Some(Verb::Wait) && std::mem::take(&mut self.link.lacks_writes) {
-                // `WAIT` counts from the last command; from Redis 7.2 on, from the last one that was replicated.
-                for words in [&["PING"][..], &["SPUBLISH", "primacy:wait", ""]] {
-                    self.send_own(Request::own(command(words), Origin::Silent));
-                }
-            }
+        let ends_probes = !after.allows_probe() || request.part == Part::Piece;
+        if ends_probes || class.blocks || class.is_login() || class.verb == Some(Verb::Quit) {
+            self.send_probe(probe);
         }
-        self.link.is_inside_request = request.part == Part::Piece;
-        self.link.unprobed = Some(class.kind).filter(|kind| !kind.is_repeatable()).or(self.link.unprobed);
-        self.has_written |= !class.kind.is_repeatable();
-        request.is_probed = ((wants_probes && !self.link.refuses_probes) || may_be_delayed)
-            && class.kind.shows_data()
-            && request.part != Part::Piece
-            && after.allows_probe();
-        self.link.owes_probe |= request.is_probed;
-        self.link.owes_role |= request.is_probed && may_be_delayed;
-        self.outlook = after;
-        self.enqueue(Member::Primary, instead.as_deref(), request);
+        if class.blocks {
+            self.prepare_blocking(&mut request);
+        }
+        request.is_probed = !ends_probes
+            && match probe {
+                Probe::None => false,
+                Probe::Offset => class.kind.shows_data() && !after.is_logging_in,
+                Probe::Role => class.is_opaque || class.kind.runs_at_replica(),
+            };
+        request.is_leased = class.kind.runs_at_replica()
+            && self.primary.as_ref().is_some_and(|primary| primary.durability.releases_offsets());
+        if let Some(open) = self.links.open_mut() {
+            open.last_sent = if request.part == Part::Piece {
+                LastSent::Piece
+            } else if request.is_probed || open.last_sent == LastSent::Unprobed {
+                LastSent::Unprobed
+            } else {
+                LastSent::Request
+            };
+        }
+        self.session.outlook = after;
+        self.enqueue(Member::Primary, instead, request);
     }
 
-    fn probe(&mut self) {
-        (self.link.owes_probe, self.link.is_probed, self.link.unprobed) = (false, true, None);
-        // Every user may run `HELLO`, which tells the role and no offset.
-        if std::mem::take(&mut self.link.owes_role)
-            && (self.link.refuses_probes || self.link.offset.is_none())
-        {
-            self.send_own(Request::own(Bytes::from_static(HELLO), Origin::Probe));
+    /// Fits a request to its transaction and to the time that it has waited. Returns what is sent instead of it.
+    fn adapt(&self, request: &mut Request) -> Option<Vec<u8>> {
+        let Some(kind) = self.session.outlook.transaction else {
+            let sent_at = request.sent_at.filter(|_| request.class.blocks)?;
+            return blocking::shortened(&request.bytes, self.turn.now.since(sent_at));
+        };
+        request.class.blocks = false;
+        request.class.verb.filter(|verb| *verb == Verb::Exec)?;
+        let is_lost = self.session.outlook.watch == Watch::Lost;
+        (request.class.kind, request.origin) =
+            if is_lost { (Kind::Session, Origin::Conflict) } else { (kind, Origin::Client) };
+        is_lost.then(|| DISCARD.to_vec())
+    }
+
+    /// Sends what a blocking command needs to mean the same on another link.
+    fn prepare_blocking(&mut self, request: &mut Request) {
+        let allows_own = self.session.outlook.allows_probe();
+        let questions = if Defect::RepeatsDollar.is_on() {
+            Vec::new()
+        } else {
+            blocking::ask_last_entries(&request.bytes)
+        };
+        for question in questions {
+            if allows_own && request.part == Part::Whole && self.may_add(Right::LastEntry) {
+                self.send_own(Request::own(question, Origin::LastEntry));
+            } else {
+                request.part = Part::Final;
+            }
         }
-        if !self.link.refuses_probes {
-            self.send_own(Request::own(Bytes::from_static(ROLE), Origin::Probe));
+        if allows_own
+            && request.class.verb == Some(Verb::Wait)
+            && self.links.open_mut().is_some_and(|open| std::mem::take(&mut open.lacks_writes))
+        {
+            // `WAIT` counts from the last command; from Redis 7.2 on, from the last one that was replicated.
+            for words in [&["PING"][..], &["SPUBLISH", "primacy:wait", ""]] {
+                self.send_own(Request::own(command(words), Origin::Silent));
+            }
+        }
+    }
+
+    /// Sends the probe that sent requests wait for, if any do.
+    fn send_probe(&mut self, probe: Probe) {
+        if let Some(open) = self.links.open_mut().filter(|open| open.last_sent == LastSent::Unprobed) {
+            open.last_sent = LastSent::Request;
+            let question = if probe == Probe::Role { HELLO } else { ROLE };
+            self.send_own(Request::own(Bytes::from_static(question), Origin::Probe));
         }
     }
 
@@ -229,71 +288,21 @@ impl Connection {
         self.enqueue(Member::Primary, None, request);
     }
 
-    fn enqueue(&mut self, to: Member, instead: Option<&[u8]>, mut request: Request) {
-        if let Some(link) = self.link_to(to) {
-            link.unsent.append(instead.unwrap_or(&request.bytes));
+    fn enqueue(&mut self, to: Member, instead: Option<Vec<u8>>, mut request: Request) {
+        let instead = instead.or_else(|| {
+            request.class.handle.and_then(|handle| self.translator(to).request(handle, &request.bytes))
+        });
+        if let Some(link) = self.links.to(to) {
+            link.send(instead.as_deref().unwrap_or(&request.bytes), self.turn.now);
         }
         self.sent_to = to;
         if request.part == Part::Piece {
-            self.request_bytes -= request.weight_bytes();
-            self.has_progressed = true;
+            self.client.request_bytes -= request.weight_bytes();
+            self.turn.repeat();
         } else {
-            request.sent_at.get_or_insert(self.now);
-            request.sent_last_at = self.now;
+            request.sent_at.get_or_insert(self.turn.now);
+            request.sent_last_at = self.turn.now;
             self.sent.push_back(request);
-        }
-    }
-
-    pub(super) fn link_to(&mut self, member: Member) -> Option<&mut Link> {
-        match member {
-            Member::Primary => self.link.link.as_mut(),
-            Member::Standby => self.standby_link.link.as_mut(),
-        }
-    }
-
-    /// Relays bytes from the next waiting request on.
-    pub(super) fn stop_following(&mut self) {
-        if self.outlook.watch == Watch::Lost {
-            // The server would run the transaction although a key may have changed.
-            return self.cut(Life::Closing);
-        }
-        let known = self.waiting.len();
-        self.reader.give_up(&mut self.waiting);
-        self.request_bytes += self.waiting.range(known..).map(Request::weight_bytes).sum::<usize>();
-        self.frame.may_monitor =
-            self.waiting.front().is_some_and(|next| next.class.verb == Some(Verb::Monitor));
-        self.waiting.iter_mut().for_each(Request::make_raw);
-        (self.is_raw, self.has_progressed) = (true, true);
-    }
-
-    /// A server ends a blocked command when its client is gone, so that it takes no element.
-    fn pass_on_the_end(&mut self, cx: &mut Context<'_>) {
-        if self.has_client_ended
-            && self.waiting.is_empty()
-            && (self.is_raw || self.sent.iter().any(|request| request.class.blocks))
-            && let Some(Link { stream: Some(stream), unsent, .. }) = &mut self.link.link
-            && unsent.is_empty()
-        {
-            // An error shows in the next read.
-            let _ = Pin::new(stream).poll_shutdown(cx);
-        }
-    }
-
-    /// Counts among the subscribers of a primary from its first subscription there, until the next primary has them all.
-    fn note_subscriber(&mut self) {
-        let Some(primary) = self.primary.as_ref().filter(|_| self.outlook.is_subscribed) else {
-            self.subscriber = None;
-            return;
-        };
-        if self.subscriber.as_ref().is_some_and(|known| Arc::ptr_eq(known, &primary.subscribers)) {
-            return;
-        }
-        let restores = |request: &Request| {
-            request.origin == Origin::Restore && matches!(request.class.verb, Some(Verb::Subscribe(_)))
-        };
-        let unsent = self.link.link.iter().flat_map(|link| &link.restoration);
-        if self.link.is_open() && !unsent.chain(&self.sent).any(restores) {
-            self.subscriber = Some(primary.subscribers.clone());
         }
     }
 }

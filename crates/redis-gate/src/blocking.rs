@@ -1,4 +1,4 @@
-//! The timeouts of blocking commands. A command that is sent again keeps the rest of its timeout.
+//! Blocking commands. One that is sent again keeps the rest of its timeout, and its place in a stream.
 
 use crate::request::words;
 use std::time::Duration;
@@ -50,6 +50,39 @@ pub(crate) fn shortened(request: &[u8], waited: Duration) -> Option<Vec<u8>> {
     let rest = (rest_ms / unit_ms).to_string();
     words[at] = rest.as_bytes();
     Some(primacy_resp::command(&words))
+}
+
+/// The questions for the last entry of each stream that an `XREAD` reads from `$`.
+pub(crate) fn ask_last_entries(request: &[u8]) -> Vec<Vec<u8>> {
+    let words: Vec<&[u8]> = words(request).collect();
+    let ask = |(key, _): (usize, usize)| {
+        primacy_resp::command(&[b"XREVRANGE", words[key], b"+", b"-", b"COUNT", b"1"])
+    };
+    dollars(&words).into_iter().map(ask).collect()
+}
+
+/// The id in the beginning of the answer to such a question; none for an error.
+pub(crate) fn last_entry(reply: &[u8]) -> Option<Vec<u8>> {
+    let id = if reply == b"*0\r\n" { b"0-0" } else { words(reply.strip_prefix(b"*1\r\n")?).next()? };
+    Some(id.to_vec())
+}
+
+/// The request with these ids in place of `$`; none if one is unknown.
+pub(crate) fn with_last_entries(request: &[u8], ids: &[Option<Vec<u8>>]) -> Option<Vec<u8>> {
+    let mut words: Vec<&[u8]> = words(request).collect();
+    for ((_, at), id) in dollars(&words).into_iter().zip(ids) {
+        words[at] = id.as_ref()?;
+    }
+    Some(primacy_resp::command(&words))
+}
+
+/// The places of each key and its `$`.
+fn dollars(words: &[&[u8]]) -> Vec<(usize, usize)> {
+    let is_xread = words.first().is_some_and(|name| name.eq_ignore_ascii_case(b"xread"));
+    let option = words.iter().position(|word| is_xread && word.eq_ignore_ascii_case(b"streams"));
+    let first = option.map_or(words.len(), |at| at + 1);
+    let count = (words.len() - first) / 2;
+    (first..first + count).map(|key| (key, key + count)).filter(|(_, id)| words[*id] == b"$").collect()
 }
 
 fn place(request: &[u8]) -> Option<Place> {

@@ -1,0 +1,38 @@
+//! Deliberate defects, each of which the simulation must find. Only the tests of this crate can switch one on.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Defect {
+    /// The waiting requests of a client that has left run like any others.
+    RunsAbandonedWrites,
+    /// In a switchover the reply of a script passes, also if a replica gave it.
+    TrustsScriptAtReplica,
+    /// A `PUBLISH` with an unknown outcome is sent again.
+    RepeatsPublish,
+    /// The error of a script counts as a refusal of the server.
+    ReadsScriptErrors,
+    /// A subscriber moves without a proof that it has missed nothing.
+    MovesAnySubscriber,
+    /// A cursor of the old primary goes to the new one.
+    KeepsCursor,
+    /// A standby answers each command with the flag `readonly`.
+    TrustsReadOnlyFlag,
+    /// `XREAD` is sent again with `$`.
+    RepeatsDollar,
+    /// The gate reports that it has stopped while requests are under way.
+    StopsEarly,
+}
+
+#[cfg(test)]
+thread_local! {
+    pub(crate) static PRESENT: std::cell::Cell<Option<Defect>> = const { std::cell::Cell::new(None) };
+}
+
+impl Defect {
+    pub(crate) fn is_on(self) -> bool {
+        #[cfg(test)]
+        let present = PRESENT.get();
+        #[cfg(not(test))]
+        let present = None;
+        present == Some(self)
+    }
+}

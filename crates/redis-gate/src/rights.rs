@@ -1,0 +1,63 @@
+//! Whether the user of a client may run the commands that the gate adds to its connection.
+//!
+//! To try them would fill `ACL LOG` with commands that the application never sent. So the control user looks the rights up.
+
+use primacy_core::Moment;
+use primacy_redis::Server;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+/// The rights of a user whose clients are active are looked up so often.
+const LOOK_UP_EVERY: Duration = Duration::from_secs(10);
+
+/// A command of the gate.
+#[derive(Clone, Copy)]
+pub(crate) enum Right {
+    Role,
+    LastEntry,
+}
+
+/// Each [`Right`] with its ACL categories.
+const COMMANDS: [(&str, &[&str]); 2] =
+    [("role", &["@admin", "@dangerous", "@fast"]), ("xrevrange", &["@read", "@stream", "@slow"])];
+
+pub(crate) struct Rights {
+    pub(crate) user: Box<[u8]>,
+    allowed: [AtomicBool; COMMANDS.len()],
+    due_us: AtomicU64,
+}
+
+impl Rights {
+    /// Until the first answer a barrier stands in for `ROLE`. Nothing could stand in for `XREVRANGE`.
+    pub(crate) fn new(user: &[u8]) -> Rights {
+        Rights { user: user.into(), allowed: [false, true].map(AtomicBool::new), due_us: AtomicU64::new(0) }
+    }
+
+    pub(crate) fn allow(&self, right: Right) -> bool {
+        self.allowed[right as usize].load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn withdraw(&self, right: Right) {
+        self.allowed[right as usize].store(false, Ordering::Relaxed);
+    }
+
+    /// Whether the caller must have them looked up now.
+    pub(crate) fn take_due(&self, at: Moment) -> bool {
+        let next = |due_us| (at.0 >= due_us).then(|| at.after(LOOK_UP_EVERY).0);
+        self.due_us.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok()
+    }
+
+    pub(crate) fn take_in(&self, allowed: [bool; COMMANDS.len()]) {
+        self.allowed.iter().zip(allowed).for_each(|(known, found)| known.store(found, Ordering::Relaxed));
+    }
+
+    pub(crate) async fn look_up(&self, primary: &Server) {
+        // A leader closes the control connections of other nodes before it acts.
+        for _ in 0..2 {
+            if let Ok(allowed) = primary.rights(&self.user, COMMANDS).await {
+                // If the server does not tell, the gate tries.
+                return self.take_in(allowed.unwrap_or([true; COMMANDS.len()]));
+            }
+        }
+    }
+}
