@@ -9,18 +9,21 @@ use anyhow::{Context, Result};
 use primacy_testbed::Ledger;
 use primacy_wan::{Wan, WanOptions};
 
+use crate::calls::CallLog;
+use crate::check::applications::{Excuses, Findings, Observations};
 use crate::check::leaks::{self, ResourceUsage};
 use crate::check::liveness::{self, Outage};
 use crate::check::local_reads::LocalReads;
 use crate::check::loss::LossAccount;
 use crate::check::reads::{self, Allowance, Evidence, MissingWrites};
 use crate::check::{self, Violation, converges, one_writer, reloads};
+use crate::clients::applications::{self, Applications};
 use crate::clients::{Clients, levels};
 use crate::fault::{Fault, SITES};
 use crate::history::STALE_MAX;
 use crate::nemesis::Nemesis;
 use crate::outage;
-use crate::record::{Record, RecordContent};
+use crate::record::{Freshness, Record, RecordContent};
 use crate::schedule::{self, RoundPlan, Setting, Step};
 use crate::world::World;
 
@@ -78,6 +81,10 @@ pub(crate) struct Act {
     pub(crate) account: LossAccount,
     /// The writes of the history that are missing.
     pub(crate) missing: MissingWrites,
+    /// What the applications saw. It is empty if a node of the old release ran until the end.
+    pub(crate) calls: CallLog,
+    /// What the checks of the applications found.
+    pub(crate) findings: Findings,
     /// The reads that standbys answered.
     pub(crate) local_reads: LocalReads,
     /// The resources of the processes, before the first fault and after the last check.
@@ -118,6 +125,8 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
         nemesis: Nemesis::new(record.clone()),
         account: LossAccount::default(),
         missing: MissingWrites::default(),
+        applications: None,
+        findings: Findings::default(),
         local_reads: LocalReads::default(),
         rounds: Vec::new(),
         violations: Vec::new(),
@@ -128,6 +137,7 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
     // The transition that set the group up must not count as a loss.
     act_run.run_checks(&world, &clients, &[]).await?;
     while act_run.violations.is_empty() && Instant::now() < options.until {
+        act_run.start_applications(&world).await?;
         let number = act_run.rounds.len() as u64;
         let plan = schedule::round(options.seed, options.number, number);
         say!("act {} round {number}: {} faults", options.number, plan.steps().len());
@@ -136,13 +146,15 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
             return Err(error.context(format!("act {} round {number} could not be driven", options.number)));
         }
     }
-    // A late recovery spoils no later round, so it does not end the act.
+    // A wrong reply to an application or a late recovery spoils no later round, so neither ends the act.
+    act_run.violations.extend(act_run.findings.reported());
     act_run
         .violations
         .extend(act_run.rounds.iter().flat_map(|round| &round.outages).filter_map(liveness::check));
     if !act_run.violations.is_empty() {
         keep(&world, options.report).await?;
     }
+    let calls = act_run.applications.take().map(|applications| applications.log()).unwrap_or_default();
     let ledgers = clients.stop().await;
     let recorded = std::mem::take(&mut *act_run.record.recorded());
     Ok(Act {
@@ -155,6 +167,8 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
         ledgers,
         account: act_run.account,
         missing: act_run.missing,
+        calls,
+        findings: act_run.findings,
         local_reads: act_run.local_reads,
         held: (act_run.before, act_run.after),
         set_aside: act_run.set_aside,
@@ -194,6 +208,8 @@ struct ActRun {
     record: Record,
     account: LossAccount,
     missing: MissingWrites,
+    applications: Option<Applications>,
+    findings: Findings,
     local_reads: LocalReads,
     rounds: Vec<Round>,
     violations: Vec<Violation>,
@@ -201,6 +217,27 @@ struct ActRun {
 }
 
 impl ActRun {
+    /// Starts the applications once all nodes are new, because the promise to them begins then.
+    async fn start_applications(&mut self, world: &World) -> Result<()> {
+        if self.applications.is_some() || world.address_book.all().iter().any(|node| node.is_old) {
+            return Ok(());
+        }
+        let without = leaks::look(world).await?;
+        self.applications = Some(Applications::start(world, &self.record).await?);
+        self.wait_for_applications().await;
+        // Their connections are no leak.
+        leaks::allow_growth(&mut self.before, &without, &leaks::look(world).await?);
+        Ok(())
+    }
+
+    async fn wait_for_applications(&mut self) {
+        if let Some(applications) = &self.applications
+            && let Err(error) = applications.wait_for_progress(converges::BOUND).await
+        {
+            self.violations.push(Violation::new("applications_go_on", format!("{error:#}")));
+        }
+    }
+
     async fn round(&mut self, world: &mut World, clients: &Clients, plan: &RoundPlan) -> Result<()> {
         let began = Instant::now();
         let mark = self.record.begin("round", None, format!("round {}", self.rounds.len()));
@@ -232,9 +269,16 @@ impl ActRun {
             Ok(primary) => {
                 let member = primary.member.context("a primary without a name")?;
                 let spared = gates_lose_nothing(steps, world.setting.durability);
-                let ledgers = clients.ledgers();
-                let (lost, allowance) = self.account.check(&world.d, &member, &ledgers, spared).await?;
+                self.wait_for_applications().await;
+                let (ledgers, known) = (clients.ledgers(), self.account.transitions.len());
+                let (lost, mut allowance) = self.account.check(&world.d, &member, &ledgers, spared).await?;
                 self.violations.extend(lost);
+                let failovers =
+                    self.account.transitions[known..].iter().filter(|t| t["planned"] == false).count();
+                let faults = steps.iter().filter(|step| !step.fault.is_planned()).count();
+                let excuses = Excuses { lost_bytes: allowance.lost_bytes, interruptions: failovers + faults };
+                let lost_bytes = self.check_applications(world, &member, excuses).await?;
+                allowance.lost_bytes = allowance.lost_bytes.saturating_sub(lost_bytes);
                 self.check_history(world, &member, allowance).await?;
                 self.violations.extend(self.local_reads.check(world, &member).await);
                 self.violations.extend(reloads::check(world).await);
@@ -251,6 +295,28 @@ impl ActRun {
         self.violations.extend(overlaps);
         self.violations.extend(check::directory(&recorded));
         Ok(())
+    }
+
+    /// Returns how many bytes of the reported loss were writes of the applications.
+    async fn check_applications(&mut self, world: &World, primary: &str, excuses: Excuses) -> Result<u64> {
+        // The log comes first, so that the journal has all that its replies name.
+        let Some(log) = self.applications.as_ref().map(Applications::log) else { return Ok(0) };
+        let journal = applications::read_journal(world.d.group.member(primary)?.address()).await?;
+        let mut reads: Vec<_> = self
+            .record
+            .recorded()
+            .reads
+            .iter()
+            .filter(|read| read.freshness == Freshness::Local)
+            .cloned()
+            .collect();
+        reads.sort_by_key(|read| read.answered);
+        let lost_bytes =
+            self.findings.check(Observations { log: &log, journal: &journal, reads: &reads }, excuses);
+        if !self.findings.violations.is_empty() {
+            say!("violated so far: {:?}", self.findings.violations.keys());
+        }
+        Ok(lost_bytes)
     }
 
     async fn check_history(&mut self, world: &World, primary: &str, allowance: Allowance) -> Result<()> {

@@ -186,6 +186,16 @@ impl Fault {
         )
     }
 
+    /// Whether this is planned work, in which no gate that runs loses the primary.
+    pub(crate) fn is_planned(&self) -> bool {
+        matches!(
+            self,
+            Self::Operator(Command::Switchover | Command::SwitchoverTo(_) | Command::Failback)
+                | Self::Reload(_)
+                | Self::Evacuate(_)
+        )
+    }
+
     /// Whether every witness survives this fault. Then a gate with `durability = "local"` may not lose a
     /// write that it acknowledged.
     pub(crate) fn spares_witnesses(&self) -> bool {

@@ -16,6 +16,7 @@ macro_rules! say {
 }
 
 mod act;
+mod calls;
 mod check;
 mod clients;
 mod dialer;
@@ -61,7 +62,7 @@ struct Args {
     /// The program under test. The `primacy` beside this program when not given.
     #[arg(long, env = "PRIMACY_BINARY")]
     binary: Option<PathBuf>,
-    /// The program of release 0.3.0. With it, half of the Redis acts have nodes of both versions.
+    /// The program of release 0.4.0. With it, half of the Redis acts have nodes of both versions.
     #[arg(long, env = "PRIMACY_OLD_BINARY")]
     old_binary: Option<PathBuf>,
     /// Breaks a Kafka group with three clusters and `durability = "site"` instead of a Redis group.
@@ -143,7 +144,7 @@ fn dry_run(seed: u64) -> Result<()> {
     let setting = schedule::setting(seed, 0);
     let mut out = std::io::stdout().lock();
     writeln!(out, "act 0: {}", serde_json::to_string(&setting)?)?;
-    for round in 0..5 {
+    for round in 0..7 {
         writeln!(out, "round {round}")?;
         for step in schedule::round(seed, 0, round).steps() {
             writeln!(out, "  {:6} ms, for {:5} ms: {}", step.at_ms, step.for_ms, step.fault)?;

@@ -22,6 +22,12 @@ const BEGIN_WITHIN_MS: u64 = 7_000;
 const CALM_MS: u64 = 6_000;
 /// Longer than any forecast, with the longest pause between failovers.
 const OUTAGE_MS_MAX: u64 = 60_000;
+/// Of this many rounds, two test the gates in a switch.
+const CYCLE: u64 = 10;
+const SWITCHOVERS: u64 = 6;
+const SWITCHOVERS_APART_MS: u64 = 2_000;
+/// Long enough for a failover.
+const FROZEN_MS: u64 = 8_000;
 
 /// What happens in a round.
 #[derive(Clone, Debug, PartialEq)]
@@ -96,8 +102,29 @@ pub(crate) fn setting(seed: u64, act: u64) -> Setting {
     }
 }
 
-/// The faults of a round. Every second round is an outage, and every second outage follows a calm time.
+/// The faults of a round. Random faults seldom move the primary while all gates run, so two early rounds
+/// of each cycle do that.
 pub(crate) fn round(seed: u64, act: u64, round: u64) -> RoundPlan {
+    let earlier_switches = round / CYCLE * 2;
+    match round % CYCLE {
+        0 => drawn_round(seed, act, round - earlier_switches),
+        1 => RoundPlan::Faults((0..SWITCHOVERS).map(switchover).collect()),
+        2 => RoundPlan::Faults(vec![Step {
+            at_ms: 0,
+            for_ms: FROZEN_MS,
+            fault: Fault::FreezeRedis(SiteSelector::Primary),
+        }]),
+        _ => drawn_round(seed, act, round - earlier_switches - 2),
+    }
+}
+
+fn switchover(number: u64) -> Step {
+    let fault = Fault::Operator(Command::SwitchoverTo(SiteSelector::Beyond(1)));
+    Step { at_ms: number * SWITCHOVERS_APART_MS, for_ms: 0, fault }
+}
+
+/// Every second of these rounds is an outage, and every second outage follows a calm time.
+fn drawn_round(seed: u64, act: u64, round: u64) -> RoundPlan {
     let mut rng = generator(seed, act, round);
     if round.is_multiple_of(2) {
         let at_ms = if round.is_multiple_of(4) { CALM_MS } else { 0 } + rng.random_range(0..1_000);
@@ -231,12 +258,12 @@ mod tests {
     #[test]
     fn the_same_seed_gives_the_same_schedule() {
         for seed in 0..50 {
-            assert_eq!(round(seed, 1, 2), round(seed, 1, 2));
+            assert_eq!(round(seed, 1, 4), round(seed, 1, 4));
             assert_eq!(setting(seed, 1), setting(seed, 1));
         }
         assert_ne!(round(1, 0, 0), round(2, 0, 0));
         assert_ne!(round(1, 0, 0), round(1, 1, 0));
-        assert_ne!(round(1, 0, 0), round(1, 0, 1));
+        assert_ne!(round(1, 0, 0), round(1, 0, 4));
     }
 
     #[test]
@@ -253,7 +280,7 @@ mod tests {
     fn every_fault_is_drawn_and_every_round_ends() {
         let mut names = BTreeSet::new();
         for seed in 0..2_000 {
-            let steps = round(seed, 0, 3).steps().to_vec();
+            let steps = round(seed, 0, 5).steps().to_vec();
             assert!(!steps.is_empty() && steps.is_sorted_by_key(|step| step.at_ms));
             let last = steps.iter().map(|step| step.at_ms + step.for_ms).max();
             assert!(last < Some(30_000), "{steps:?}");

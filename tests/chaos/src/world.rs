@@ -40,7 +40,7 @@ pub(crate) struct NodeAddresses {
     pub(crate) grpc: String,
     /// `host:port` of HTTP.
     pub(crate) http: String,
-    /// Whether it runs the old release, whose gates pass bytes on and know no levels.
+    /// Whether it runs the old release.
     pub(crate) is_old: bool,
     /// `host:port` of its gates, in the order of [`Level::ALL`].
     gates: Vec<String>,
@@ -98,6 +98,8 @@ pub(crate) struct World {
     pub(crate) dialer: Dialer,
     /// The program under test.
     binary: PathBuf,
+    /// The line about subscribers in each gate of that program.
+    subscriber_line: &'static str,
     /// How often each node was reloaded, by its id.
     reloads: BTreeMap<u64, usize>,
     link: WanLink,
@@ -127,9 +129,8 @@ impl World {
         cluster.redis =
             Some(Credentials { username: REDIS_LOGIN[0].into(), password: REDIS_LOGIN[1].into() });
         cluster.gates = Level::ALL.map(|_| GROUP.to_owned()).into();
-        if old_binary.is_none() {
-            cluster.gate_lines = maintenance::gate_lines();
-        }
+        cluster.gate_lines =
+            maintenance::gate_lines(maintenance::subscriber_line(old_binary.unwrap_or(act.binary))?);
         setting.configure(cluster);
         cluster.hosts = wan.hosts().to_vec();
         cluster.env = vec![marked.clone()];
@@ -142,6 +143,7 @@ impl World {
         let mut world = Self {
             dialer: Dialer::new(&d.cluster)?,
             binary: act.binary.to_owned(),
+            subscriber_line: maintenance::subscriber_line(act.binary)?,
             reloads: BTreeMap::new(),
             d,
             wan,

@@ -50,6 +50,22 @@ pub(crate) async fn look(world: &World) -> Result<Vec<ResourceUsage>> {
     Ok(all)
 }
 
+/// Raises `before` by the connections of further clients, measured without them and with them. The primary may have
+/// moved since `before`, so each site gets the largest growth.
+pub(crate) fn allow_growth(before: &mut [ResourceUsage], without: &[ResourceUsage], with: &[ResourceUsage]) {
+    let growth = |of: fn(&ResourceUsage) -> u64| {
+        with.iter()
+            .zip(without)
+            .map(|(with, without)| of(with).saturating_sub(of(without)))
+            .max()
+            .unwrap_or(0)
+    };
+    for held in before {
+        held.files += growth(|held| held.files);
+        held.clients += growth(|held| held.clients);
+    }
+}
+
 /// Waits until the processes use about as much as before. Returns what they use, or what is too much.
 pub(crate) async fn check(world: &World, before: &[ResourceUsage]) -> Result<Vec<ResourceUsage>, Violation> {
     let waited = wait_for("what is held to go back to what it was", WITHIN, async || {

@@ -1,7 +1,8 @@
 //! The promises that must hold, one module for each. The checks use exactly what clients saw. The only
-//! exceptions are those that the manual names: `one_writer` handles an effect of frozen Redis servers, and
-//! `reads` the writes that a failover takes back.
+//! exceptions are those that the manual names: `one_writer` handles an effect of frozen Redis servers,
+//! `reads` the writes that a failover takes back, and `applications` the requests whose outcome is unknown.
 
+pub(crate) mod applications;
 pub(crate) mod converges;
 pub(crate) mod leaks;
 pub(crate) mod linearizable;

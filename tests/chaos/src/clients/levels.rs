@@ -1,18 +1,14 @@
 //! Clients that keep their connections to the gates of each level, write and read, and record a history.
-//!
-//! They speak RESP themselves. A library would hide which replies of a pipeline arrived before the connection
-//! ended, and when.
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
+use super::connection::Connection;
 use crate::fault::SITES;
 use crate::history::{self, Access, Entry, GateId, KEY, Level, Operation, Reply};
 use crate::record::Record;
@@ -26,8 +22,6 @@ pub(crate) const CLIENTS: usize = SITES.len() * Level::ALL.len() * WRITE_SHARES.
 const PIPELINE_MAX: usize = 5;
 const PAUSE_MS_MAX: u64 = 180;
 const RETRY: Duration = Duration::from_millis(100);
-/// Longer than a gate lets a request wait for a primary, and longer than any fault.
-const PATIENCE: Duration = Duration::from_secs(20);
 const ENTRIES_PER_READ: usize = 5_000;
 
 pub(super) fn start(world: &World, record: &Record, tasks: &mut JoinSet<()>) {
@@ -157,43 +151,4 @@ fn entry(words: &[String]) -> Option<Entry> {
 
 fn position(id: &str) -> Option<usize> {
     id.strip_prefix("0-")?.parse().ok().filter(|position| *position > 0)
-}
-
-pub(super) struct Connection(BufReader<TcpStream>);
-
-impl Connection {
-    pub(super) async fn open(address: &str) -> Result<Self> {
-        let stream = timeout(PATIENCE, TcpStream::connect(address)).await??;
-        stream.set_nodelay(true)?;
-        Ok(Self(BufReader::new(stream)))
-    }
-
-    pub(super) async fn send(&mut self, commands: &str) -> Result<()> {
-        Ok(timeout(PATIENCE, self.0.write_all(commands.as_bytes())).await??)
-    }
-
-    /// The strings of the next reply, without its arrays. Any other value keeps its type, as in `-ERR`.
-    pub(super) async fn receive(&mut self) -> Result<Vec<String>> {
-        let (mut words, mut missing) = (Vec::new(), 1_usize);
-        while missing > 0 {
-            missing -= 1;
-            let line = self.line().await?;
-            match line.split_at_checked(1).map(|(kind, rest)| (kind, rest.parse::<usize>())) {
-                Some(("*", Ok(length))) => missing += length,
-                // No value here contains the end of a line.
-                Some(("$", Ok(_))) => words.push(self.line().await?),
-                Some(_) => words.push(line),
-                None => bail!("an empty line is no reply"),
-            }
-        }
-        Ok(words)
-    }
-
-    async fn line(&mut self) -> Result<String> {
-        let mut line = String::new();
-        timeout(PATIENCE, self.0.read_line(&mut line)).await??;
-        ensure!(line.ends_with("\r\n"), "the connection was closed");
-        line.truncate(line.len() - 2);
-        Ok(line)
-    }
 }

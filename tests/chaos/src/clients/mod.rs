@@ -1,7 +1,9 @@
 //! The clients that read, watch and write during the faults. They reach every site, whatever is cut. So what
 //! they see is caused by the service and not by their network.
 
+pub(crate) mod applications;
 mod ask;
+mod connection;
 pub(crate) mod levels;
 pub(crate) mod pulse;
 mod watch;

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::levels::Connection;
+use super::connection::Connection;
 use crate::history::encode;
 
 /// The pause after each reply, and before each new connection.

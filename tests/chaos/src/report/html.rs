@@ -8,6 +8,7 @@ use std::time::Instant;
 use anyhow::Result;
 
 use crate::act::Act;
+use crate::calls::Call;
 use crate::clients::gate_name;
 use crate::fault::SITES;
 use crate::record::{Mark, WatchContent, WatchEvent};
@@ -190,7 +191,7 @@ fn primaries(drawing: &mut Drawing, act: &Act, end: f64) {
     drawing.next();
 }
 
-/// Acknowledgements over time: by each member directly, and through each gate.
+/// Acknowledgements over time: by each member directly, through each gate, and to the applications.
 fn writers(drawing: &mut Drawing, act: &Act) {
     let (direct, gated) = &act.ledgers;
     for (site, name) in SITES.iter().enumerate() {
@@ -201,6 +202,7 @@ fn writers(drawing: &mut Drawing, act: &Act) {
         let acks = gated.acks().filter(|ack| ack.member == gate_name(site)).map(|ack| ack.at);
         density(drawing, act, &format!("gate {name}"), COLOURS[site], acks);
     }
+    density(drawing, act, "applications", "#555", act.calls.calls.iter().filter_map(Call::acknowledged_at));
 }
 
 fn density(drawing: &mut Drawing, act: &Act, name: &str, colour: &str, acks: impl Iterator<Item = Instant>) {

@@ -5,6 +5,7 @@ use std::fmt::Write;
 use std::time::{Duration, Instant};
 
 use crate::act::{Act, Round};
+use crate::calls::{Outcome, Request};
 use crate::check::Violation;
 use crate::history::{Access, Level, Reply};
 use crate::record::Freshness;
@@ -110,6 +111,7 @@ fn describe(text: &mut String, act: &Act) {
     let _ =
         writeln!(text, "  excused     {lost} writes in a reported loss, {taken_back} read and taken back");
     let _ = writeln!(text, "  excluded    {} acknowledgements of writes to a frozen Redis", act.set_aside);
+    describe_applications(text, act);
     let _ = writeln!(text, "  held before {:?}\n  held after  {:?}", act.held.0, act.held.1);
     for (number, round) in act.rounds.iter().enumerate() {
         describe_round(text, act, number, round);
@@ -137,6 +139,70 @@ fn describe_level(text: &mut String, act: &Act, level: Level) {
         act.local_reads.count(level),
         all().filter(|operation| operation.reply.is_none()).count()
     );
+}
+
+fn describe_applications(text: &mut String, act: &Act) {
+    let (log, findings) = (&act.calls, &act.findings);
+    let Some(first) = log.calls.first() else {
+        let _ = writeln!(text, "  applications did not run: they start once all nodes are new");
+        return;
+    };
+    let _ = writeln!(
+        text,
+        "  applications from {}, in {} promotions",
+        at(act, first.sent).trim(),
+        log.promotions.len()
+    );
+    let mut counts: BTreeMap<&str, BTreeMap<&str, u64>> = BTreeMap::new();
+    for call in &log.calls {
+        if let Some(outcome) = call.outcome() {
+            *counts
+                .entry(request_name(call.request))
+                .or_default()
+                .entry(outcome_name(outcome))
+                .or_default() += 1;
+        }
+    }
+    for (request, outcomes) in counts {
+        let _ = writeln!(text, "    {request:9} {outcomes:?}");
+    }
+    let messages: usize = log.subscriptions.iter().map(|subscription| subscription.messages.len()).sum();
+    let _ = writeln!(text, "    received  {messages} messages in {} subscriptions", log.subscriptions.len());
+    let _ = writeln!(
+        text,
+        "    judged    {} abandoned writes, whose node was responsive",
+        findings.abandoned_judged
+    );
+    let (lost, undelivered) = (findings.lost.len(), findings.undelivered.len());
+    let _ = writeln!(text, "    missing   {lost} acknowledged writes and pops, {undelivered} elements");
+    for (checker, calls) in &findings.violations {
+        let _ = writeln!(text, "    VIOLATED  {checker} by {} calls", calls.len());
+    }
+}
+
+fn request_name(request: Request) -> &'static str {
+    match request {
+        Request::Write(_) => "writes",
+        Request::Pop => "pops",
+        Request::Publish => "publishes",
+        Request::Scan => "scans",
+        Request::StreamRead => "xreads",
+    }
+}
+
+fn outcome_name(outcome: &Outcome) -> &str {
+    match outcome {
+        Outcome::Written(_)
+        | Outcome::Popped(_)
+        | Outcome::Published
+        | Outcome::Scanned { .. }
+        | Outcome::Woken { .. } => "done",
+        Outcome::PcallFailed(_) => "pcall failed",
+        Outcome::Error(error) => error.split(' ').next().unwrap_or_default(),
+        Outcome::Unexpected(_) => "unexpected",
+        Outcome::Abandoned => "abandoned",
+        Outcome::Closed => "closed",
+    }
 }
 
 fn describe_round(text: &mut String, act: &Act, number: usize, round: &Round) {

@@ -1,8 +1,9 @@
 //! Changes the program and the files of a node, as an operator does for an upgrade or a reload.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use primacy_testbed::{Node, Signal, wait_for};
 
 use super::World;
@@ -14,15 +15,25 @@ const RELOAD_MARK: &str = " # until the next reload";
 /// Far more than the clients need. A reload sets a limit above it only to have a gate replaced.
 const CONNECTIONS_MAX: usize = 1_000;
 
-/// The line of each gate in node.toml. The old release does not know its key.
-pub(super) fn gate_lines() -> Vec<String> {
-    Level::ALL.map(|level| format!("reads = \"{level}\"")).into()
+/// The lines of each gate in node.toml.
+pub(super) fn gate_lines(subscriber_line: &str) -> Vec<String> {
+    Level::ALL.map(|level| format!("reads = \"{level}\"\n{subscriber_line}")).into()
+}
+
+/// The line that has a gate close subscribers that may have missed messages. It is empty for a program before 0.5.0,
+/// which refuses the key.
+pub(super) fn subscriber_line(binary: &Path) -> Result<&'static str> {
+    let said = String::from_utf8(Command::new(binary).arg("--version").output()?.stdout)?;
+    let mut numbers = said.split([' ', '.']).filter_map(|word| word.parse::<u32>().ok());
+    let version = numbers.next().zip(numbers.next());
+    let version = version.with_context(|| format!("{} names no version: {said:?}", binary.display()))?;
+    Ok(if version >= (0, 5) { "on_missed_messages = \"close\"" } else { "" })
 }
 
 impl World {
     /// Upgrades the command line, and then the node at a site.
     pub(super) async fn begin_upgrade(&mut self, site: usize) -> Result<()> {
-        self.d.cluster.set_binary(&self.binary, gate_lines());
+        self.d.cluster.set_binary(&self.binary, gate_lines(self.subscriber_line));
         let process = self.node(site)?.process();
         process.signal(Signal::SIGTERM)?;
         wait_for("the old node to end", BOUND, async || {
@@ -42,8 +53,14 @@ impl World {
             return Ok(false);
         }
         node.set_binary(&self.binary);
-        let gates = node.gates().zip(gate_lines());
-        edit(node, |text| gates.fold(text, |text, (gate, line)| add_to_gate(&text, gate, &line)))?;
+        let line = self.subscriber_line;
+        edit(node, |text| {
+            if text.contains(line) {
+                text
+            } else {
+                node.gates().fold(text, |text, gate| add_to_gate(&text, gate, line))
+            }
+        })?;
         Ok(true)
     }
 
@@ -85,7 +102,7 @@ fn hook_file(node: &Node, number: usize) -> PathBuf {
     node.dir().join(format!("reload-{number}"))
 }
 
-/// SIGHUP would end a node of the old release, or one that has only just started.
+/// SIGHUP would end a node that has only just started.
 fn catches_sighup(node: &Node) -> bool {
     let status =
         std::fs::read_to_string(format!("/proc/{}/status", node.process().pid())).unwrap_or_default();
