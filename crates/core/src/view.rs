@@ -29,7 +29,7 @@ pub use mirror::{MirrorEnding, MirrorItem, MirrorLag, MirrorMode, MirrorReport, 
 pub use of_group::{GroupKey, of_group, retain_in_group};
 pub use period::{MirrorPeriod, MirrorWork};
 pub use rate::StreamRate;
-pub use reports::{AppliedRevision, GateReport, RemoteCopyReport, WitnessGrant, WitnessReport};
+pub use reports::{AppliedRevision, GateReport, GateRequests, RemoteCopyReport, WitnessGrant, WitnessReport};
 pub use turns::{TURN_COVERED, Turns};
 pub use unlinked::UnlinkedStandby;
 
@@ -172,6 +172,8 @@ pub struct SafetyTimes {
     pub lease_margin: Duration,
     /// Within this time a primary notices that a replica is silent, whatever it had received from it.
     pub passive_bound: Duration,
+    /// The longest round trip between two nodes. Only the waits for gates depend on it, and no proof does.
+    pub rtt: Duration,
 }
 
 impl SafetyTimes {
@@ -183,6 +185,7 @@ impl SafetyTimes {
             lease_ttl_before: Duration::ZERO,
             lease_margin: lease_ttl / 100 + Duration::from_millis(100),
             passive_bound: Duration::from_millis(3_200),
+            rtt: Duration::ZERO,
         }
     }
 

@@ -480,3 +480,30 @@ async fn a_detached_standby_can_be_promoted() {
     let error = perform(&executor, &a, ActionKind::Detach { promoted: true }).await.unwrap_err();
     assert!(error.message.contains(&format!("a replica of 127.0.0.1:{}", b.port())), "{}", error.message);
 }
+
+#[tokio::test]
+async fn a_paused_candidate_serves_replicas_and_expires_no_key_until_it_opens() {
+    let dir = Workdir::create().unwrap();
+    let (a, b) = pair(&dir).await;
+    let executor = ActionExecutor::new(open_access());
+    let mut write = redis::pipe();
+    write.atomic().pset_ex("brief", 1, 500).cmd("CLIENT").arg(&["PAUSE", "60000", "WRITE"]);
+    write.exec_async(&mut a.connection().await.unwrap()).await.unwrap();
+    perform(&executor, &a, fence(Some(&b))).await.unwrap();
+    let ActionKind::Promote(mut promotion) = promote(None) else { unreachable!() };
+    promotion.pause = Some(Duration::from_mins(10));
+    for _ in 0..2 {
+        perform(&executor, &b, ActionKind::Promote(promotion.clone())).await.unwrap();
+    }
+    perform(&executor, &a, follow(&b, true)).await.unwrap();
+    linked(&a).await;
+    let is_over = async || {
+        let value: Option<u8> =
+            redis::cmd("GET").arg("brief").query_async(&mut b.connection().await?).await?;
+        anyhow::ensure!(value.is_none(), "the key lives");
+        b.info_field("expired_keys").await
+    };
+    assert_eq!(wait_for("the end of its lifetime", DEADLINE, is_over).await.unwrap(), "0");
+    perform(&executor, &b, OPEN).await.unwrap();
+    assert_eq!(is_over().await.unwrap(), "1");
+}

@@ -3,7 +3,7 @@
 
 use crate::convert::parsed;
 use crate::{WireError, v1};
-use primacy_core::view::{AppliedRevision, GateReport};
+use primacy_core::view::{AppliedRevision, GateReport, GateRequests};
 use primacy_core::{Epoch, GroupName, Moment, Revision};
 use std::time::Duration;
 
@@ -17,6 +17,11 @@ pub fn to_wire(group: &GroupName, report: &GateReport, now: Moment) -> v1::GateR
         revision: report.applied.map(|applied| applied.revision.0),
         revision_age_us: report.applied.map_or(0, |applied| now.since(applied.since).as_micros() as u64),
         shut_for_us: report.shut_since.map(|since| now.since(since).as_micros() as u64),
+        stopped: match report.requests {
+            GateRequests::Untracked => None,
+            GateRequests::UnderWay => Some(false),
+            GateRequests::Stopped => Some(true),
+        },
     }
 }
 
@@ -30,5 +35,13 @@ pub fn from_wire(report: &v1::GateReport, sent: Moment) -> Result<(GroupName, Ga
     let since = sent.before(Duration::from_micros(report.revision_age_us));
     let applied = report.revision.map(|revision| AppliedRevision { revision: Revision(revision), since });
     let shut_since = report.shut_for_us.map(|us| sent.before(Duration::from_micros(us)));
-    Ok((group, GateReport { at, epoch: Epoch(report.epoch), open: report.open, applied, shut_since }))
+    let requests = match report.stopped {
+        None => GateRequests::Untracked,
+        Some(false) => GateRequests::UnderWay,
+        Some(true) => GateRequests::Stopped,
+    };
+    Ok((
+        group,
+        GateReport { at, epoch: Epoch(report.epoch), open: report.open, applied, shut_since, requests },
+    ))
 }

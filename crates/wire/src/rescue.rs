@@ -26,6 +26,8 @@ pub fn promotion_from(promotion: v1::RescuePromotion) -> Result<Promotion, WireE
         admit: members(&promotion.admit, "admit")?,
         refuse: members(&promotion.refuse, "refuse")?,
         witness: promotion.witness.map(NodeId),
+        // Only a switchover pauses its candidate, and it recovers no tail.
+        pause: None,
     })
 }
 
@@ -66,6 +68,7 @@ mod tests {
             admit: vec![member("west-a")],
             refuse: vec![member("east-a")],
             witness: Some(NodeId(2)),
+            pause: None,
         };
         let sent = promotion_to(&promotion);
         assert_eq!(promotion_from(sent.clone()).unwrap(), promotion);

@@ -152,8 +152,10 @@ impl Context<'_> {
         let look_again = self.now.after(if busy { BUSY_EVERY } else { STEADY_EVERY });
         let expiry = self.group.transition.as_ref().filter(|t| t.phase == Phase::Fence && !t.planned);
         let expiry = expiry.map(|t| detect::expires_at(self.group, t, self.view));
-        let redirects = self.group.transition.as_ref().is_some_and(|t| t.phase == Phase::Redirect);
-        let gates = self.waits.borrow().as_ref().and_then(|wait| wait.until).filter(|_| redirects);
+        let waits_for_gates = self.group.transition.as_ref().is_some_and(|t| {
+            t.phase == Phase::Redirect || (t.phase == Phase::Fence && t.planned && self.group.spec.is_redis())
+        });
+        let gates = self.waits.borrow().as_ref().and_then(|wait| wait.until).filter(|_| waits_for_gates);
         let known = retry.into_iter().chain(expiry).chain(gates).filter(|at| *at > self.now);
         known.fold(look_again, Moment::min)
     }

@@ -76,7 +76,7 @@ pub(super) fn is_planned(t: &Transition) -> bool {
     t.planned && t.cause != Cause::Refusal
 }
 
-/// From the fault, or from the fence of a planned change, until a member accepted writes.
+/// From the fault, or from when a planned change stopped writes, until a member accepted writes.
 pub(super) fn of_transition(t: &Transition) -> Range<WallTime> {
     let closed = t.closed_at.unwrap_or(t.started_at);
     (if is_planned(t) { closed } else { closed.min(t.detected_at) })..t.opened_at.unwrap_or(t.phase_since)

@@ -121,6 +121,8 @@ pub struct Promotion {
     pub refuse: Vec<MemberName>,
     /// The node that will be its witness.
     pub witness: Option<NodeId>,
+    /// How long it expires and evicts no key, unless it is opened or follows another member before.
+    pub pause: Option<Duration>,
 }
 
 /// A member that has become the primary and is still fenced.

@@ -48,7 +48,7 @@ impl RemoteCopyReport {
 impl GateReport {
     /// Whether the difference from `before` can change a plan.
     pub fn is_news_after(&self, before: &GateReport) -> bool {
-        let character = |r: &GateReport| (r.epoch, r.open, r.shut_since.is_some());
+        let character = |r: &GateReport| (r.epoch, r.open, r.shut_since.is_some(), r.requests);
         character(before) != character(self)
     }
 }
@@ -92,6 +92,7 @@ mod tests {
     #![allow(clippy::panic)]
     use super::super::{AttachedReplica, ConnectFailure, LinkEnd, PartitionList};
     use super::*;
+    use crate::view::GateRequests;
     use crate::{Epoch, Moment};
     use std::sync::Arc;
 
@@ -273,10 +274,20 @@ mod tests {
             [true, true, true, true, false]
         );
 
-        let gates =
-            GateReport { at: Moment(1), epoch: Epoch(1), open: true, applied: None, shut_since: None };
-        let changes: &[fn(&mut GateReport)] =
-            &[|r| r.epoch = Epoch(2), |r| r.open = false, |r| r.at = Moment(2)];
-        assert_eq!(news_of(&gates, GateReport::is_news_after, changes), [true, true, false]);
+        let gates = GateReport {
+            at: Moment(1),
+            epoch: Epoch(1),
+            open: true,
+            applied: None,
+            shut_since: None,
+            requests: GateRequests::UnderWay,
+        };
+        let changes: &[fn(&mut GateReport)] = &[
+            |r| r.epoch = Epoch(2),
+            |r| r.open = false,
+            |r| r.requests = GateRequests::Stopped,
+            |r| r.at = Moment(2),
+        ];
+        assert_eq!(news_of(&gates, GateReport::is_news_after, changes), [true, true, true, false]);
     }
 }

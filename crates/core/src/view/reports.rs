@@ -89,6 +89,19 @@ pub struct GateReport {
     pub applied: Option<AppliedRevision>,
     /// Since when the node has gates of which none leads to a primary; none from a node of version 0.3.
     pub shut_since: Option<Moment>,
+    /// Whether they wait for replies of the primary.
+    pub requests: GateRequests,
+}
+
+/// The requests that the gates of a node have sent to a Redis primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GateRequests {
+    /// No gate of the node reads commands, or the node runs a version before 0.5.0.
+    Untracked,
+    /// A gate sends requests, or waits for its last replies.
+    UnderWay,
+    /// The gates hold new requests. In a switchover they have also read their last replies.
+    Stopped,
 }
 
 impl GateReport {

@@ -3,7 +3,9 @@
 use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, member, reads_to, redis, replica_of};
 use primacy_core::confirmation::{self, PROBES_COUNT_FOR, Unconfirmed};
 use primacy_core::plan::StepKind;
-use primacy_core::view::{AppliedRevision, FENCED_MIN_REPLICAS, GateReport, MemberRole, MemberStatus};
+use primacy_core::view::{
+    AppliedRevision, FENCED_MIN_REPLICAS, GateReport, GateRequests, MemberRole, MemberStatus,
+};
 use primacy_core::{
     ActionKind, Command, Durability, Epoch, Moment, NodeId, Phase, Proof, Revision, SiteName, State, detect,
 };
@@ -31,7 +33,14 @@ impl Scene {
     fn reports_gates(&mut self, node: u64, epoch: Epoch, open: bool) {
         self.view.gates.insert(
             (self.name(), NodeId(node)),
-            GateReport { at: NOW, epoch, open, applied: None, shut_since: None },
+            GateReport {
+                at: NOW,
+                epoch,
+                open,
+                applied: None,
+                shut_since: None,
+                requests: GateRequests::Untracked,
+            },
         );
     }
 
@@ -39,7 +48,14 @@ impl Scene {
         let applied = Some(AppliedRevision { revision, since });
         self.view.gates.insert(
             (self.name(), NodeId(node)),
-            GateReport { at: NOW, epoch: EPOCH, open: true, applied, shut_since: None },
+            GateReport {
+                at: NOW,
+                epoch: EPOCH,
+                open: true,
+                applied,
+                shut_since: None,
+                requests: GateRequests::Untracked,
+            },
         );
     }
 
@@ -210,4 +226,20 @@ fn a_switchover_waits_half_a_second_for_gates_that_move_their_subscribers() {
     scene.view.heard.insert(NodeId(3), NOW);
     scene.reports_gates(3, NEXT, false);
     assert!(scene.opens());
+}
+
+#[test]
+fn only_a_gate_that_has_stopped_for_this_switchover_is_known_to_have_no_subscribers() {
+    let opens = |epoch, requests, ms| {
+        let mut scene = switched(Durability::Async, true);
+        scene.view.times.rtt = Duration::from_millis(100);
+        scene.view.phase_since.insert(scene.name(), ago(ms));
+        scene.reports_requests(epoch, requests);
+        scene.opens()
+    };
+    assert!(opens(NEXT, GateRequests::Stopped, 1));
+    assert!(opens(EPOCH, GateRequests::Untracked, 1));
+    assert!(!opens(NEXT, GateRequests::UnderWay, 1));
+    assert!(!opens(EPOCH, GateRequests::Stopped, 1_099));
+    assert!(opens(EPOCH, GateRequests::Stopped, 1_100));
 }

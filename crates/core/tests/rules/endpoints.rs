@@ -2,7 +2,7 @@
 
 use crate::rules::scene::{EPOCH, NOW, ago, of};
 use primacy_core::detect::nothing_leads;
-use primacy_core::view::GateReport;
+use primacy_core::view::{GateReport, GateRequests};
 use primacy_core::{Cause, Epoch, GroupKind, NodeId, Phase};
 
 #[test]
@@ -24,7 +24,14 @@ fn a_group_gets_its_first_primary_when_no_gate_is_open() {
     let mut said = |epoch: Epoch, open: bool| {
         scene.view.gates.insert(
             (scene.name(), NodeId(1)),
-            GateReport { at: NOW, epoch, open, applied: None, shut_since: None },
+            GateReport {
+                at: NOW,
+                epoch,
+                open,
+                applied: None,
+                shut_since: None,
+                requests: GateRequests::Untracked,
+            },
         );
         nothing_leads(&scene.group, &scene.view, NOW)
     };

@@ -6,7 +6,7 @@ use primacy_core::apply::check_groups;
 use primacy_core::check::{Request, switchover};
 use primacy_core::plan::{Failback, away};
 use primacy_core::run::{self, Runner};
-use primacy_core::view::{Facts, GateReport, MemberStatus, MirrorMode, MirrorReport};
+use primacy_core::view::{Facts, GateReport, GateRequests, MemberStatus, MirrorMode, MirrorReport};
 use primacy_core::{
     Block, BlockReason, Cause, Command, Draft, Entrance, Epoch, GroupKind, MirrorEngine, Moment, NodeId,
     Pause, Phase, Rejected, Run, RunKind, RunRequest, State, TransitionOutcome,
@@ -230,7 +230,14 @@ fn a_kafka_group_returns_while_a_mirror_copies_to_its_home() {
         scene.view.granted.insert((scene.name(), node), ago(1_500));
         scene.view.gates.insert(
             (scene.name(), node),
-            GateReport { at: NOW, epoch, open: true, applied: None, shut_since: None },
+            GateReport {
+                at: NOW,
+                epoch,
+                open: true,
+                applied: None,
+                shut_since: None,
+                requests: GateRequests::Untracked,
+            },
         );
     }
     scene.healthy_since(20_000);

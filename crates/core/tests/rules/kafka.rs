@@ -4,8 +4,8 @@ use crate::common;
 use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, member, of};
 use primacy_core::check::{CheckResults, switchover};
 use primacy_core::view::{
-    ConnectFailure, GateReport, MemberRole, MemberStatus, MirrorEnding, MirrorItem, MirrorMode, MirrorReport,
-    OrphanExport, Reach, Reset,
+    ConnectFailure, GateReport, GateRequests, MemberRole, MemberStatus, MirrorEnding, MirrorItem, MirrorMode,
+    MirrorReport, OrphanExport, Reach, Reset,
 };
 use primacy_core::{
     Cause, Command, Entrance, Epoch, FailoverMode, LagBudget, Loss, MirrorEngine, MirrorSpec, NodeId,
@@ -50,7 +50,14 @@ impl Scene {
     fn gate(&mut self, node: u64, epoch: Epoch, open: bool) {
         self.view.gates.insert(
             (self.name(), NodeId(node)),
-            GateReport { at: NOW, epoch, open, applied: None, shut_since: None },
+            GateReport {
+                at: NOW,
+                epoch,
+                open,
+                applied: None,
+                shut_since: None,
+                requests: GateRequests::Untracked,
+            },
         );
     }
 

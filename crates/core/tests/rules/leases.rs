@@ -3,7 +3,7 @@
 use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, ago, redis};
 use primacy_core::lease::{NoLease, gates_over_at, gates_shut, leased_nodes, may_come, may_witness, over_at};
-use primacy_core::view::GateReport;
+use primacy_core::view::{GateReport, GateRequests};
 use primacy_core::{
     Block, BlockReason, Cause, Epoch, FencePolicy, GroupName, Moment, NodeId, Phase, SiteName, WallTime,
 };
@@ -78,7 +78,14 @@ fn gates_that_closed_for_a_transition_rely_on_no_lease() {
     let mut says = |epoch: Epoch, open: bool| {
         scene.view.gates.insert(
             (t.group.clone(), NodeId(1)),
-            GateReport { at: NOW, epoch, open, applied: None, shut_since: None },
+            GateReport {
+                at: NOW,
+                epoch,
+                open,
+                applied: None,
+                shut_since: None,
+                requests: GateRequests::Untracked,
+            },
         );
         (gates_shut(&scene.group, &t, &scene.view, NodeId(1)), gates_over_at(&scene.group, &t, &scene.view))
     };

@@ -23,6 +23,7 @@ mod refound;
 mod repeated;
 mod restart;
 pub(crate) mod scene;
+mod stop_first;
 mod sync_standby;
 mod tail;
 mod transitions;

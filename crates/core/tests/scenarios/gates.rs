@@ -1,9 +1,10 @@
-//! The gates to the endpoints or Kafka clusters of a group, as their nodes keep them.
+//! The gates of a group, as their nodes keep them.
 
 use crate::scenarios::world::{World, group};
-use primacy_core::view::GateReport;
+use primacy_core::view::{GateReport, GateRequests};
 use primacy_core::{Epoch, Group, Moment, NodeId, Phase, Term, lease};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// What a node knows, and its lease.
 #[derive(Clone, Default)]
@@ -15,6 +16,8 @@ pub struct Gate {
     lease: Option<(Epoch, Moment)>,
     /// Whether the node has a gate. A node without one reports too.
     exists: bool,
+    /// When the reply to its last request arrives.
+    answered_at: Moment,
 }
 
 impl Gate {
@@ -30,6 +33,10 @@ impl World {
         for node in nodes {
             self.gates.entry(node).or_default().exists = true;
         }
+    }
+
+    pub fn send_slow_request(&mut self, node: NodeId, ms: u64) {
+        self.gates.entry(node).or_default().answered_at = self.now.after(Duration::from_millis(ms));
     }
 
     /// Every node that reaches the leader follows the committed state, renews its lease and reports its gate.
@@ -53,7 +60,13 @@ impl World {
                 }
                 let open = gate.leads_to(self.now).is_some();
                 let shut_since = (gate.exists && !open).then_some(self.now);
-                let report = GateReport { at: self.now, epoch: gate.known, open, applied: None, shut_since };
+                let requests = match (gate.exists && g.spec.is_redis(), open || self.now < gate.answered_at) {
+                    (false, _) => GateRequests::Untracked,
+                    (true, true) => GateRequests::UnderWay,
+                    (true, false) => GateRequests::Stopped,
+                };
+                let report =
+                    GateReport { at: self.now, epoch: gate.known, open, applied: None, shut_since, requests };
                 let report = report.following(self.view.gates.get(&(group(), node)));
                 self.view.gates.insert((group(), node), report);
             }

@@ -29,6 +29,10 @@ pub fn execute(world: &mut World, line: &str) -> Vec<String> {
         }
         "gates" => match args {
             [] => world.tell_gates(),
+            [node, "await-reply", time] => world.send_slow_request(
+                NodeId(number(node.trim_start_matches('n'))),
+                number(time.trim_end_matches("ms")),
+            ),
             nodes => world.open_gates(nodes.iter().map(|n| NodeId(number(n.trim_start_matches('n'))))),
         },
         "lead" => world.lead(number(args[0]), number(args[1])),

@@ -12,7 +12,7 @@ pub(super) async fn perform(attempt: &Attempt<'_>, min_replicas: u64) -> Result<
     commands.get(PING_PERIOD);
     commands.notice_silence(REPL_TIMEOUT_OPEN);
     commands.keep_open_with(min_replicas);
-    // A fence of an earlier epoch may have left a pause.
+    // The promotion, or a fence of an earlier epoch, may have left a pause.
     commands.add(&["CLIENT", "UNPAUSE"]);
     commands.info("replication");
     commands.get(MIN_REPLICAS);

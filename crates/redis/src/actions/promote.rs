@@ -51,6 +51,10 @@ pub(super) async fn perform(attempt: &Attempt<'_>, promotion: &Promotion) -> Res
     // Fenced again in the same write: whatever changed since the first round trip, the member refuses writes
     // when it becomes primary.
     act.shut().notice_silence(REPL_TIMEOUT_OPEN).set(BACKLOG_TTL, &continuation_mark(expected).to_string());
+    if let Some(pause) = promotion.pause {
+        // A fenced primary still expires keys. `Open` and `Follow` end the pause.
+        act.add(&["CLIENT", "PAUSE", &pause.as_millis().to_string(), "WRITE"]);
+    }
     act.add(&["REPLICAOF", "NO", "ONE"]);
     applications::limit(attempt, &mut act, &found);
     // Before any replica can attach: a replica outside the fence quorum must never count.
@@ -59,6 +63,7 @@ pub(super) async fn perform(attempt: &Attempt<'_>, promotion: &Promotion) -> Res
     ask_back(&mut act);
     let mut answers = act.answers(attempt.act(&session, act.pipeline()).await?);
     answers.all_accepted("REPLICAOF")?;
+    answers.all_accepted("CLIENT PAUSE")?;
     applications::report(attempt, &answers);
     let refused = quorum::refused(&answers, refuse);
     let mut replication = verified(&answers, expected)?;

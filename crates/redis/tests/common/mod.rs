@@ -68,7 +68,14 @@ pub(crate) async fn perform(
 
 /// A promotion that changes no replication user.
 pub(crate) fn promote(expected: Option<String>) -> ActionKind {
-    ActionKind::Promote(Promotion { expected, run_id: None, admit: vec![], refuse: vec![], witness: None })
+    ActionKind::Promote(Promotion {
+        expected,
+        run_id: None,
+        admit: vec![],
+        refuse: vec![],
+        witness: None,
+        pause: None,
+    })
 }
 
 /// Makes the member accept writes, without a fence quorum.

@@ -4,8 +4,8 @@ use super::{access, epoch, number, obstacle, text};
 use primacy_core::Moment;
 use primacy_core::tuning::{Resources, Tuning};
 use primacy_core::view::{
-    AppliedRevision, AttachedReplica, BootFence, Condition, ConnectFailure, DataMark, GateReport, LinkEnd,
-    MemberRole, MemberStatus, Observation, Persistence, Reach, WitnessReport,
+    AppliedRevision, AttachedReplica, BootFence, Condition, ConnectFailure, DataMark, GateReport,
+    GateRequests, LinkEnd, MemberRole, MemberStatus, Observation, Persistence, Reach, WitnessReport,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -145,8 +145,9 @@ prop_compose! {
     pub(crate) fn gate_report(now: Moment)(
         at in (0..=now.0).prop_map(Moment), epoch in epoch(), open in any::<bool>(),
         applied in proptest::option::of((any::<u64>(), 0..=now.0)),
+        requests in proptest::sample::select(vec![GateRequests::Untracked, GateRequests::UnderWay, GateRequests::Stopped]),
     ) -> GateReport {
         let applied = applied.map(|(revision, since)| AppliedRevision { revision: primacy_core::Revision(revision), since: Moment(since) });
-        GateReport { at, epoch, open, applied, shut_since: (!open).then_some(at) }
+        GateReport { at, epoch, open, applied, shut_since: (!open).then_some(at), requests }
     }
 }

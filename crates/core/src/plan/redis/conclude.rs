@@ -34,6 +34,9 @@ pub fn conclude(
         let promoted = promoted.as_ref().and_then(|(promoted, _)| confirm(group, action, promoted, at));
         return [rescued].into_iter().chain(promoted).collect();
     }
+    // Gates hold requests from the start of a switchover, and the fence waits for them.
+    let is_held = transition.planned && state.admin.journal.progress.gate_nodes.contains_key(&action.group);
+    let started = if is_held { started.min(transition.started_at) } else { started };
     single(group, transition, action, outcome, started, at).into_iter().collect()
 }
 

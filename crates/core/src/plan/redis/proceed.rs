@@ -4,6 +4,7 @@ mod gates;
 mod loss;
 mod recover_tail;
 
+use self::gates::BeforeFence;
 use self::loss::{lost_at_last, lost_by_now};
 use super::fail_over::{self, busy};
 use super::fence_quorum;
@@ -82,7 +83,17 @@ fn fence(c: &Context<'_>, t: &Transition) -> Vec<Step> {
         | Health::Demoted
         | Health::Unseen => {}
     }
-    if let Some(why) = hopeless(c, t, &from.name, "fence", FENCE_WITHIN) {
+    match gates::before_fence(c, t, from) {
+        BeforeFence::Proceed => {}
+        BeforeFence::Wait(wait) => {
+            c.wait(wait.reason, wait.since, wait.until);
+            return vec![];
+        }
+        BeforeFence::RollBack(why) => return give_up(c, t, RULE, why),
+    }
+    // However long the gates took to stop, the fence gets one attempt with all of its time.
+    let tries = u32::from(gates::stop_first(c, t))..TRIES_MAX;
+    if let Some(why) = hopeless_after(c, t, &from.name, "fence", FENCE_WITHIN, tries) {
         return give_up(c, t, RULE, why);
     }
     let to = c.group.spec.member(&t.to);
@@ -317,6 +328,7 @@ fn promotion(c: &Context<'_>, t: &Transition, to: &MemberSpec) -> Promotion {
         admit: names(true),
         refuse: names(false),
         witness: fence_quorum::witness_for(c, to, None, None),
+        pause: gates::candidate_pause(c, t),
     }
 }
 
