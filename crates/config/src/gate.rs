@@ -7,6 +7,7 @@ use super::section::{Findings, Section, ValueError, boolean, duration, integer, 
 use super::text;
 use primacy_core::{Address, GroupKind, GroupName, GroupSpec};
 use rustls::sign::CertifiedKey;
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -42,7 +43,8 @@ const NEEDS: [(&str, &str); 12] = [
 ];
 
 /// The keys of a gate that reads the commands of Redis.
-const REDIS_KEYS: [&str; 3] = ["reads", "stale_max", "member_cert_file"];
+const REDIS_KEYS: [&str; 5] =
+    ["reads", "stale_max", "standby_commands", "on_missed_messages", "member_cert_file"];
 
 /// A TCP port that leads to the primary of a group.
 #[derive(Clone, Debug)]
@@ -61,6 +63,10 @@ pub struct GateConfig {
     pub reads: Reads,
     /// How far behind the primary a read of a standby may be.
     pub stale_max: Duration,
+    /// Further commands that a standby may answer, in lower case. A subcommand is `command|subcommand`.
+    pub standby_commands: Vec<String>,
+    /// What happens to subscribers in a failover.
+    pub on_missed_messages: OnMissedMessages,
     /// TLS towards clients.
     pub tls: Option<Arc<rustls::ServerConfig>>,
     /// The certificate that brokers or Redis servers see on the connections of clients.
@@ -78,6 +84,15 @@ pub enum Reads {
     Session,
     /// Data that is at most `stale_max` behind.
     Eventual,
+}
+
+/// What a gate to Redis does with a subscriber that may have missed messages in a failover.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnMissedMessages {
+    /// It moves the subscriber to the new primary.
+    Ignore,
+    /// It closes the connection.
+    Close,
 }
 
 /// What a gate to a Kafka group needs besides.
@@ -105,10 +120,10 @@ impl GateConfig {
                 .kafka
                 .as_ref()
                 .map(|kafka| (kafka.ports.clone(), kafka.announce.clone(), kafka.announce_peers));
-            let redis = (gate.relays_bytes, gate.reads, gate.stale_max);
+            let redis = (gate.relays_bytes, gate.reads, gate.stale_max, gate.on_missed_messages);
             (gate.group.clone(), gate.listen, gate.proxy_protocol, gate.connections_max, redis, kafka)
         };
-        of(self) == of(other)
+        of(self) == of(other) && self.standby_commands == other.standby_commands
     }
 
     /// The key for which clients of this group could not use this gate.
@@ -153,6 +168,11 @@ impl GateConfig {
                     "add cert_file and key_file to the gate in node.toml, so that it ends TLS itself",
                 )
             }
+            (GroupKind::Endpoint, None) if self.on_missed_messages == OnMissedMessages::Close => (
+                "on_missed_messages",
+                format!("it is set, and the endpoints of {group} have no subscribers"),
+                "remove the key from node.toml",
+            ),
             (GroupKind::Kafka(_), Some(_)) | (GroupKind::Redis(_) | GroupKind::Endpoint, None) => {
                 return None;
             }
@@ -173,6 +193,9 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
     let levels = [("strong", Reads::Strong), ("session", Reads::Session), ("eventual", Reads::Eventual)];
     let reads = section.optional("reads", |v| word(v, &levels)).unwrap_or(Reads::Strong);
     let stale_max = section.optional("stale_max", stale_max).unwrap_or(STALE_MAX);
+    let standby_commands = section.optional("standby_commands", |v| standby_commands(v, reads));
+    let reactions = [("ignore", OnMissedMessages::Ignore), ("close", OnMissedMessages::Close)];
+    let on_missed_messages = section.optional("on_missed_messages", |v| word(v, &reactions));
     let (ports, announce) = (section.optional("ports", ports), section.optional("announce", host));
     let announce_peers = section.optional("announce_peers", boolean).unwrap_or(true);
     let (tls, upstream_certificate) = read_tls(&section, base, warned);
@@ -186,6 +209,8 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
         relays_bytes,
         reads,
         stale_max,
+        standby_commands: standby_commands.unwrap_or_default(),
+        on_missed_messages: on_missed_messages.unwrap_or(OnMissedMessages::Ignore),
         tls,
         upstream_certificate,
         kafka: ports.zip(announce).map(|(ports, announce)| KafkaGateConfig {
@@ -244,6 +269,26 @@ fn read_tls(
 fn stale_max(value: &Value) -> Result<Duration, ValueError> {
     let too_short = || ValueError::new("it is below 100ms", "write \"100ms\" or more, or reads = \"strong\"");
     Some(duration(value, "\"1s\"")?).filter(|max| *max >= STALE_MAX_LEAST).ok_or_else(too_short)
+}
+
+/// Sorts the names, so that a reload with another order keeps the gate.
+fn standby_commands(value: &Value, reads: Reads) -> Result<Vec<String>, ValueError> {
+    const EXAMPLE: &str = r#"["bf.card", "xinfo|stream"]"#;
+    if reads == Reads::Strong {
+        let remedy = "remove standby_commands, or set reads to \"session\" or \"eventual\"";
+        return Err(ValueError::new("with reads = \"strong\" no standby answers a command", remedy));
+    }
+    let wrong =
+        |reason: String| ValueError::new(reason, format!("write names of commands, such as {EXAMPLE}"));
+    let is_word =
+        |word: &str| !word.is_empty() && word.bytes().all(|b| b.is_ascii_graphic() && !b"|*".contains(&b));
+    let name = |item: &Value| {
+        let text = string(item, "the name of a command", "\"bf.card\"")?;
+        let name = text.splitn(2, '|').all(is_word).then(|| text.to_ascii_lowercase());
+        name.ok_or_else(|| wrong(format!("{text:?} is neither COMMAND nor COMMAND|SUBCOMMAND")))
+    };
+    let items = value.as_array().ok_or_else(|| wrong("it is no list".to_owned()))?;
+    items.iter().map(name).collect::<Result<BTreeSet<_>, _>>().map(Vec::from_iter)
 }
 
 /// Reads `"9200-9215"`, or a single port.

@@ -26,7 +26,7 @@ mod webhook;
 pub use canary::CanaryLogin;
 pub use credentials::NAME_CERTIFICATE;
 pub use credentials::{ByGroup, Credentials, RedisAccess, Secret, Tls};
-pub use gate::{GateConfig, KafkaGateConfig, Reads};
+pub use gate::{GateConfig, KafkaGateConfig, OnMissedMessages, Reads};
 pub use groups::GroupsFile;
 pub use groups::problem_of;
 pub use hook::Hook;

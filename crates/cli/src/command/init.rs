@@ -290,7 +290,10 @@ impl InitArgs {
             )
             | None => "",
         };
-        let redis = (GATE_PORT..).zip(self.redis_groups()).map(|(port, group)| gate(&group, port) + reads);
+        let missed =
+            "on_missed_messages = \"close\"  # a failover closes subscribers, so that they notice the gap\n";
+        let redis =
+            (GATE_PORT..).zip(self.redis_groups()).map(|(port, group)| gate(&group, port) + reads + missed);
         let more = match self.scenario {
             Some(Scenario::SmartCity) => {
                 format!("{}ports  = \"9200-9215\"\nannounce = \"{}\"\n", gate("events", 9100), at.host)

@@ -20,6 +20,12 @@ fn keys_without_an_effect_are_refused() {
     assert!(!gate.is_same_gate(&parse("reads = 'session'").unwrap().gates[0]));
     for (lines, key) in [
         ("reads = 'local'", "reads"),
+        ("on_missed_messages = 'drop'", "on_missed_messages"),
+        ("on_missed_messages = 'close'\nrelay = 'bytes'", "on_missed_messages"),
+        ("standby_commands = ['bf.card']", "standby_commands"),
+        ("reads = 'session'\nstandby_commands = 'bf.card'", "standby_commands"),
+        ("reads = 'session'\nstandby_commands = ['xinfo stream']", "standby_commands"),
+        ("reads = 'session'\nstandby_commands = ['bf.*']", "standby_commands"),
         ("stale_max = '10ms'", "stale_max"),
         ("reads = 'session'\nrelay = 'bytes'", "reads"),
         ("reads = 'session'\nports = '9200'\nannounce = 'kafka'", "reads"),
@@ -40,4 +46,14 @@ fn local_reads_need_commands_that_the_gate_can_read() {
             GroupsFile::parse(&format!("[[{kind}]]\nname = 'shop'\n{}{}", member("east"), member("west")));
         assert_eq!(node.unusable_gates(&groups.unwrap()).len(), problems, "{kind} {scheme}");
     }
+}
+
+#[test]
+fn other_commands_or_another_treatment_of_subscribers_make_another_gate() {
+    let gate = |line: &str| parse(&format!("reads = 'session'\n{line}")).unwrap().gates.remove(0);
+    let with_commands = gate("standby_commands = ['XINFO|Stream', 'bf.card']");
+    assert_eq!(with_commands.standby_commands, ["bf.card", "xinfo|stream"]);
+    assert!(!gate("").is_same_gate(&with_commands));
+    assert!(!gate("").is_same_gate(&gate("on_missed_messages = 'close'")));
+    assert!(gate("").is_same_gate(&gate("on_missed_messages = 'ignore'")));
 }
