@@ -11,6 +11,7 @@ const PROTOS: &[&str] = &[
     "primacy/v1/access.proto",
     "primacy/v1/oversight.proto",
     "primacy/v1/admin.proto",
+    "primacy/v1/clients.proto",
     "primacy/v1/command.proto",
     "primacy/v1/directory.proto",
     "primacy/v1/event.proto",

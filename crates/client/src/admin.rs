@@ -52,6 +52,8 @@ unary! {
     resume(ResumeRequest) -> RevisionResponse, Repeatable, "resume";
     /// The transitions of a group, oldest first.
     history(HistoryRequest) -> HistoryResponse, Read, "history";
+    /// The clients of a group's gates on all nodes.
+    clients(ClientsRequest) -> ClientsResponse, Read, "clients";
     /// Adds a node as learner.
     add_node(AddNodeRequest) -> ClusterStatusResponse, Once, "cluster add";
     /// Makes a learner a voter.

@@ -86,7 +86,10 @@ impl Engine {
     ) -> Engine {
         let config = latest.borrow().clone();
         let me = config.node.id;
-        let times = SafetyTimes::of(config.cluster.timings.lease_ttl);
+        let times = SafetyTimes {
+            rtt: config.cluster.timings.rtt,
+            ..SafetyTimes::of(config.cluster.timings.lease_ttl)
+        };
         let mut cluster_view = ClusterView::new(me, times);
         cluster_view.kafka = ActiveClusters::new(&config.node.data_dir);
         let cluster_view = Arc::new(cluster_view);

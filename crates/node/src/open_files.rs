@@ -1,10 +1,10 @@
 //! The limit of open files and connections of this process.
 //!
-//! The problem: a gate needs two connections for each client, and at the limit the node cannot reach the
+//! The problem: a gate needs several connections for each client, and at the limit the node cannot reach the
 //! other nodes either. The idea: raise the limit as far as the system permits, and warn at the start if that
 //! is too little.
 
-use primacy_config::GateConfig;
+use primacy_config::{GateConfig, Reads};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Files for everything except the gates: other nodes, probes, witnesses, mirrors, storage.
@@ -28,7 +28,17 @@ pub(crate) fn permit(gates: &[GateConfig]) {
     }
 }
 
-/// Each client needs its own connection and one to the primary.
 fn needed(gates: &[GateConfig]) -> u64 {
-    gates.iter().map(|gate| 2 * gate.connections_max as u64).sum::<u64>() + RESERVE
+    gates.iter().map(|gate| of_one_client(gate) * gate.connections_max as u64).sum::<u64>() + RESERVE
+}
+
+/// Each client needs its own connection and one to the primary. A gate that reads commands adds one to the next
+/// primary, and one to the standby that answers reads. Only the group tells an endpoint from Redis, so a gate counts
+/// as one to Redis unless its keys exclude that.
+fn of_one_client(gate: &GateConfig) -> u64 {
+    match gate.reads {
+        Reads::Strong if gate.relays_bytes || gate.proxy_protocol || gate.kafka.is_some() => 2,
+        Reads::Strong => 3,
+        Reads::Session | Reads::Eventual => 4,
+    }
 }

@@ -89,6 +89,11 @@ impl v1::admin_server::Admin for Service {
         Ok(Response::new(v1::HistoryResponse::default()))
     }
 
+    async fn clients(&self, _: Request<v1::ClientsRequest>) -> Result<Response<v1::ClientsResponse>, Status> {
+        self.enter().await?;
+        Ok(Response::new(v1::ClientsResponse::default()))
+    }
+
     async fn status(&self, _: Request<v1::StatusRequest>) -> Result<Response<v1::StatusResponse>, Status> {
         self.enter().await?;
         Ok(Response::new(v1::StatusResponse { cluster: Some(self.cluster()), groups: vec![] }))

@@ -46,6 +46,7 @@ fn needs(path: &str) -> Needs {
         "Directory/Watch" => (Viewer, Scope::Some, "watch"),
         "Admin/Status" | "Admin/ClusterStatus" => (Viewer, Scope::Some, "status"),
         "Admin/History" => (Viewer, Scope::Some, "history"),
+        "Admin/Clients" => (Viewer, Scope::Some, "clients"),
         "Access/GetSettings" => (Viewer, Scope::Some, "access list"),
         "Recovery/Records" | "Recovery/GetRun" | "Series/ReadSeries" => (Viewer, Scope::Some, "report"),
         "Recovery/StartRun" => (Operator, Scope::Some, "drill or evacuation"),

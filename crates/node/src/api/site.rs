@@ -5,7 +5,7 @@ use super::caller::Caller;
 use super::router::Route;
 use super::{Api, refuse};
 use crate::observe::LeaseAsk;
-use crate::site::{self, RescueRequest, TailError};
+use crate::site::{self, ClientFilter, RescueRequest, TailError};
 use futures::{StreamExt, stream};
 use primacy_consensus::ProvenNode;
 use primacy_core::lease;
@@ -421,6 +421,14 @@ impl Site for SiteService {
 
     async fn list_kafka_gates(&self, _: Request<v1::Nothing>) -> Result<Response<v1::KafkaGates>, Status> {
         Ok(Response::new(self.0.services.kafka_gates()))
+    }
+
+    async fn list_clients(
+        &self,
+        request: Request<v1::ClientsRequest>,
+    ) -> Result<Response<v1::NodeClients>, Status> {
+        let group = refuse::name(&request.get_ref().group, "group")?;
+        Ok(Response::new(self.0.services.clients(&group, ClientFilter::of(request.get_ref())?)))
     }
 
     async fn record_refusal(&self, request: Request<v1::Act>) -> Result<Response<v1::Nothing>, Status> {

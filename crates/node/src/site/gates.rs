@@ -10,6 +10,7 @@
 //! switchover the new primary has everything that the old one answered. After a failover it has what lies
 //! before the offset at which its new history begins.
 
+mod clients;
 mod copy;
 mod entrance;
 mod kafka;
@@ -26,6 +27,7 @@ use super::drain::wait;
 use super::{Intent, SiteServices, intent};
 use crate::StartError;
 use crate::node::listen;
+pub(crate) use clients::ClientFilter;
 pub(crate) use entrance::Entrance;
 use entrance::{Listeners, Relay};
 use metrics::gauge;
@@ -176,7 +178,7 @@ impl Gates {
                 entrance.close();
                 continue;
             }
-            entrance.fit(group, &services.latest(), upstream, at);
+            entrance.fit(group, services, upstream, at);
             match (&*entrance.relay(), &way) {
                 (Relay::Unknown, _) => {}
                 (Relay::Redis(gate), _) => {

@@ -27,7 +27,7 @@ mod remote_copy;
 mod tails;
 mod witness_session;
 
-pub(crate) use gates::{Gates, sample_gates};
+pub(crate) use gates::{ClientFilter, Gates, sample_gates};
 pub(crate) use remote_copy::watch_remote_copy;
 pub(crate) use tails::{RescueRequest, TailError, send};
 
@@ -45,7 +45,7 @@ use parking_lot::{Mutex, MutexGuard};
 use primacy_config::NodeConfig;
 use primacy_consensus::Consensus;
 use primacy_core::lease;
-use primacy_core::view::{AppliedRevision, GateReport};
+use primacy_core::view::{AppliedRevision, GateReport, GateRequests};
 use primacy_core::{Durability, Epoch, FencePolicy, Group, GroupName, Moment, NodeId, RepliesOn, Revision};
 use primacy_redis::{Links, Tail, TailServer, WitnessOptions};
 use primacy_runtime::{now, spawn, wall, watch};
@@ -82,7 +82,7 @@ pub(crate) struct SiteServices {
     leases: Leases,
     /// Locked before the cluster view.
     mirrors: Mirrors,
-    /// The groups whose witnesses have news. `wake` is notified of them.
+    /// The groups whose witnesses or gates have news. `wake` is notified of them.
     told: Mutex<BTreeSet<GroupName>>,
     /// The groups whose gates a reload has changed, likewise.
     regated: Mutex<BTreeSet<GroupName>>,
@@ -145,6 +145,17 @@ impl SiteServices {
     pub(crate) fn note_gates_changed(&self, groups: impl IntoIterator<Item = GroupName>) {
         self.regated.lock().extend(groups);
         self.wake.notify_one();
+    }
+
+    /// A function that has the group reconciled.
+    fn waker(self: &Arc<Self>, group: &GroupName) -> impl Fn() + Send + Sync + use<> {
+        let (services, group) = (Arc::downgrade(self), group.clone());
+        move || {
+            if let Some(services) = services.upgrade() {
+                services.told.lock().insert(group.clone());
+                services.wake.notify_one();
+            }
+        }
     }
 
     /// Runs until it is dropped. A group is reconciled when it changes, when its leases do, and when its witness
@@ -234,7 +245,8 @@ impl SiteServices {
                 has_mirrors |= group.spec.is_kafka();
                 self.gates.set_kafka_scope(state, group);
                 let copy = self.reconcile_remote_copy(&mut remote_copies, name, group, at);
-                Some((copy, (group.epoch_last(), group.revision), self.gates.follow(self, name, group, at)))
+                let known = (group.epoch_last(), group.revision, intent(group));
+                Some((copy, known, self.gates.follow(self, name, group, at)))
             });
             if found.is_none() {
                 has_other_tail |= witness_sessions.remove(name).is_some();
@@ -280,17 +292,20 @@ impl SiteServices {
     fn notify_gates(
         &self,
         name: &GroupName,
-        (epoch, revision): (Epoch, Revision),
+        (epoch, revision, intent): (Epoch, Revision, Intent),
         leads: bool,
         at: Moment,
     ) -> bool {
+        // Read first: a last reply may make its client a subscriber, which keeps the gate open.
+        let requests = self.gates.requests(name, intent, leads);
         let open = leads || self.gates.are_open(name);
         let applied = Some(AppliedRevision { revision, since: now() });
         let shut_since = (!leads && self.gates.has(name)).then_some(at);
-        if self.cluster_view.note_gates(name, &GateReport { at, epoch, open, applied, shut_since }) {
+        if self.cluster_view.note_gates(name, &GateReport { at, epoch, open, applied, shut_since, requests })
+        {
             self.news.notify();
         }
-        open && !leads
+        !leads && (open || requests == GateRequests::UnderWay)
     }
 
     fn reconcile_witness_session(

@@ -6,6 +6,7 @@ mod apply;
 mod approvals;
 mod budgets;
 mod diff;
+mod gate_clients;
 mod members;
 mod nodes;
 mod periods;
@@ -171,6 +172,17 @@ impl Admin for AdminService {
             found.mirrors = self.0.with_view(at, |view| periods::histories(view, &group, at));
             Ok(found)
         })
+    }
+
+    async fn clients(
+        &self,
+        request: Request<v1::ClientsRequest>,
+    ) -> Result<Response<v1::ClientsResponse>, Status> {
+        let (metadata, _, message) = request.into_parts();
+        let group: GroupName = refuse::name(&message.group, "group")?;
+        self.0.guard.permit(&Caller::of(&metadata), AccessRole::Viewer, Scope::Group(&group), "clients")?;
+        let within = refuse::deadline(&metadata, UNARY_WITHIN);
+        Ok(Response::new(self.0.gate_clients(&group, &message, within).await?))
     }
 
     async fn status(

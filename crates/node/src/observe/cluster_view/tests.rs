@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
-use primacy_core::view::{BootFence, Condition, MemberRole, Reach};
+use primacy_core::view::{BootFence, Condition, GateRequests, MemberRole, Reach};
 use primacy_core::{
     Command, Durability, FailoverMode, FenceQuorum, GroupKind, GroupSpec, Lineage, MaxLoss, MemberSpec,
     Position, Primary, Probe, WallTime,
@@ -118,8 +118,14 @@ fn gates_that_close_make_a_group_due() {
     cluster_view.begin_leading(Term(3), Moment(1), &state);
     cluster_view.follow(Moment(2), &state);
     cluster_view.take_due();
-    let report =
-        |at, open| GateReport { at: Moment(at), epoch: Epoch(7), open, applied: None, shut_since: None };
+    let report = |at, open| GateReport {
+        at: Moment(at),
+        epoch: Epoch(7),
+        open,
+        applied: None,
+        shut_since: None,
+        requests: GateRequests::Untracked,
+    };
     let due = |at, open| {
         cluster_view.report_gates(NodeId(2), vec![(group(), report(at, open))]);
         cluster_view.take_due().len()

@@ -2,10 +2,11 @@
 
 use super::{kafka, redis};
 use crate::StartError;
+use crate::site::SiteServices;
 use crate::telemetry::Totals;
 use metrics::gauge;
 use parking_lot::{Mutex, MutexGuard};
-use primacy_config::{GateConfig, NodeConfig};
+use primacy_config::GateConfig;
 use primacy_core::{Group, GroupName, Moment};
 use primacy_gate::{Gate, GateOptions, GateStats, RelayMode, Upstream};
 use primacy_kafka_gate::KafkaGate;
@@ -97,7 +98,14 @@ impl Entrance {
     }
 
     /// Takes the relay that the group needs. Only the group says whether its members are Redis servers, and speak TLS.
-    pub(super) fn fit(&self, group: &Group, node: &NodeConfig, upstream: Option<&Upstream>, at: Moment) {
+    pub(super) fn fit(
+        &self,
+        group: &Group,
+        services: &Arc<SiteServices>,
+        upstream: Option<&Upstream>,
+        at: Moment,
+    ) {
+        let node = &services.latest();
         let reads_commands = redis::reads_commands(&self.config, group);
         if !reads_commands && upstream.is_none() && self.waits_until(at).is_some() {
             return;
@@ -109,7 +117,9 @@ impl Entrance {
             (Relay::Unknown | Relay::Redis(_), false) => self.relay_bytes(&mut relay, upstream),
             (Relay::Unknown | Relay::Tcp(_), true) => self.replace(&mut relay, |listener| {
                 let (options, tls) = (redis::options(&self.config), redis::tls(node, &self.config));
-                Relay::Redis(RedisGate::spawn(listener, options, tls))
+                let gate = RedisGate::spawn(listener, options, tls);
+                gate.on_change(services.waker(self.group()));
+                Relay::Redis(gate)
             }),
         }
     }

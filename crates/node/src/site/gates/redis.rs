@@ -1,13 +1,15 @@
 //! The gates of this node that read the commands of Redis.
 
 use super::Gates;
+use super::entrance::Relay;
 use super::tls::for_clients;
 use super::tracker::has_all;
 use crate::site::{Intent, SiteServices, intent};
-use primacy_config::{GateConfig, NodeConfig, Reads};
-use primacy_core::{Group, MemberSpec, Moment, Phase};
+use primacy_config::{GateConfig, NodeConfig, OnMissedMessages, Reads};
+use primacy_core::view::GateRequests;
+use primacy_core::{Group, GroupName, MemberSpec, Moment, Phase};
 use primacy_redis::Server;
-use primacy_redis_gate::{GateTls, LocalReads, RedisGateOptions, Route, Stage};
+use primacy_redis_gate::{GateTls, LocalReads, MissedMessages, RedisGateOptions, Route, Stage};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +31,11 @@ pub(super) fn options(config: &GateConfig) -> RedisGateOptions {
         local_reads: (config.reads != Reads::Strong)
             .then_some(LocalReads { follows_all_connections, stale_max }),
         wait_max: WAIT_MAX,
+        on_missed_messages: match config.on_missed_messages {
+            OnMissedMessages::Ignore => MissedMessages::Ignore,
+            OnMissedMessages::Close => MissedMessages::Close,
+        },
+        standby_commands: config.standby_commands.clone(),
     }
 }
 
@@ -40,6 +47,22 @@ pub(super) fn tls(node: &NodeConfig, opened_as: &GateConfig) -> GateTls {
 }
 
 impl Gates {
+    /// Whether the gates of a group that read commands wait for replies. Only a switchover waits for the last ones.
+    pub(in crate::site) fn requests(&self, group: &GroupName, intent: Intent, leads: bool) -> GateRequests {
+        let is_stopped = self.of(group).into_iter().filter_map(|entrance| match &*entrance.relay() {
+            Relay::Redis(gate) if intent == Intent::Planned => {
+                Some(entrance.is_ended() || gate.has_stopped())
+            }
+            Relay::Redis(_) => Some(!leads),
+            Relay::Unknown | Relay::Tcp(_) | Relay::Kafka(_) => None,
+        });
+        match is_stopped.reduce(|all, next| all && next) {
+            None => GateRequests::Untracked,
+            Some(false) => GateRequests::UnderWay,
+            Some(true) => GateRequests::Stopped,
+        }
+    }
+
     /// None while the group has no primary.
     pub(super) fn route(&self, services: &Arc<SiteServices>, group: &Group, at: Moment) -> Option<Route> {
         let (name, primary, member) = (&group.spec.name, group.primary.as_ref()?, group.primary_member()?);
