@@ -1,9 +1,9 @@
 //! The command line: the global options, and the list of commands.
 
 use crate::command::{
-    access, adopt, apply, approve, audit, cert, check, cluster, completions, demo, failback, failover,
-    groups, history, import_sentinel, init, kafka, man, pause, primary, redis_conf, release, report, resume,
-    runs, serve, status, switchover, watch,
+    access, adopt, apply, approve, audit, cert, check, clients, cluster, completions, demo, failback,
+    failover, groups, history, import_sentinel, init, kafka, man, pause, primary, redis_conf, release,
+    report, resume, runs, serve, status, switchover, watch,
 };
 use crate::screen::Format;
 use clap::{ArgAction, Args, Parser, Subcommand};
@@ -101,6 +101,7 @@ pub(crate) enum Command {
     Primary(primary::PrimaryArgs),
     Watch(watch::WatchArgs),
     History(history::HistoryArgs),
+    Clients(clients::ClientsArgs),
     Switchover(switchover::SwitchoverArgs),
     Failover(failover::FailoverArgs),
     Failback(failback::FailbackArgs),

@@ -37,6 +37,7 @@ fn every_documented_command_exists() {
         "pause",
         "resume",
         "history",
+        "clients",
         "report",
         "drill",
         "evacuate",

@@ -12,6 +12,7 @@
 pub mod audit;
 pub mod away;
 pub mod canary;
+pub mod clients;
 pub mod cluster;
 pub mod event;
 pub mod fence;

@@ -9,6 +9,7 @@ mod ask;
 pub(crate) mod audit;
 pub(crate) mod cert;
 pub(crate) mod check;
+pub(crate) mod clients;
 pub(crate) mod cluster;
 pub(crate) mod completions;
 pub(crate) mod demo;
@@ -90,6 +91,7 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Groups(args) => groups::run(&args, &ask()?).await,
         Command::Primary(args) => primary::run(args, &ask()?).await,
         Command::Watch(args) => watch::run(args, &ask()?).await,
+        Command::Clients(args) => clients::run(args, &ask()?).await,
         Command::History(args) => history::run(args, &ask()?).await,
         Command::Switchover(args) => switchover::run(args, &ask()?).await,
         Command::Failover(args) => failover::run(args, &ask()?).await,
