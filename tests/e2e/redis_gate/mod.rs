@@ -1,9 +1,11 @@
 //! Redis gates: clients that never retry, through switchovers and failovers.
 
 mod application;
+mod clients;
 mod connections;
 mod libraries;
 mod redis_rs;
+mod stop_first;
 mod tap;
 
 use crate::harness::{self, GROUP, PATIENCE, can_go_to, ok};
