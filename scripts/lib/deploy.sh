@@ -49,6 +49,16 @@ lint_local_reads() {
     fi
 }
 
+# lint_subscribers CHART: whether a new installation closes subscribers in a failover, and an upgrade adds no such key.
+lint_subscribers() {
+    local installed upgraded
+    installed=$(helm template primacy "$1") && upgraded=$(helm template primacy "$1" --is-upgrade) || return 1
+    if [[ $installed != *'on_missed_messages = "close"'* || $upgraded == *on_missed_messages* ]]; then
+        warn "the chart must write on_missed_messages in a new installation, and not add it in an upgrade"
+        return 1
+    fi
+}
+
 # lint_deploy: runs all lints, also after one has failed. False on any finding.
 lint_deploy() {
     local status=0 values scratch version
@@ -67,6 +77,7 @@ lint_deploy() {
         helm template primacy "$scratch/chart" --values "$values" >/dev/null || status=1
     done
     lint_local_reads "$scratch/chart" || status=1
+    lint_subscribers "$scratch/chart" || status=1
     sed "s|=primacy |=$PRIMACY_BINARY |" deploy/systemd/primacy.service >"$scratch/primacy.service"
     ! systemd-analyze verify --man=false "$scratch/primacy.service" 2>&1 | grep primacy.service || status=1
     systemd-analyze security --offline=true --threshold=29 "$scratch/primacy.service" | tail -n 1 || status=1

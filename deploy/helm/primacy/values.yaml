@@ -45,6 +45,10 @@ redis:
   # `reads` and `stale_max` of its gates: strong, session or eventual. Empty: the default of the node.
   reads: ""
   staleMax: ""
+  # `standby_commands` of its gates.
+  standbyCommands: []
+  # `on_missed_messages` of its gates: ignore or close. Empty: close in a new installation; an upgrade keeps what it finds.
+  onMissedMessages: ""
   # Keys of the group in groups.toml.
   settings: |
     durability = "site"
@@ -56,7 +60,8 @@ redis:
 
 # For servers, brokers and endpoints that the chart does not run: sections of groups.toml, and a gate for each.
 groups: ""
-# Each is {group, port}. A gate for Kafka also has brokerPorts, such as "9200-9215". One for Redis may have reads and staleMax.
+# Each is {group, port}. A gate for Kafka also has brokerPorts, such as "9200-9215". One for Redis may have reads, staleMax,
+# standbyCommands and onMissedMessages.
 gates: []
 # Further sections of node.toml, such as [kafka.default] or [[webhook]].
 nodeToml: ""

@@ -67,6 +67,23 @@ reads  = {{ quote . }}
 {{- with .staleMax }}
 stale_max = {{ quote . }}
 {{- end }}
+{{- with .standbyCommands }}
+standby_commands = {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{/* The value, or else what the release has. A release from before 0.5.0 has "ignore". */}}
+{{- define "primacy.onMissedMessages" -}}
+{{- $config := lookup "v1" "ConfigMap" .Release.Namespace (include "primacy.name" .) }}
+{{- $kept := dig "metadata" "annotations" "onMissedMessages" "ignore" $config }}
+{{- .Values.redis.onMissedMessages | default (ternary "close" $kept .Release.IsInstall) }}
+{{- end }}
+
+{{/* The line of a gate for such a value. "ignore" has none, because 0.4.0 refuses the key. */}}
+{{- define "primacy.subscribers" -}}
+{{- if eq . "close" }}
+on_missed_messages = "close"
+{{- end }}
 {{- end }}
 
 {{- define "primacy.nodeToml" -}}
@@ -109,6 +126,7 @@ password_file = "/etc/primacy/secret/redis.password"
 group  = {{ quote .Values.redis.group }}
 listen = "0.0.0.0:6400"
 {{- include "primacy.reads" .Values.redis }}
+{{- include "primacy.subscribers" (include "primacy.onMissedMessages" .) }}
 {{- end }}
 {{- range .Values.gates }}
 
@@ -116,6 +134,7 @@ listen = "0.0.0.0:6400"
 group  = {{ quote .group }}
 listen = "0.0.0.0:{{ int .port }}"
 {{- include "primacy.reads" . }}
+{{- include "primacy.subscribers" (.onMissedMessages | default "ignore") }}
 {{- with .brokerPorts }}
 ports    = {{ quote . }}
 announce = "{host}"

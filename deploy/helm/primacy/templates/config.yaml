@@ -6,7 +6,9 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  annotations: {fixed: {{ quote $fixed }}}
+  annotations:
+    fixed: {{ quote $fixed }}
+    onMissedMessages: {{ include "primacy.onMissedMessages" . }}
   name: {{ include "primacy.name" . }}
   labels: {{- include "primacy.labels" . | nindent 4 }}
 data:
