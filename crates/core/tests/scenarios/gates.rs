@@ -80,6 +80,18 @@ impl World {
         }
     }
 
+    /// The nodes of a Redis group without gates report that, also to a new leader.
+    pub fn report_no_gates(&mut self) {
+        let Some(g) = self.state.groups.get(&group()).filter(|g| g.spec.is_redis() && self.gates.is_empty())
+        else {
+            return;
+        };
+        let (epoch, requests) = (g.epoch_last(), GateRequests::Untracked);
+        let report =
+            GateReport { at: self.now, epoch, open: false, applied: None, shut_since: None, requests };
+        self.view.gates.extend(self.view.heard.keys().map(|node| ((group(), *node), report.clone())));
+    }
+
     pub fn gates_lead_to(&self) -> BTreeSet<String> {
         self.gates.values().filter_map(|g| g.leads_to(self.now)).map(str::to_owned).collect()
     }

@@ -172,7 +172,9 @@ impl World {
         if known.map_or(!self.gates.is_empty(), |g| !g.spec.is_redis()) {
             return self.keep_gates();
         }
-        if !self.gates.is_empty() {
+        if self.gates.is_empty() {
+            self.report_no_gates();
+        } else {
             self.keep_gates();
         }
         let Some(g) = self.state.groups.get(&group()) else { return };
@@ -588,6 +590,7 @@ impl World {
         self.view.copy_node_since.insert(group(), since);
         self.runs.forget();
         self.observe();
+        self.report_no_gates();
         self.settle();
     }
 }
