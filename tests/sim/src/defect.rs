@@ -107,6 +107,8 @@ defects! {
     StandbysNotAsked,
     /// A gate reports that it is closed although it is open.
     GateLiesShut,
+    /// A gate reports that it has stopped before it has read its last replies.
+    GateStopsEarly,
     /// A gate leads to a candidate before its promotion is committed.
     GateOpensEarly,
     /// The node that keeps the remote copy acknowledges bytes before they arrive.

@@ -159,7 +159,7 @@ pub(crate) enum Control {
     Lift { min_replicas: u64 },
     Open { min_replicas: u64 },
     Look,
-    Promote { expected: Option<String>, admit: Vec<usize>, refuse: Vec<usize> },
+    Promote { pause_us: u64, expected: Option<String>, admit: Vec<usize>, refuse: Vec<usize> },
     SetFence { min_replicas: u64, admit: Vec<usize>, refuse: Vec<usize>, to_commit: bool },
     Follow { primary: usize, evict: bool },
     ReadTail { node: usize },

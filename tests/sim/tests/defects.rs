@@ -33,6 +33,7 @@ const FOUND_BY: &[(Defect, u64)] = &[
     (Defect::GateWithoutLease, 82),
     (Defect::GateOpensEarly, 187),
     (Defect::WitnessOutlivesLease, 12),
+    (Defect::GateStopsEarly, 139),
     (Defect::GateLiesShut, 1),
     (Defect::CopyNodeAcksAhead, 409),
     (Defect::ReplyBeforeBarrier, 86),

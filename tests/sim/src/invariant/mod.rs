@@ -16,6 +16,7 @@ pub(crate) mod quorum;
 pub(crate) mod residue;
 pub(crate) mod runs;
 pub(crate) mod sealed;
+pub(crate) mod stopped;
 pub(crate) mod watch;
 pub(crate) mod witness;
 

@@ -278,6 +278,7 @@ impl World {
         let numbers = |names: &[primacy_core::MemberName]| names.iter().map(member_number).collect();
         let expected = promotion.expected.clone().filter(|_| checked);
         Some(Control::Promote {
+            pause_us: promotion.pause.map_or(0, |pause| pause.as_micros() as u64),
             expected,
             admit: numbers(&promotion.admit),
             refuse: numbers(&promotion.refuse),

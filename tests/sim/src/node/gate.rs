@@ -1,5 +1,6 @@
 //! A gate. It is open only while the group serves clients, and only under a lease if the group needs one. It
 //! holds replies until another node has the stream that covers them. The standbys may stand in for both.
+//! In a switchover it ends its clients' connections, and reads the last replies of a Redis primary.
 
 mod kafka;
 mod standbys;
@@ -12,10 +13,10 @@ use crate::net::{ConnId, End, Kind};
 use crate::setup::{member_number, node_id, node_number};
 use crate::world::World;
 use crate::world::truth::Promise;
-use primacy_core::view::{AppliedRevision, GateReport};
+use primacy_core::view::{AppliedRevision, GateReport, GateRequests};
 use primacy_core::{Epoch, MemberSpec, Moment, Phase, RepliesOn};
 use standbys::Round;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// If the primary does not report its offset within this time, the gate closes its clients' connections. The
@@ -51,6 +52,8 @@ pub(crate) struct Gate {
     follow_at: Moment,
     /// For each client's connection, the gate's connection to the primary.
     up: BTreeMap<ConnId, (ConnId, Vec<Payload>, bool)>,
+    /// The writes that a Redis primary has not answered, each with the connection to it.
+    unanswered: BTreeSet<(ConnId, u32)>,
     present: Vec<Held>,
     asked: Option<(u32, Moment, Vec<Held>)>,
     answered: VecDeque<Answered>,
@@ -65,6 +68,10 @@ pub(crate) struct Gate {
 }
 
 impl Gate {
+    fn awaits_reply_on(&self, up: ConnId) -> bool {
+        self.unanswered.iter().any(|(conn, _)| *conn == up)
+    }
+
     /// When time alone may next open or close a gate that holds replies.
     pub(super) fn look_at(&self, at: Moment) -> Option<Moment> {
         self.on.map(|_| at.after(FOLLOW_EVERY))
@@ -72,6 +79,10 @@ impl Gate {
 }
 
 impl super::Node {
+    pub(crate) fn gate_awaits_reply(&self) -> bool {
+        self.alive && self.gate.as_ref().is_some_and(|gate| !gate.unanswered.is_empty())
+    }
+
     pub(crate) fn gate_is_shut(&self) -> bool {
         self.gate.as_ref().is_none_or(|gate| gate.upstream.is_none())
     }
@@ -84,7 +95,17 @@ impl World {
         let applied = Some(AppliedRevision { revision: group.revision, since: at });
         if self.nodes[n].gate.is_none() {
             let epoch = group.epoch_last();
-            self.note_gates(n, GateReport { at, epoch, open: false, applied, shut_since: None });
+            self.note_gates(
+                n,
+                GateReport {
+                    at,
+                    epoch,
+                    open: false,
+                    applied,
+                    shut_since: None,
+                    requests: GateRequests::Untracked,
+                },
+            );
             return;
         }
         let last = group.epoch_last();
@@ -101,16 +122,22 @@ impl World {
             gate.until = upstream.and_then(|(_, until)| until);
         }
         let open = upstream.is_some() && !self.has(Defect::GateLiesShut);
-        self.note_gates(
-            n,
-            GateReport { at, epoch: last, open, applied, shut_since: upstream.is_none().then_some(at) },
-        );
+        let awaits_reply = self.nodes[n].gate_awaits_reply() && !self.has(Defect::GateStopsEarly);
+        let requests = match (self.is_redis(), open || awaits_reply) {
+            (false, _) => GateRequests::Untracked,
+            (true, true) => GateRequests::UnderWay,
+            (true, false) => GateRequests::Stopped,
+        };
+        let shut_since = upstream.is_none().then_some(at);
+        self.note_gates(n, GateReport { at, epoch: last, open, applied, shut_since, requests });
     }
 
     fn note_gates(&mut self, n: usize, report: GateReport) {
         let report = report.following(self.nodes[n].own_gates.as_ref());
         let before = self.nodes[n].own_gates.replace(report.clone());
-        if before.is_none_or(|b| (b.epoch, b.open) != (report.epoch, report.open)) {
+        if before
+            .is_none_or(|b| (b.epoch, b.open, b.requests) != (report.epoch, report.open, report.requests))
+        {
             self.has_news(n);
         }
         self.take_in_gates(n, n, report);
@@ -187,17 +214,23 @@ impl World {
     }
 
     fn cut_gate(&mut self, n: usize) {
+        let stops = self.nodes[n].group().is_some_and(|group| intent(group) == Intent::Planned);
         let Some(gate) = self.nodes[n].gate.as_mut() else { return };
-        let all: Vec<(ConnId, ConnId)> = gate.up.iter().map(|(c, (u, ..))| (*c, *u)).collect();
+        if !stops {
+            gate.unanswered.clear();
+        }
+        let all: Vec<_> = gate.up.iter().map(|(c, (u, ..))| (*c, *u, gate.awaits_reply_on(*u))).collect();
         gate.up.clear();
         gate.present.clear();
         gate.unconfirmed.clear();
         gate.asked = None;
         gate.answered.clear();
         gate.round = None;
-        for (client, up) in all {
+        for (client, up, awaits_reply) in all {
             self.close(client, End::Node(n), Payload::Fin);
-            self.close(up, End::Node(n), Payload::Fin);
+            if !awaits_reply {
+                self.close(up, End::Node(n), Payload::Fin);
+            }
         }
     }
 
@@ -227,8 +260,7 @@ impl World {
                 let Some((up, waiting, ready)) = gate.up.get_mut(&conn) else { return };
                 if *ready {
                     let up = *up;
-                    self.gate_passes(n, upstream);
-                    self.send(up, End::Node(n), payload);
+                    self.gate_passes(n, upstream, up, payload);
                 } else {
                     waiting.push(payload);
                 }
@@ -239,8 +271,10 @@ impl World {
     }
 
     fn drop_client(&mut self, n: usize, conn: ConnId) {
-        let up = self.nodes[n].gate.as_mut().and_then(|g| g.up.remove(&conn));
-        if let Some((up, ..)) = up {
+        if let Some(gate) = self.nodes[n].gate.as_mut()
+            && let Some((up, ..)) = gate.up.remove(&conn)
+        {
+            gate.unanswered.retain(|(conn, _)| *conn != up);
             self.close(up, End::Node(n), Payload::Fin);
         }
         self.close(conn, End::Node(n), Payload::Fin);
@@ -248,8 +282,19 @@ impl World {
 
     fn primary_of_gate(&mut self, n: usize, conn: ConnId, payload: &Payload) {
         let Some(gate) = self.nodes[n].gate.as_mut() else { return };
+        let was_awaited = gate.awaits_reply_on(conn);
+        match *payload {
+            Payload::Reply { id, .. } => _ = gate.unanswered.remove(&(conn, id)),
+            Payload::Fin | Payload::Rst => gate.unanswered.retain(|(up, _)| *up != conn),
+            _ => {}
+        }
         let Some(client) = gate.up.iter().find(|(_, (up, ..))| *up == conn).map(|(c, _)| *c) else {
-            self.close(conn, End::Node(n), Payload::Fin);
+            if !gate.awaits_reply_on(conn) {
+                self.close(conn, End::Node(n), Payload::Fin);
+            }
+            if was_awaited {
+                self.reconcile_gate(n);
+            }
             return;
         };
         match *payload {
@@ -260,8 +305,7 @@ impl World {
                 });
                 for payload in waiting.unwrap_or_default() {
                     if let Some(upstream) = self.passes(n) {
-                        self.gate_passes(n, upstream);
-                        self.send(conn, End::Node(n), payload);
+                        self.gate_passes(n, upstream, conn, payload);
                     }
                 }
             }
@@ -271,11 +315,14 @@ impl World {
         }
     }
 
-    fn gate_passes(&mut self, n: usize, upstream: Upstream) {
+    fn gate_passes(&mut self, n: usize, upstream: Upstream, up: ConnId, payload: Payload) {
         crate::invariant::intent::passes(self, n, upstream.epoch);
         if !self.is_redis() {
             crate::invariant::one_writer::passed(self, upstream.m, upstream.epoch.0);
+        } else if let (Some(gate), Payload::Write { id, .. }) = (self.nodes[n].gate.as_mut(), &payload) {
+            gate.unanswered.insert((up, *id));
         }
+        self.send(up, End::Node(n), payload);
     }
 
     fn hold_or_pass(&mut self, n: usize, reply: Held) {

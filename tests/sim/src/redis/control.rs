@@ -61,7 +61,8 @@ impl World {
                 self.servers[m].read_only = true;
                 self.reach(m)
             }
-            Control::Promote { expected, admit, refuse } => {
+            Control::Promote { pause_us, expected, admit, refuse } => {
+                self.servers[m].paused_until = self.servers[m].paused_until.max(now + pause_us);
                 self.close_other_controls(m, conn);
                 self.run_promote(m, expected.as_deref(), &admit, &refuse)
             }

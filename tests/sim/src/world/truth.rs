@@ -384,6 +384,7 @@ impl World {
 
     pub(crate) fn action_begins(&mut self, n: usize, action: &Action) {
         invariant::paused::acts(self, n, action);
+        invariant::stopped::acts(self, n, action);
         if let (ActionKind::Promote(_), Some(lag)) =
             (&action.kind, invariant::promotion::lag_after_rescue(self, n))
         {
