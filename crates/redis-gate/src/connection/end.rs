@@ -13,10 +13,8 @@ impl Connection {
     }
 
     pub(super) fn close(&mut self, life: Life) {
-        // A message behind a gap must not pass, nor the error of a standby.
-        let may_release =
-            !self.subscriber.is_moving() && (self.sent_to == Member::Primary || self.replies.refusals == 0);
-        self.life = self.life.max(if may_release { life } else { Life::Flushing });
+        // A message behind a gap must not pass.
+        self.life = self.life.max(if self.subscriber.is_moving() { Life::Flushing } else { life });
         self.links = Links::default();
         self.sent.clear();
         self.replies.abandon_frame();

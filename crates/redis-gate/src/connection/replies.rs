@@ -111,12 +111,12 @@ impl Replies {
         Some(held)
     }
 
-    /// Lets the client see the refusals. One that it must not see ends its connection.
+    /// Lets the client see the refusals of a primary. That of a replica ends its connection.
     pub(super) fn show_refusals(&mut self) {
         for held in &mut self.held {
             if let Hold::Refused(refusal) = held.hold {
                 let is_shown =
-                    refusal != Refusal::Redirect && held.request.as_ref().is_some_and(Request::is_of_client);
+                    refusal == Refusal::Fenced && held.request.as_ref().is_some_and(Request::is_of_client);
                 held.hold = if is_shown { Hold::None } else { Hold::Unknown };
             }
         }
