@@ -229,8 +229,8 @@ impl Connection {
         }
     }
 
-    /// Whether the server may be about to refuse the last request too.
-    fn awaits_blocking_reply(&mut self) -> bool {
+    /// Whether the reply to the last request may be on its way.
+    pub(super) fn awaits_blocking_reply(&mut self) -> bool {
         let sent_at = self.sent.back().map(|last| last.sent_last_at).unwrap_or_default();
         !self.turn.has_come(sent_at.after(ARRIVES_WITHIN + 2 * self.links.round_trip()))
     }

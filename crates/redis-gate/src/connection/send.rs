@@ -79,7 +79,7 @@ impl Connection {
     }
 
     /// Whether the last request of the client may be blocked. Whatever followed it would run after a fence.
-    fn is_blocked(&self) -> bool {
+    pub(super) fn is_blocked(&self) -> bool {
         self.sent.iter().rev().find(|request| request.is_of_client()).is_some_and(|last| last.class.blocks)
     }
 

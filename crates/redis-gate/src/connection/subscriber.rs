@@ -78,6 +78,10 @@ impl Connection {
             self.send_own(Request::own(command(&["PING"]), Origin::LastMessage));
             self.subscriber.go_to(Step::Draining);
         }
+        if self.is_blocked() && !self.awaits_blocking_reply() {
+            // The reply comes only with the demotion, which the leader delays for the subscribers. So it cannot move.
+            self.forget_subscriber();
+        }
         self.subscriber.step() == Some(Step::Draining)
     }
 
