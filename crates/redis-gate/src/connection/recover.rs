@@ -305,7 +305,9 @@ impl Connection {
                 && self.replies.held.back().is_none_or(|held| held.request.is_none()))
             || self.replies.held.iter().any(|held| held.hold == Hold::Probed && held.needs_proof())
             || !self.can_repeat_sent(Blocked::Unknown);
-        is_expected && !self.turn.has_come(until)
+        // Held replies that fill their room keep the gate from reading on.
+        let can_read = self.has_reply_room() || !self.released().is_empty();
+        is_expected && can_read && !self.turn.has_come(until)
     }
 
     /// Puts all held and sent requests back. Pushes stay if `keeps` says so.
