@@ -51,6 +51,9 @@ impl Connection {
                 self.leave(&primary.clone(), handover);
             }
         } else if let Upstream::Ended { generation } = self.links.primary {
+            if self.awaits_only_release() {
+                return;
+            }
             if primary.durability.has_passed(Wait::Answered(generation)) {
                 // The server is well, and has closed this connection: by `CLIENT KILL`, `timeout` or a limit.
                 return self.close(Life::Closing);
@@ -145,7 +148,8 @@ impl Connection {
     /// Notes that the open link to the primary has ended.
     pub(super) fn lose_primary(&mut self) {
         let is_whole = self.is_at_standby() || self.replies.abandon_frame();
-        if self.client.has_left() || self.session.seen.has_quit {
+        if (self.client.has_left() && !(is_whole && self.awaits_only_release())) || self.session.seen.has_quit
+        {
             self.close(Life::Closing);
         } else if !(is_whole && self.can_move() && self.can_repeat_sent(Blocked::NotRun)) {
             self.cut(Life::Closing);
@@ -153,6 +157,15 @@ impl Connection {
             self.links.primary = Upstream::Ended { generation: primary.durability.enlist() };
             self.cover_probed(None);
         }
+    }
+
+    /// Whether a client that has closed its side needs another link only if a switch takes a held read back.
+    fn awaits_only_release(&self) -> bool {
+        self.client.has_left()
+            && self.client.waiting.is_empty()
+            && self.sent.is_empty()
+            && self.replies.refusals == 0
+            && self.can_move()
     }
 
     fn can_move(&self) -> bool {
