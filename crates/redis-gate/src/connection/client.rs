@@ -131,12 +131,13 @@ impl Connection {
         let (client, now) = (&mut self.client, self.turn.now);
         if client.presence == Presence::Leaving {
             let waited = client.silent_since.map_or(Duration::ZERO, |since| now.since(since));
-            client.presence =
-                if client.waiting.iter().any(Request::has_effect) && !Defect::RunsAbandonedWrites.is_on() {
-                    Presence::Served { ticket: self.shared.departures.take_ticket(), left_at: now, waited }
-                } else {
-                    Presence::Left
-                };
+            let is_sending = self.links.unsent_bytes() > 0 && self.sent.iter().any(Request::has_effect);
+            let has_writes = is_sending || client.waiting.iter().any(Request::has_effect);
+            client.presence = if has_writes && !Defect::RunsAbandonedWrites.is_on() {
+                Presence::Served { ticket: self.shared.departures.take_ticket(), left_at: now, waited }
+            } else {
+                Presence::Left
+            };
         }
         let Presence::Served { left_at, waited, .. } = client.presence else { return };
         if self.turn.has_come(left_at.after(DEPARTED_WITHIN)) {
