@@ -81,11 +81,11 @@ impl Connection {
 
     /// Whether a fence now could leave the outcome of a request unknown, and waiting would prevent that.
     pub(super) fn has_request_under_way(&mut self) -> bool {
-        if Defect::StopsEarly.is_on() || self.life != Life::Open || !self.is_current() {
+        if Defect::StopsEarly.is_on() || self.life == Life::Flushing || !self.is_current() {
             return false;
         }
-        let (Some(primary), Some(open)) = (&self.primary, self.links.open()) else { return false };
-        if self.mode != Mode::Paired {
+        let Some(primary) = &self.primary else { return false };
+        if let Some(open) = self.links.open().filter(|_| self.mode != Mode::Paired) {
             return !self
                 .turn
                 .has_come(open.link.written_at.after(ARRIVES_WITHIN + 2 * open.link.round_trip));
