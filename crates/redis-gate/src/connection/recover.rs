@@ -227,7 +227,9 @@ impl Connection {
             && !self.replies.is_inside_reply()
             && self.can_repeat_sent(Blocked::Unknown);
         if is_repeatable() && (!needs_link || can_change_link) {
-            let waited = self.client.stalled_since.map_or(Duration::ZERO, |since| self.turn.now.since(since));
+            let sent_at = self.replies.held.front().and_then(|held| held.request.as_ref()?.sent_at);
+            let since = sent_at.into_iter().chain(self.client.stalled_since).min();
+            let waited = since.map_or(Duration::ZERO, |since| self.turn.now.since(since));
             let retry_at = self.turn.now.after(waited.clamp(RETRY_PAUSES.0, RETRY_PAUSES.1));
             self.take_back(|_| true);
             if needs_link {
