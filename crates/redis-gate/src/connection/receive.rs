@@ -195,6 +195,8 @@ impl Connection {
             Hold::None
         } else if request.is_probed {
             Hold::Probed
+        } else if class.kind.runs_at_replica() {
+            Hold::Until(self.prove_by_barrier())
         } else {
             Hold::Until(self.cover_by_barrier())
         }
@@ -271,7 +273,12 @@ impl Connection {
                 }
             }
         }
-        self.cover_probed(offset);
+        if self.needs_offsets() {
+            return self.cover_probed(offset);
+        }
+        for held in self.replies.held.iter_mut().filter(|held| held.hold == Hold::Probed) {
+            held.hold = Hold::Until(Cover::default());
+        }
     }
 
     /// Gives the offset to the replies that wait for a probe. Without one, a barrier covers them.
@@ -281,7 +288,7 @@ impl Connection {
             match self.replies.held[at].hold {
                 Hold::Probed => {
                     self.replies.held[at].hold =
-                        Hold::Until(*cover.get_or_insert_with(|| self.cover_by_barrier()))
+                        Hold::Until(*cover.get_or_insert_with(|| self.prove_by_barrier()))
                 }
                 Hold::Until(Cover { offset: Some(_), .. }) => break,
                 Hold::Until(Cover { generation: Some(generation), .. }) => {
@@ -293,9 +300,12 @@ impl Connection {
     }
 
     fn cover_by_barrier(&self) -> Cover {
-        // Without its link, only a barrier can show that a script has not run at a replica.
-        let primary = self.primary.as_ref().filter(|_| self.needs_offsets() || self.links.open().is_none());
-        Cover { offset: None, generation: primary.map(|primary| primary.durability.enlist()) }
+        if self.needs_offsets() { self.prove_by_barrier() } else { Cover::default() }
+    }
+
+    /// Without a probe, only a barrier can show that a script has not run at a replica.
+    fn prove_by_barrier(&self) -> Cover {
+        Cover { offset: None, generation: self.primary.as_ref().map(|primary| primary.durability.enlist()) }
     }
 
     /// Holds bytes that the gate cannot pair.
