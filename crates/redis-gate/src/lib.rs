@@ -30,6 +30,8 @@ mod scripts;
 mod session;
 mod settings;
 mod shared;
+#[cfg(test)]
+mod sim;
 mod sockets;
 mod standby;
 mod standby_commands;

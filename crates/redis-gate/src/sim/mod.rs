@@ -1,0 +1,106 @@
+//! A seeded simulation of the gate's shipped code, between models of its clients, its servers and the leader.
+//!
+//! The problem: the faults of a gate need a switch at one certain byte, which real servers seldom meet. The
+//! idea: each operation has a number, and a model server answers with a receipt that says where and how it ran. So
+//! `invariants.rs` can compare what clients were told with what has happened.
+//!
+//! `PRIMACY_TEST_GATE_SEEDS=100000` runs more seeds. `PRIMACY_TEST_SEED=7` runs one, and prints its trace.
+//!
+//! Not modelled: TLS, threads, the cache of scripts, client-side caching, expiry, `WAIT`, `MONITOR`, `UNSUBSCRIBE`,
+//! redirects, a third member, and a gate that drains or restarts.
+
+#![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout)]
+
+mod client;
+mod commands;
+mod driver;
+mod executor;
+mod group;
+mod history;
+mod invariants;
+mod leader;
+mod member;
+mod network;
+mod node;
+mod upstream;
+mod workload;
+
+use crate::defect::{self, Defect};
+use executor::{below, ms, sleep, spawn, timeout};
+use group::Group;
+use invariants::{Invariant, Violation, ensure};
+use node::Node;
+use std::rc::Rc;
+
+const SEEDS: u64 = 300;
+/// Each defect shows within so many seeds.
+const DEFECT_SEEDS_MAX: u64 = 2_000;
+
+/// Returns a fingerprint of the run.
+fn simulate(seed: u64, defect: Option<Defect>) -> Result<u64, Violation> {
+    defect::PRESENT.set(defect);
+    let outcome = executor::run(seed, async {
+        let group = Group::start();
+        let nodes: Rc<[_]> = (0..2 + below(2)).map(|site| Node::start(&group, site)).collect();
+        sleep(ms(50)).await;
+        for id in 0..3 + below(3) {
+            spawn(workload::run(id, group.clone(), nodes.clone()));
+        }
+        leader::run(&group, &nodes).await;
+        let idle = async {
+            while !nodes.iter().all(|node| node.is_idle()) {
+                sleep(ms(200)).await;
+            }
+        };
+        ensure!(NothingHangs, timeout(ms(20_000), idle).await.is_some(), "a connection outlives its client");
+        sleep(ms(200)).await;
+        nodes.iter().for_each(|node| node.check_counters());
+        invariants::check(&group);
+    });
+    defect::PRESENT.set(None);
+    outcome
+}
+
+fn variable(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|text| text.parse().unwrap())
+}
+
+#[test]
+fn the_invariants_hold() {
+    let single = variable("PRIMACY_TEST_SEED");
+    executor::IS_TRACING.set(single.is_some());
+    let seeds = single.map_or(0..variable("PRIMACY_TEST_GATE_SEEDS").unwrap_or(SEEDS), |seed| seed..seed + 1);
+    let failures = seeds.filter_map(|seed| Some((seed, simulate(seed, None).err()?)));
+    let failures = failures.inspect(|(seed, Violation { invariant, details })| {
+        println!("PRIMACY_TEST_SEED={seed} breaks {invariant:?}: {details}");
+    });
+    assert_eq!(failures.take(40).count(), 0);
+}
+
+#[test]
+fn each_defect_is_found() {
+    for (defect, invariant) in [
+        (Defect::RunsAbandonedWrites, Invariant::NoLateWrite),
+        (Defect::TrustsScriptAtReplica, Invariant::AcknowledgedTookEffect),
+        (Defect::RepeatsPublish, Invariant::AtMostOnce),
+        (Defect::ReadsScriptErrors, Invariant::AtMostOnce),
+        (Defect::MovesAnySubscriber, Invariant::NoGapOrRepeat),
+        (Defect::KeepsCursor, Invariant::ScansAreComplete),
+        (Defect::TrustsReadOnlyFlag, Invariant::AcknowledgedTookEffect),
+        (Defect::RepeatsDollar, Invariant::StreamsKeepTheirPlace),
+        (Defect::StopsEarly, Invariant::SwitchoverIsUnseen),
+    ] {
+        let shows =
+            |seed: &u64| simulate(*seed, Some(defect)).is_err_and(|found| found.invariant == invariant);
+        let seed = (0..DEFECT_SEEDS_MAX).filter(shows).find(|seed| simulate(*seed, None).is_ok());
+        println!("{defect:?} breaks {invariant:?} with the seed {seed:?}");
+        assert!(seed.is_some(), "no seed finds {defect:?}");
+    }
+}
+
+#[test]
+fn a_seed_always_gives_the_same_run() {
+    for seed in 0..5 {
+        assert_eq!(simulate(seed, None), simulate(seed, None));
+    }
+}
