@@ -221,10 +221,7 @@ impl Commands {
                     (false, true) => Kind::Query,
                     (false, false) => Kind::Write,
                 };
-                table.insert(
-                    &info.name,
-                    Class { blocks: info.may_block && !info.is_of_module, ..Class::of(kind) },
-                );
+                table.insert(&info.name, Class { blocks: info.may_block, ..Class::of(kind) });
             }
         }
         own().for_each(|(name, kind)| table.insert(name, Class::of(kind)));
@@ -248,7 +245,8 @@ impl Commands {
         for info in of_server.iter().filter(|info| info.is_read_only && reads.contains(&*info.name)) {
             let class = &mut table.entry(&info.name).class;
             if class.handle.is_none() {
-                (class.kind, class.is_opaque) = (Kind::Read, class.is_opaque && !info.is_of_module);
+                let kind = Kind::Read;
+                *class = if info.is_of_module { Class::of(kind) } else { Class { kind, ..*class } };
             }
         }
         table

@@ -37,6 +37,7 @@ pub struct RedisGate {
 struct Leading {
     primary: Option<Task<()>>,
     standby: Option<Task<()>>,
+    rollback: Option<Task<()>>,
     loading: Option<Loading>,
 }
 
@@ -72,6 +73,17 @@ impl RedisGate {
     /// Leads to the primary of `route`. Without one, requests wait.
     pub fn lead(&self, route: Option<&Route>) {
         let (mut leading, before) = (self.leading.lock(), self.shared.view());
+        let stays = |primary: &Arc<Primary>| {
+            route.is_some_and(|route| {
+                route.epoch == primary.epoch && !matches!(route.stage, Stage::Leaving { .. })
+            })
+        };
+        if let Some(primary) =
+            before.primary.clone().filter(|primary| before.next.is_some() && stays(primary))
+        {
+            primary.is_ready.store(false, Ordering::SeqCst);
+            leading.rollback = Some(spawn(make_ready(self.shared.clone(), primary, None)));
+        }
         self.shared.follow(route, now());
         let view = self.shared.view();
         if view.primary.as_ref().map(Arc::as_ptr) != before.primary.as_ref().map(Arc::as_ptr) {
@@ -188,34 +200,38 @@ async fn do_jobs(shared: Arc<Shared>, mut jobs: UnboundedReceiver<Job>) {
     }
 }
 
+/// Lets requests pass once the primary has the scripts and accepts writes. After a promotion or a rollback it refuses them
+/// until its replicas count, and a script may hide that from its client.
+async fn make_ready(shared: Arc<Shared>, primary: Arc<Primary>, scripts: Option<watch::Receiver<bool>>) {
+    let ready = async {
+        let began = now();
+        while primary.server.is_fenced().await.unwrap_or(true) {
+            sleep(if now().since(began) < READY_WITHIN { READY_PAUSES.0 } else { READY_PAUSES.1 }).await;
+        }
+        Some(scripts?.wait_for(|is_done| *is_done).await.is_ok())
+    };
+    // Requests go on in either case. The time counts from when the leader has opened the primary.
+    let late = async {
+        while shared.view().closed_since.is_some() {
+            sleep(READY_PAUSES.1).await;
+        }
+        sleep(READY_WITHIN).await;
+    };
+    tokio::select! {
+        biased;
+        _ = ready => {}
+        () = late => {}
+    }
+    primary.is_ready.store(true, Ordering::SeqCst);
+    shared.wake_all();
+}
+
 /// What a gate does for the primary of one epoch. `scripts` is none unless it has just replaced another one.
 async fn serve(shared: Arc<Shared>, primary: Arc<Primary>, scripts: Option<watch::Receiver<bool>>) {
     let prepare = async {
-        if let Some(mut scripts) = scripts {
-            // A new primary refuses writes until a replica attaches. It would accept the rest of a pipeline then.
-            let ready = async {
-                let began = now();
-                while primary.server.is_fenced().await.unwrap_or(true) {
-                    sleep(if now().since(began) < READY_WITHIN { READY_PAUSES.0 } else { READY_PAUSES.1 })
-                        .await;
-                }
-                scripts.wait_for(|is_done| *is_done).await
-            };
-            // Requests go on in either case. The time counts from when the leader has opened the primary.
-            let late = async {
-                while shared.view().closed_since.is_some() {
-                    sleep(READY_PAUSES.1).await;
-                }
-                sleep(READY_WITHIN).await;
-            };
-            tokio::select! {
-                biased;
-                _ = ready => {}
-                () = late => {}
-            }
+        if scripts.is_some() {
+            make_ready(shared.clone(), primary.clone(), scripts).await;
         }
-        primary.is_ready.store(true, Ordering::SeqCst);
-        shared.wake_all();
         read_commands(&shared, &primary.server).await;
     };
     tokio::join!(primary.durability.run(&shared.counters), prepare);

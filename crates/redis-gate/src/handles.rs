@@ -41,7 +41,7 @@ pub(crate) enum Handle {
     IdField,
 }
 
-/// The connections that keep an id which they had before they moved.
+/// The open connections that have asked for their id. They keep it when they move.
 #[derive(Default)]
 pub(crate) struct Aliases {
     present_by_shown: HashMap<u64, u64>,
@@ -103,23 +103,27 @@ impl Translator<'_> {
         }
     }
 
-    /// The same for the reply to `EXEC`. `handles` has the places of its commands. None if one lies behind these bytes,
-    /// or behind a push.
+    /// The same for the reply to `EXEC`. `handles` has the places of its commands. None if one lies behind these bytes.
     pub(crate) fn transaction(&self, handles: &[(usize, Handle)], reply: &[u8]) -> Option<Vec<u8>> {
         let (head, mut rest) = reply.split_at(find(reply, b"\n")? + 1);
-        let (mut shown, mut scanner, mut next) = (head.to_vec(), Scanner::default(), 0);
+        let (mut shown, mut scanner, mut next) = (head.to_vec(), Scanner::skipping_pushes(), 0);
         for &(place, handle) in handles {
-            for at in next..=place {
+            while next <= place {
                 let element;
-                rest.first().filter(|sort| **sort != b'>')?;
                 (element, rest) = rest.split_at(scanner.scan(rest, |_| ()).ok()??);
-                let translated = if at == place { self.reply(handle, &[], element) } else { None };
+                next += usize::from(!element.starts_with(b">"));
+                let translated = if next > place { self.reply(handle, &[], element) } else { None };
                 shown.extend_from_slice(translated.as_deref().unwrap_or(element));
             }
-            next = place + 1;
         }
         shown.extend_from_slice(rest);
         Some(shown)
+    }
+
+    /// Whether a request names a connection of this gate that has no id at this server yet.
+    pub(crate) fn names_moving_client(&self, request: &[u8]) -> bool {
+        let is_open = |shown| self.aliases.lock().present_by_shown.contains_key(&shown);
+        ids_in(request).any(|(_, shown)| is_open(shown) && self.id_at_server(shown).is_none())
     }
 
     /// An id of this server with its epoch.

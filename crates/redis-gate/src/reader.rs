@@ -69,6 +69,9 @@ impl RequestReader {
                 State::Inline => self.take_line(&mut rest, commands, to),
                 State::Raw => to.push_back(piece(std::mem::take(&mut rest), Kind::Raw, Part::Piece)),
             }
+            if to.back().is_some_and(|last| last.class.kind == Kind::Raw) {
+                self.state = State::Raw;
+            }
         }
         if self.state == State::Array && self.begun.len() >= kept_bytes_max {
             self.pass_begun(commands, to);
@@ -101,6 +104,13 @@ impl RequestReader {
     /// Whether it keeps the beginning of an array that is larger than `limit`.
     pub(crate) fn has_begun_above(&self, limit: Size) -> bool {
         self.state == State::Array && self.array.size.exceeds(limit)
+    }
+
+    /// Whether the last bytes were the number of words of an array, or the length of its longest word.
+    pub(crate) fn is_behind_length(&self) -> bool {
+        let Array { size, words_left, expects } = self.array;
+        matches!(expects, Expected::Type if words_left == size.words)
+            || matches!(expects, Expected::Bytes(count) if count as u64 == size.word_bytes_max + 2)
     }
 
     /// Whether bytes pass on as they come.

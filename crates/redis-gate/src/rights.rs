@@ -15,11 +15,15 @@ const LOOK_UP_EVERY: Duration = Duration::from_secs(10);
 pub(crate) enum Right {
     Role,
     LastEntry,
+    Publish,
 }
 
 /// Each [`Right`] with its ACL categories.
-const COMMANDS: [(&str, &[&str]); 2] =
-    [("role", &["@admin", "@dangerous", "@fast"]), ("xrevrange", &["@read", "@stream", "@slow"])];
+const COMMANDS: [(&str, &[&str]); 3] = [
+    ("role", &["@admin", "@dangerous", "@fast"]),
+    ("xrevrange", &["@read", "@stream", "@slow"]),
+    ("spublish", &["@pubsub", "@fast"]),
+];
 
 pub(crate) struct Rights {
     pub(crate) user: Box<[u8]>,
@@ -28,9 +32,13 @@ pub(crate) struct Rights {
 }
 
 impl Rights {
-    /// Until the first answer a barrier stands in for `ROLE`. Nothing could stand in for `XREVRANGE`.
+    /// Until the first answer a barrier stands in for `ROLE`. Nothing could stand in for the others.
     pub(crate) fn new(user: &[u8]) -> Rights {
-        Rights { user: user.into(), allowed: [false, true].map(AtomicBool::new), due_us: AtomicU64::new(0) }
+        Rights {
+            user: user.into(),
+            allowed: [false, true, true].map(AtomicBool::new),
+            due_us: AtomicU64::new(0),
+        }
     }
 
     pub(crate) fn allow(&self, right: Right) -> bool {

@@ -1,6 +1,6 @@
 //! What becomes of the requests of a client that has left.
 
-use crate::client::{CLOSED, Client, eventually};
+use crate::client::{CLOSED, Client, encode, eventually};
 use crate::scene::{FAR, NEAR, Scene, ask};
 use tokio::io::AsyncWriteExt;
 
@@ -52,4 +52,31 @@ async fn in_a_switchover_a_client_that_closes_its_side_comes_first_and_one_that_
     scene.switch_over().await;
     assert_eq!(first.replies(4).await, format!("OK; OK; 1; {CLOSED}"));
     assert_eq!(later.reply().await, "2");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_end_of_a_client_is_seen_behind_any_request() {
+    let scene = Scene::start(NEAR).await;
+    let long = |mib: usize| encode(&format!("SET a {}", "x".repeat(mib << 20)));
+    for request in [b"SET a \"b c\"\r\n".to_vec(), long(9), long(20)] {
+        for is_blocked in [true, false] {
+            let mut client = scene.client().await;
+            if is_blocked {
+                client.send("BLPOP jobs 0").await;
+                scene.wait_blocked(1).await;
+            } else {
+                scene.stop().await;
+            }
+            client.stream.write_all(&request).await.unwrap();
+            for _ in 0..5 {
+                assert!(client.is_silent().await);
+            }
+            // A last request does not make it a client that closes at once.
+            client.send("QUIT").await;
+            drop(client);
+            eventually("the end of the connection", async || scene.gate.stats().open == 0).await;
+            scene.open().await;
+            assert_eq!(scene.client().await.ask("RPUSH jobs 1; LPOP jobs; EXISTS a").await, "1; 1; 0");
+        }
+    }
 }

@@ -27,6 +27,9 @@ async fn a_scan_across_a_switchover_misses_no_key() {
         }
         assert_eq!((cursor, seen.len()), (0, 2000), "{scan}");
     }
+    let reply =
+        scene.client().await.ask("SETRANGE long 5000000 x; MULTI; GET long; SSCAN none 0; EXEC").await;
+    assert!(reply.ends_with("x [0 []]]"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -52,7 +55,10 @@ async fn a_client_keeps_its_id_and_a_former_id_names_no_other_client() {
         assert_eq!(worker.ask("CLIENT ID").await, id);
         assert!(worker.ask("HELLO").await.contains(&format!(" id {id} ")));
     }
-    assert_eq!(operator.ask(&format!("CLIENT KILL ID {id}")).await, "1");
+    scene.stop().await;
+    operator.send(&format!("CLIENT KILL ID {id}")).await;
+    scene.switch_over().await;
+    assert_eq!(operator.reply().await, "1");
     assert_eq!(worker.reply().await, CLOSED);
 }
 

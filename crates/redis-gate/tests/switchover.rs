@@ -1,10 +1,11 @@
 //! A switchover shows in no reply.
 
-use crate::client::{CLOSED, Client, eventually};
+use crate::client::{CLOSED, Client, encode, eventually};
 use crate::scene::{ASYNC, FAR, NEAR, SESSION, Scene, ask};
 use primacy_redis_gate::Stage;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
+use tokio::io::AsyncWriteExt;
 
 const INCREMENT: &str = "return~redis.call('INCR',KEYS[1])";
 
@@ -272,4 +273,31 @@ async fn a_session_that_cannot_move_is_closed() {
     for mut client in clients {
         while client.reply().await != CLOSED {}
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_rollback_scripts_wait_until_the_primary_accepts_writes() {
+    let scene = Scene::start(NEAR).await;
+    let mut client = scene.client().await;
+    scene.stop().await;
+    ask(&scene.primary, "CONFIG SET min-replicas-to-write 9").await;
+    client.send("EVAL redis.pcall('INCR','a')~return~1 0; GET a").await;
+    scene.lead(Stage::Open(None));
+    assert!(client.is_silent().await);
+    scene.lift().await;
+    assert_eq!(client.replies(2).await, "1; 1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_request_that_does_not_end_prevents_no_switchover() {
+    let scene = Scene::start(NEAR).await;
+    let mut client = scene.client().await;
+    let request = encode(&format!("SET a {}", "x".repeat(10 << 20)));
+    client.stream.write_all(&request[..9 << 20]).await.unwrap();
+    eventually("its beginning", async || scene.gate.stats().sent_bytes_total >= 9 << 20).await;
+    scene.announce(true);
+    eventually("the gate to stop", async || {
+        client.stream.write_all(b"x").await.is_ok() && scene.gate.has_stopped()
+    })
+    .await;
 }

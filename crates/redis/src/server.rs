@@ -106,7 +106,8 @@ impl Server {
         Ok(answers.iter().filter_map(reply::refusal).any(|no| matches!(&*no.code, "NOREPLICAS" | "READONLY")))
     }
 
-    /// Whether a user may run each of these commands, which come with their ACL categories. None if the server does not tell.
+    /// Whether a user may run each of these commands, which come with their ACL categories. One that publishes also needs
+    /// the channels of Primacy. None if the server does not tell.
     pub async fn rights<const N: usize>(
         &self,
         user: &[u8],
@@ -123,8 +124,13 @@ impl Server {
         if reply::refusal(&answer).is_some_and(|no| no.code == "BUSY") {
             return Err(unexpected(&answer));
         }
-        Ok(User::of_reply(&answer)
-            .map(|user| commands.map(|(command, categories)| user.may_run(command, categories))))
+        let channels = reply::field(&answer, "channels").and_then(reply::text).unwrap_or_default();
+        let has_channels =
+            channels.split(' ').any(|pattern| pattern == "&*" || pattern.starts_with("&primacy"));
+        let may_run = |user: &User, (command, categories): (&str, &[&str])| {
+            user.may_run(command, categories) && (has_channels || !categories.contains(&"@pubsub"))
+        };
+        Ok(User::of_reply(&answer).map(|user| commands.map(|command| may_run(&user, command))))
     }
 
     /// Its commands and subcommands, those of modules included.

@@ -18,8 +18,14 @@ use std::time::Duration;
 const GIVES_UP_AFTER: Duration = Duration::from_millis(100);
 /// How long the writes of a client that has left may hold up those of all others. A switchover is shorter.
 const DEPARTED_WITHIN: Duration = Duration::from_secs(3);
-/// A request that stops for so long after a large length goes to the server, which may refuse that length.
-const LENGTH_JUDGED_AFTER: Duration = Duration::from_secs(1);
+/// One that has waited less has not waited for a reply.
+const CLOSES_AT_ONCE_WITHIN: Duration = Duration::from_millis(10);
+/// A server reads so much of a client at once.
+const SERVER_READ_BYTES: usize = 16 << 10;
+/// How long writes wait for a primary while the gate has no room to read on, and so cannot see their client leave.
+const UNREAD_WITHIN: Duration = Duration::from_secs(1);
+/// A large request that stops for so long goes to the server, which may refuse its length: right behind that, or elsewhere.
+const LENGTH_JUDGED_AFTER: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(5));
 
 #[derive(Default)]
 pub(super) struct Client {
@@ -29,7 +35,9 @@ pub(super) struct Client {
     pub(super) request_bytes: usize,
     pub(super) presence: Presence,
     /// Since when the gate would read, and gets nothing.
-    pub(super) silent_since: Option<Moment>,
+    silent_since: Option<Moment>,
+    /// Since when requests wait, while none is sent.
+    pub(super) waits_since: Option<Moment>,
     /// Since when requests or replies wait for the gate, while none has passed.
     pub(super) stalled_since: Option<Moment>,
 }
@@ -47,6 +55,8 @@ pub(super) enum Presence {
         ticket: Ticket,
         left_at: Moment,
         waited: Duration,
+        /// What a later client that leaves too waits for.
+        ahead_once: Progress,
     },
     Left,
 }
@@ -107,8 +117,34 @@ impl Connection {
         let since = *self.client.silent_since.get_or_insert(self.turn.now);
         let limit =
             if self.session.seen.greatest.is_some() { Size::CERTAIN_MAX } else { Size::BEFORE_LOGIN_MAX };
-        if self.client.reader.has_begun_above(limit) && self.turn.has_come(since.after(LENGTH_JUDGED_AFTER)) {
+        let reader = &self.client.reader;
+        let pause = || if reader.is_behind_length() { LENGTH_JUDGED_AFTER.0 } else { LENGTH_JUDGED_AFTER.1 };
+        if reader.has_begun_above(limit) && self.turn.has_come(since.after(pause())) {
             self.client.read(|reader, to| reader.pass_begun(&self.view.commands, to));
+        }
+    }
+
+    /// Bounds the wait of requests that fill their room. The end of their client may lie behind the unread bytes.
+    pub(super) fn note_waiting(&mut self) {
+        if self.client.waiting.is_empty() {
+            self.client.waits_since = None;
+            return;
+        }
+        let since = *self.client.waits_since.get_or_insert(self.turn.now);
+        if self.has_request_room() || self.client.has_left() {
+            return;
+        }
+        if !self.has_primary() {
+            if self.turn.has_come(since.after(UNREAD_WITHIN))
+                && self.client.waiting.iter().any(Request::has_effect)
+            {
+                self.cut(Life::Closing);
+            }
+        } else if self.mode == Mode::Paired
+            && self.is_blocked()
+            && self.turn.has_come(since.after(GIVES_UP_AFTER))
+        {
+            self.stop_following();
         }
     }
 
@@ -130,11 +166,19 @@ impl Connection {
     pub(super) fn serve_departed(&mut self) {
         let (client, now) = (&mut self.client, self.turn.now);
         if client.presence == Presence::Leaving {
-            let waited = client.silent_since.map_or(Duration::ZERO, |since| now.since(since));
+            let since = client.waits_since.into_iter().chain(client.silent_since).min();
+            let waited = since.map_or(Duration::ZERO, |since| now.since(since));
+            let is_brief = waited < CLOSES_AT_ONCE_WITHIN && client.request_bytes < SERVER_READ_BYTES;
+            let ahead_once = if is_brief { Progress::Sent } else { Progress::Answered };
             let is_sending = self.links.unsent_bytes() > 0 && self.sent.iter().any(Request::has_effect);
             let has_writes = is_sending || client.waiting.iter().any(Request::has_effect);
             client.presence = if has_writes && !Defect::RunsAbandonedWrites.is_on() {
-                Presence::Served { ticket: self.shared.departures.take_ticket(), left_at: now, waited }
+                Presence::Served {
+                    ticket: self.shared.departures.take_ticket(),
+                    left_at: now,
+                    waited,
+                    ahead_once,
+                }
             } else {
                 Presence::Left
             };
@@ -175,12 +219,12 @@ impl Connection {
     }
 
     pub(super) fn settle_ticket(&mut self) {
-        let Presence::Served { ticket, .. } = self.client.presence else { return };
+        let Presence::Served { ticket, ahead_once, .. } = self.client.presence else { return };
         let is_sent = !self.client.waiting.iter().any(Request::has_effect) && self.links.unsent_bytes() == 0;
         let is_answered = is_sent && self.mode == Mode::Paired && !self.sent.iter().any(Request::has_effect);
         if is_answered || self.life != Life::Open {
             self.return_ticket();
-        } else if is_sent {
+        } else if is_sent && ahead_once == Progress::Sent {
             self.shared.departures.note(ticket, Progress::Sent);
         }
     }

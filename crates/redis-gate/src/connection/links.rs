@@ -23,6 +23,7 @@ const PRIMARY_PAUSE: Duration = Duration::from_millis(50);
 const STANDBY_PAUSE: Duration = Duration::from_secs(1);
 /// How long a read waits for a connection to the standby.
 const STANDBY_WITHIN: Duration = Duration::from_millis(500);
+const RUNS_WITHIN: Duration = Duration::from_millis(20);
 /// How often the primary hears of a client that reads from the standby. The shortest `timeout` is a second.
 const SHOW_ACTIVITY_EVERY: Duration = Duration::from_millis(500);
 
@@ -130,8 +131,9 @@ impl Links {
         self.open().map_or(0, |open| open.link.unsent.len())
     }
 
-    pub(super) fn round_trip(&self) -> Duration {
-        self.open().map_or(Duration::ZERO, |open| open.link.round_trip)
+    /// The time in which the primary answers a command that does not block.
+    pub(super) fn answers_within(&self) -> Duration {
+        RUNS_WITHIN + self.open().map_or(Duration::ZERO, |open| 2 * open.link.round_trip)
     }
 
     pub(super) fn is_inside_request(&self) -> bool {

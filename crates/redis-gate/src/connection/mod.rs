@@ -21,6 +21,7 @@ mod recover;
 mod release;
 mod replies;
 mod send;
+mod stop;
 mod subscriber;
 
 use crate::primary::Primary;
@@ -46,8 +47,9 @@ use subscriber::Subscriber;
 /// What one connection may keep of requests, and of replies. A single request may take half.
 const REQUEST_BYTES_MAX: usize = 16 << 20;
 const REPLY_BYTES_MAX: usize = 4 << 20;
-/// In a switchover it takes over what the old primary has kept for a slow client. Redis keeps 32 MiB for a subscriber.
-const LAST_REPLY_BYTES_MAX: usize = 64 << 20;
+/// The same where less could cost the connection: in a switch, and for a reply that is translated. Redis itself keeps
+/// 32 MiB for a slow subscriber.
+const RARE_BYTES_MAX: usize = 64 << 20;
 /// Above this for all connections, each may keep [`SHARE_BYTES`] of either.
 const GATE_BYTES_MAX: usize = 256 << 20;
 const SHARE_BYTES: usize = 64 << 10;
@@ -191,6 +193,7 @@ impl Connection {
             self.connect();
             self.serve_departed();
             self.send();
+            self.note_waiting();
             self.follow_subscriber();
         }
     }
@@ -228,18 +231,28 @@ impl Connection {
 
     fn has_request_room(&self) -> bool {
         let (client, unsent_bytes) = (&self.client, self.links.unsent_bytes());
-        if client.reader.is_streaming() {
-            return client.waiting.is_empty() && unsent_bytes < SHARE_BYTES;
+        if client.reader.is_streaming() && client.waiting.is_empty() {
+            return unsent_bytes < SHARE_BYTES;
         }
         // Nothing else would make room for a request that is alone.
         let others_bytes = client.request_bytes + unsent_bytes;
-        others_bytes == 0 || others_bytes + client.reader.begun_bytes() < self.share_of(REQUEST_BYTES_MAX)
+        let bytes_max = if self.view.closed_since.is_some() { RARE_BYTES_MAX } else { REQUEST_BYTES_MAX };
+        others_bytes == 0 || others_bytes + client.reader.begun_bytes() < self.share_of(bytes_max)
     }
 
     fn has_reply_room(&self) -> bool {
         let is_moving = self.view.left.is_some() || !self.is_current();
         let is_last = is_moving && self.mode == Mode::Paired;
-        self.replies.len() < self.share_of(if is_last { LAST_REPLY_BYTES_MAX } else { REPLY_BYTES_MAX })
+        self.replies.len() < if is_last { self.share_of(RARE_BYTES_MAX) } else { self.reply_bytes_max() }
+    }
+
+    /// A longer reply passes on before its end is read.
+    fn reply_bytes_max(&self) -> usize {
+        self.share_of(if self.session.seen.queued_handles().is_empty() {
+            REPLY_BYTES_MAX
+        } else {
+            RARE_BYTES_MAX
+        })
     }
 
     fn share_of(&self, bytes_max: usize) -> usize {

@@ -3,7 +3,7 @@
 use super::held::{Cover, Hold, ProbedOffset};
 use super::link::{Failure, LinkId};
 use super::replies::Course;
-use super::{Connection, Life, Member, Mode, REPLY_BYTES_MAX};
+use super::{Connection, Life, Member, Mode};
 use crate::blocking;
 use crate::clients::Interest;
 use crate::commands::{Kind, Verb};
@@ -50,7 +50,7 @@ impl Connection {
 
     /// Lets replies pass without what would have to be read behind them, once they fill their room.
     pub(super) fn limit_replies(&mut self) {
-        if self.replies.collected().len() >= self.share_of(REPLY_BYTES_MAX) && self.life == Life::Open {
+        if self.replies.collected().len() >= self.reply_bytes_max() && self.life == Life::Open {
             self.count_frames();
             let was_held = self.replies.held.len();
             self.pair(if self.sent.is_empty() { Member::Primary } else { self.sent_to });
@@ -222,8 +222,9 @@ impl Connection {
             (None, ..) => None,
         };
         if let Some(shown) = shown {
-            if request.class.verb == Some(Verb::ClientId) {
-                self.identity.shown_id = self.identity.shown_id.or(reply::integer(&shown));
+            if request.class.verb == Some(Verb::ClientId) && self.identity.shown_id.is_none() {
+                self.identity.shown_id =
+                    reply::integer(&shown).inspect(|id| self.shared.aliases.lock().set(*id, Some(*id)));
             }
             self.replies.replace_collected(&shown);
         }
@@ -288,7 +289,7 @@ impl Connection {
             match self.replies.held[at].hold {
                 Hold::Probed => {
                     self.replies.held[at].hold =
-                        Hold::Until(*cover.get_or_insert_with(|| self.prove_by_barrier()))
+                        Hold::Until(*cover.get_or_insert_with(|| self.prove_by_barrier()));
                 }
                 Hold::Until(Cover { offset: Some(_), .. }) => break,
                 Hold::Until(Cover { generation: Some(generation), .. }) => {

@@ -20,10 +20,6 @@ use std::time::Duration;
 const LAST_REPLIES_WITHIN: Duration = Duration::from_secs(3);
 /// The shortest and the longest pause before a refused request is sent again.
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
-/// A server has read a command after this time, and two round trips.
-const ARRIVES_WITHIN: Duration = Duration::from_millis(20);
-/// A switchover does not wait for the rest of a long request whose client is silent for so long.
-const UPLOAD_PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// What the gate takes a blocking command without a reply for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -77,41 +73,6 @@ impl Connection {
     pub(super) fn is_at_standby(&self) -> bool {
         self.sent_to == Member::Standby
             && (!self.sent.is_empty() || self.replies.refusals > 0 || self.replies.is_inside_reply())
-    }
-
-    /// Whether a fence now could leave the outcome of a request unknown, and waiting would prevent that.
-    pub(super) fn has_request_under_way(&mut self) -> bool {
-        if Defect::StopsEarly.is_on() || self.life == Life::Flushing || !self.is_current() {
-            return false;
-        }
-        let Some(primary) = &self.primary else { return false };
-        if let Some(open) = self.links.open().filter(|_| self.mode != Mode::Paired) {
-            return !self
-                .turn
-                .has_come(open.link.written_at.after(ARRIVES_WITHIN + 2 * open.link.round_trip));
-        }
-        if !self.has_reply_room() && !self.released().is_empty() {
-            return false;
-        }
-        let is_unproven = |held: &Held| match held.hold {
-            Hold::Until(cover) if !primary.durability.has_passed(cover.proof()) => {
-                primary.durability.wake_at(cover.proof(), self.identity.id, &self.turn.waker);
-                true
-            }
-            Hold::Until(_) => held.request.as_ref().is_some_and(|request| !request.is_leased),
-            Hold::Probed => true,
-            Hold::None | Hold::Refused(_) | Hold::Unknown => false,
-        };
-        let must_end = |request: &Request| {
-            (request.has_effect() && !request.class.blocks) || request.class.verb == Some(Verb::ScriptLoad)
-        };
-        self.sent.iter().any(must_end)
-            || self.replies.held.iter().filter(|held| held.needs_proof()).any(is_unproven)
-            || (self.links.is_inside_request()
-                && self
-                    .client
-                    .silent_since
-                    .is_none_or(|since| !self.turn.has_come(since.after(UPLOAD_PAUSE_MAX))))
     }
 
     fn recover_at_standby(&mut self) {
@@ -193,12 +154,13 @@ impl Connection {
     /// Whether no request without a reply can have had an effect.
     fn can_repeat_sent(&self, blocked: Blocked) -> bool {
         let mut is_queued = self.session.seen.is_in_transaction();
-        let arrived_before = self.turn.now.before(ARRIVES_WITHIN + 2 * self.links.round_trip());
+        let arrived_before = self.turn.now.before(self.links.answers_within());
         self.sent.iter().filter(|request| request.is_of_client()).enumerate().all(|(at, request)| {
             is_queued &= !matches!(request.class.verb, Some(Verb::Exec | Verb::Discard | Verb::Reset));
             let was_blocked = blocked == Blocked::NotRun
                 && at == 0
                 && request.class.blocks
+                && !request.class.is_opaque
                 && request.sent_last_at <= arrived_before;
             request.is_repeatable() || (request.part == Part::Whole && (is_queued || was_blocked))
         })
@@ -247,7 +209,7 @@ impl Connection {
     /// Whether the reply to the last request may be on its way.
     pub(super) fn awaits_blocking_reply(&mut self) -> bool {
         let sent_at = self.sent.back().map(|last| last.sent_last_at).unwrap_or_default();
-        !self.turn.has_come(sent_at.after(ARRIVES_WITHIN + 2 * self.links.round_trip()))
+        !self.turn.has_come(sent_at.after(self.links.answers_within()))
     }
 
     /// Moves to the successor of the primary.

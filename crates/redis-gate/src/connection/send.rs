@@ -6,6 +6,7 @@ use crate::blocking;
 use crate::commands::{Class, Kind, Verb};
 use crate::defect::Defect;
 use crate::durability::Wait;
+use crate::handles::Handle;
 use crate::request::{Origin, Part, Request};
 use crate::rights::Right;
 use crate::session::Watch;
@@ -15,12 +16,15 @@ use primacy_gate::add;
 use primacy_resp::command;
 use std::sync::atomic::Ordering;
 use std::task::{Poll, ready};
+use std::time::Duration;
 
 const ROLE: &[u8] = b"*1\r\n$4\r\nROLE\r\n";
 const HELLO: &[u8] = b"*1\r\n$5\r\nHELLO\r\n";
 const DISCARD: &[u8] = b"*1\r\n$7\r\nDISCARD\r\n";
 /// Beside the primary, one barrier for all connections is cheaper than a probe for fewer requests than these.
 const PROBED_PIPELINE_LEAST: usize = 4;
+/// How often a request looks whether the client that it names has reached the new primary.
+const MOVED_PAUSE: Duration = Duration::from_millis(2);
 
 /// How the gate learns where the requests of one turn have run.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -58,7 +62,8 @@ impl Connection {
     /// Sends what restores the session. Subscriptions go ahead before the primary takes requests.
     fn restore(&mut self) {
         while let Some(next) = self.links.open().and_then(|open| open.restoration.front()) {
-            let is_early = next.origin == Origin::Identify
+            // An id goes with the blocked command that another client may want to end.
+            let is_early = (next.origin == Origin::Identify && self.session.outlook.is_subscribed)
                 || matches!(next.class.verb, Some(Verb::Subscribe(_) | Verb::Tracking));
             if !(is_early || self.has_primary()) || self.is_at_standby() || !self.is_link_free() {
                 return;
@@ -115,6 +120,7 @@ impl Connection {
                 break;
             }
             let Some(request) = self.client.waiting.pop_front() else { break };
+            self.client.waits_since = None;
             before_write = before_write.and_then(|count: usize| count.checked_sub(1));
             if let Some(reason) = reason.filter(|_| class.kind == Kind::Read) {
                 add(&self.shared.reads[reason as usize], 1);
@@ -130,8 +136,18 @@ impl Connection {
 
     fn may_send_to_primary(&mut self, class: Class) -> bool {
         // The end of a client that has left follows its requests, and ends the blocked one.
-        if self.is_at_standby() || (self.is_blocked() && !self.client.has_left()) {
+        if self.is_at_standby() || (self.is_blocked() && self.mode == Mode::Paired && !self.client.has_left())
+        {
             return false;
+        }
+        if matches!(class.handle, Some(Handle::IdArguments | Handle::IdList))
+            && self
+                .client
+                .waiting
+                .front()
+                .is_some_and(|next| self.translator(Member::Primary).names_moving_client(&next.bytes))
+        {
+            return self.turn.has_come(self.turn.now.after(MOVED_PAUSE));
         }
         if class.kind.runs_at_replica()
             && self.view.closed_since.is_none()
@@ -270,8 +286,9 @@ impl Connection {
             && self.links.open_mut().is_some_and(|open| std::mem::take(&mut open.lacks_writes))
         {
             // `WAIT` counts from the last command; from Redis 7.2 on, from the last one that was replicated.
-            for words in [&["PING"][..], &["SPUBLISH", "primacy:wait", ""]] {
-                self.send_own(Request::own(command(words), Origin::Silent));
+            self.send_own(Request::own(command(&["PING"]), Origin::Silent));
+            if self.may_add(Right::Publish) {
+                self.send_own(Request::own(command(&["SPUBLISH", "primacy:wait", ""]), Origin::Silent));
             }
         }
     }

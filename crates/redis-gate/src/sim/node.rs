@@ -126,7 +126,7 @@ impl Node {
             spawn(async move {
                 sleep(up_to(ms(30))).await;
                 // A server may not tell the rights.
-                rights.take_in([number(&rights.user) != Some(LIMITED_USER) || one_in(4), true]);
+                rights.take_in([number(&rights.user) != Some(LIMITED_USER) || one_in(4), true, true]);
             });
         }
         self.settle();
