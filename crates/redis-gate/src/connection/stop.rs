@@ -4,7 +4,7 @@ use super::held::{Held, Hold};
 use super::{Connection, Life, Mode};
 use crate::commands::Verb;
 use crate::defect::Defect;
-use crate::request::Request;
+use crate::request::{Origin, Request};
 use std::time::Duration;
 
 /// How long a switchover waits for the rest of a long request. One slow client must not have it rolled back.
@@ -33,7 +33,9 @@ impl Connection {
             Hold::None | Hold::Refused(_) | Hold::Unknown => false,
         };
         let must_end = |request: &Request| {
-            (request.has_effect() && !request.class.blocks) || request.class.verb == Some(Verb::ScriptLoad)
+            (request.has_effect() && !request.class.blocks)
+                || request.class.verb == Some(Verb::ScriptLoad)
+                || request.origin == Origin::LastEntry
         };
         self.sent.iter().any(must_end)
             || self.replies.held.iter().filter(|held| held.needs_proof()).any(is_unproven)
