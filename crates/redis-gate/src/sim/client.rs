@@ -150,7 +150,9 @@ impl Client {
         if dialogue.left_at.is_some() {
             self.expected.is_empty() || self.expected.iter().any(blocks)
         } else {
-            dialogue.subscribed_at.is_some() && self.answered.iter().chain(&self.expected).any(blocks)
+            let subscribes = dialogue.subscribed_at.is_some()
+                || self.expected.iter().any(|it| matches!(it, Expected::Subscribed));
+            subscribes && self.answered.iter().chain(&self.expected).any(blocks)
         }
     }
 
