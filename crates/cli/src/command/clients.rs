@@ -1,5 +1,6 @@
+use super::rejoin::{is_older, status};
 use super::{Ask, failure_of, now_us};
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use clap::Args;
 use primacy_show::clients::ClientsReport;
 use primacy_wire::v1;
@@ -29,7 +30,10 @@ pub(crate) struct ClientsArgs {
 
 pub(crate) async fn run(args: ClientsArgs, ask: &Ask) -> Result<(), Failure> {
     let request = v1::ClientsRequest { group: args.group, address: args.address, closed: args.closed };
-    let answer = ask.client.admin().clients(request).await.map_err(|error| failure_of(&error))?;
+    let answer = match ask.client.admin().clients(request).await {
+        Ok(answer) => answer,
+        Err(error) => return Err(with_old_node(failure_of(&error), ask).await),
+    };
     let report = ClientsReport::from(answer);
     if ask.screen.json() {
         ask.screen.object(&report)?;
@@ -37,4 +41,19 @@ pub(crate) async fn run(args: ClientsArgs, ask: &Ask) -> Result<(), Failure> {
         ask.screen.write(&report.text(now_us(), ask.screen))?;
     }
     Ok(())
+}
+
+/// A node before version 0.5.0 refuses the request, and gives a reason that misleads.
+async fn with_old_node(failure: Failure, ask: &Ask) -> Failure {
+    if !matches!(failure.exit, Exit::Refused | Exit::Failed) {
+        return failure;
+    }
+    let nodes = status(&ask.client).await.map(|status| status.nodes).unwrap_or_default();
+    match nodes.iter().find(|node| is_older(node) || node.version().starts_with("0.4.")) {
+        Some(old) => failure.remedy(format!(
+            "n{} runs a version before 0.5.0, which refuses this command; name only newer nodes with --endpoints",
+            old.id
+        )),
+        None => failure,
+    }
 }
