@@ -8,6 +8,8 @@ use std::time::Duration;
 
 /// The gate remembers so many closed connections of each [`Interest`].
 const CLOSED_MAX: usize = 1_000;
+/// A line of `SLOWLOG` may be older than the last switches.
+const LINKS_MAX: usize = 8;
 /// A longer user or name is cut.
 const TEXT_BYTES_MAX: usize = 128;
 /// The log names a host with refused logins once in this time, and no more hosts than these.
@@ -29,7 +31,7 @@ pub struct GateClient {
     pub closed_at: Option<Moment>,
     /// How often a server refused its login.
     pub refused_logins: u64,
-    /// The last connection that the gate has opened for it to each member.
+    /// The last eight connections that the gate has opened for it, the newest first.
     pub links: Vec<ClientLink>,
 }
 
@@ -82,8 +84,8 @@ impl Clients {
 
     pub(crate) fn note_link(&mut self, id: u64, link: ClientLink) {
         if let Some((client, _)) = self.open.get_mut(&id) {
-            client.links.retain(|known| known.member != link.member);
-            client.links.push(link);
+            client.links.truncate(LINKS_MAX - 1);
+            client.links.insert(0, link);
         }
     }
 

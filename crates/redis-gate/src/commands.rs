@@ -252,6 +252,11 @@ impl Commands {
         table
     }
 
+    /// Whether a standby may answer the command of this name.
+    pub(crate) fn is_read(&self, name: &str) -> bool {
+        self.0.get(name.as_bytes()).is_some_and(|entry| entry.class.kind == Kind::Read)
+    }
+
     /// The class of a request, or of its beginning.
     pub(crate) fn classify(&self, request: &[u8]) -> Class {
         let (mut words, mut name) = (words(request), [0; NAME_BYTES_MAX]);

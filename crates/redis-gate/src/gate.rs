@@ -242,16 +242,15 @@ async fn read_commands(shared: &Shared, primary: &Server) {
     loop {
         match primary.commands().await {
             Ok(commands) => {
-                let is_read =
-                    |name: &String| commands.iter().any(|info| info.name == *name && info.is_read_only);
-                for command in shared.options.standby_commands.iter().filter(|name| !is_read(name)) {
+                let commands = Arc::new(Commands::new(&commands, &shared.options.standby_commands));
+                for command in shared.options.standby_commands.iter().filter(|name| !commands.is_read(name)) {
                     tracing::warn!(
                         gate = shared.options.name,
                         command,
-                        "the primary has no read-only command of this name; correct standby_commands in node.toml"
+                        "no standby answers this command: it is unknown, not read-only, or has a cursor; correct \
+                         standby_commands in node.toml"
                     );
                 }
-                let commands = Arc::new(Commands::new(&commands, &shared.options.standby_commands));
                 return shared.change(|view| view.commands = commands);
             }
             Err(error) if (pause_max / 2..pause_max).contains(&pause) => tracing::warn!(

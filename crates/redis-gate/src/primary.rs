@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use primacy_core::{Epoch, Moment};
 use primacy_gate::DurabilityTracker;
 use primacy_redis::Server;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 /// A primary that refuses writes for longer is not being replaced, and clients get its errors.
@@ -31,6 +31,8 @@ pub(crate) struct Primary {
     pub(crate) is_ready: AtomicBool,
     /// Each connection that is subscribed here has a clone.
     pub(crate) subscribers: Arc<()>,
+    /// For the log line about the connections that cannot move here.
+    pub(crate) first_cut: Once,
     /// The first and the last refusal of the present series.
     refusals: Mutex<Option<(Moment, Moment)>>,
 }
@@ -48,6 +50,7 @@ impl Primary {
             until_us: AtomicU64::new(0),
             is_ready: AtomicBool::new(false),
             subscribers: Arc::default(),
+            first_cut: Once::new(),
             refusals: Mutex::default(),
         }
     }

@@ -12,6 +12,21 @@ impl Connection {
         self.close(life);
     }
 
+    /// Closes a connection that cannot go on at the next primary.
+    pub(super) fn cut_for_switch(&mut self) {
+        if let Some(next) = self.view.primary.as_ref().filter(|_| self.life == Life::Open) {
+            next.first_cut.call_once(|| {
+                tracing::info!(
+                    gate = self.shared.options.name,
+                    epoch = next.epoch.0,
+                    "the gate closes connections that cannot move, such as subscribers that may have missed a message \
+                     and writes with an unknown outcome; `primacy clients GROUP --closed` lists them"
+                );
+            });
+        }
+        self.cut(Life::Flushing);
+    }
+
     pub(super) fn close(&mut self, life: Life) {
         // A message behind a gap must not pass.
         self.life = self.life.max(if self.subscriber.is_moving() { Life::Flushing } else { life });

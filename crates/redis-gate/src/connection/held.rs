@@ -78,13 +78,12 @@ impl Held {
         let has_all = handover.is_complete || !durability.holds_replies();
         match self.hold {
             Hold::None | Hold::Refused(Refusal::Fenced | Refusal::Demoted) => true,
-            Hold::Refused(Refusal::Redirect) | Hold::Unknown => false,
             Hold::Probed | Hold::Until(_)
                 if has_all && (!self.needs_proof() || Defect::TrustsScriptAtReplica.is_on()) =>
             {
                 true
             }
-            Hold::Probed => false,
+            Hold::Refused(Refusal::Redirect) | Hold::Unknown | Hold::Probed => false,
             Hold::Until(cover) if !durability.holds_replies() => durability.has_passed(cover.proof()),
             Hold::Until(cover) => {
                 // Otherwise a script may have read the old primary after the first write at the next one.

@@ -215,7 +215,7 @@ impl Connection {
     /// Moves to the successor of the primary.
     fn leave(&mut self, old: &Primary, handover: Handover) {
         if self.subscriber.is_moving() && (handover.is_complete || !self.move_subscriber(handover)) {
-            return self.cut(Life::Flushing);
+            return self.cut_for_switch();
         }
         for _ in 0..self.count_saved(old, handover) {
             self.pass_first(u64::MAX);
@@ -236,7 +236,7 @@ impl Connection {
             && self.can_repeat_held()
             && self.can_repeat_sent(blocked);
         if !(can_move && self.move_subscriber(handover)) {
-            return self.cut(Life::Flushing);
+            return self.cut_for_switch();
         }
         // A message may tell of a write that the next primary lacks.
         self.take_back(|push| push.is_saved(&old.durability, handover));

@@ -1,14 +1,15 @@
 //! When a connection has stopped for a switchover, so that the leader may fence the primary.
 
 use super::held::{Held, Hold};
-use super::{Connection, Life, Mode};
+use super::{Connection, Life, Mode, SHARE_BYTES};
 use crate::commands::Verb;
 use crate::defect::Defect;
 use crate::request::{Origin, Request};
 use std::time::Duration;
 
-/// How long a switchover waits for the rest of a long request. One slow client must not have it rolled back.
-const UPLOAD_WITHIN: Duration = Duration::from_millis(400);
+/// How long a switchover waits for a client that is slow to send a long request, or to read. One such client must not have it
+/// rolled back.
+const SLOW_CLIENT_WITHIN: Duration = Duration::from_millis(400);
 
 impl Connection {
     /// Whether a fence now could leave the outcome of a request unknown, and waiting would prevent that.
@@ -20,7 +21,10 @@ impl Connection {
         if let Some(open) = self.links.open().filter(|_| self.mode != Mode::Paired) {
             return !self.turn.has_come(open.link.written_at.after(self.links.answers_within()));
         }
-        if !self.has_reply_room() && !self.released().is_empty() {
+        let is_late =
+            self.view.switchover_at.is_none_or(|at| self.turn.has_come(at.after(SLOW_CLIENT_WITHIN)));
+        let unread_bytes = self.released().len();
+        if (unread_bytes > 0 && !self.has_reply_room()) || (unread_bytes > SHARE_BYTES && is_late) {
             return false;
         }
         let is_unproven = |held: &Held| match held.hold {
@@ -39,7 +43,6 @@ impl Connection {
         };
         self.sent.iter().any(must_end)
             || self.replies.held.iter().filter(|held| held.needs_proof()).any(is_unproven)
-            || (self.links.is_inside_request()
-                && self.view.switchover_at.is_some_and(|at| !self.turn.has_come(at.after(UPLOAD_WITHIN))))
+            || (self.links.is_inside_request() && !is_late)
     }
 }

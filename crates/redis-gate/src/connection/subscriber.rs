@@ -101,9 +101,11 @@ impl Connection {
         }
         let is_successor = self.view.primary.as_ref().map(|next| next.epoch) == handover.successor;
         let is_paused = |at: Moment| self.view.switchover_at.is_none_or(|began| at.since(began) < PAUSED_FOR);
-        let has_all = matches!(self.subscriber, Subscriber::Counted { step: Step::Drained, message_at, .. } if is_paused(message_at));
+        let Subscriber::Counted { step: Step::Drained, message_at, .. } = self.subscriber else {
+            return false;
+        };
         self.subscriber.go_to(Step::Subscribing { until: self.turn.now.after(MOVES_WITHIN) });
-        has_all && is_successor
+        is_paused(message_at) && is_successor
     }
 
     pub(super) fn follow_subscriber(&mut self) {
@@ -139,11 +141,11 @@ impl Connection {
                     self.forget_subscriber();
                     self.follow_subscriber();
                 } else {
-                    self.cut(Life::Flushing);
+                    self.cut_for_switch();
                 }
             }
             Some(Step::Subscribing { until } | Step::Proving { until, .. }) if self.turn.has_come(until) => {
-                self.cut(Life::Flushing)
+                self.cut_for_switch();
             }
             Some(Step::Proving { generation, .. }) => {
                 primary.durability.wake_at(Wait::Answered(generation), self.identity.id, &self.turn.waker);

@@ -70,6 +70,15 @@ fn the_invariants_hold() {
     let single = variable("PRIMACY_TEST_SEED");
     executor::IS_TRACING.set(single.is_some());
     let seeds = single.map_or(0..variable("PRIMACY_TEST_GATE_SEEDS").unwrap_or(SEEDS), |seed| seed..seed + 1);
+    check(seeds);
+}
+
+#[test]
+fn thousands_of_seeds_hold_the_invariants() {
+    check(SEEDS..5_000);
+}
+
+fn check(seeds: std::ops::Range<u64>) {
     let failures = seeds.filter_map(|seed| Some((seed, simulate(seed, None).err()?)));
     let failures = failures.inspect(|(seed, Violation { invariant, details })| {
         println!("PRIMACY_TEST_SEED={seed} breaks {invariant:?}: {details}");
