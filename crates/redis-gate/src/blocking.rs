@@ -28,6 +28,7 @@ pub(crate) const COMMANDS: [(&str, Place); 12] = [
     ("xreadgroup", Place::BehindBlock(4)),
 ];
 
+const NO_ENTRY: &[u8] = b"0-0";
 /// Redis rounds a shorter timeout in seconds down to 0, which means for ever.
 const REST_LEAST_MS: f64 = 2.0;
 
@@ -52,37 +53,44 @@ pub(crate) fn shortened(request: &[u8], waited: Duration) -> Option<Vec<u8>> {
     Some(primacy_resp::command(&words))
 }
 
-/// The questions for the last entry of each stream that an `XREAD` reads from `$`.
+/// The questions for the last entry of each stream that an `XREAD` reads from its end, by `$` or `+`.
 pub(crate) fn ask_last_entries(request: &[u8]) -> Vec<Vec<u8>> {
     let words: Vec<&[u8]> = words(request).collect();
     let ask = |(key, _): (usize, usize)| {
         primacy_resp::command(&[b"XREVRANGE", words[key], b"+", b"-", b"COUNT", b"1"])
     };
-    dollars(&words).into_iter().map(ask).collect()
+    stream_ends(&words).into_iter().map(ask).collect()
 }
 
 /// The id in the beginning of the answer to such a question; none for an error.
 pub(crate) fn last_entry(reply: &[u8]) -> Option<Vec<u8>> {
-    let id = if reply == b"*0\r\n" { b"0-0" } else { words(reply.strip_prefix(b"*1\r\n")?).next()? };
+    let id = if reply == b"*0\r\n" { NO_ENTRY } else { words(reply.strip_prefix(b"*1\r\n")?).next()? };
     Some(id.to_vec())
 }
 
 /// The request with these ids in place of `$`; none if one is unknown.
 pub(crate) fn with_last_entries(request: &[u8], ids: &[Option<Vec<u8>>]) -> Option<Vec<u8>> {
     let mut words: Vec<&[u8]> = words(request).collect();
-    for ((_, at), id) in dollars(&words).into_iter().zip(ids) {
-        words[at] = id.as_ref()?;
+    for ((_, at), id) in stream_ends(&words).into_iter().zip(ids) {
+        let id = id.as_ref()?;
+        // `+` blocks only at an empty stream.
+        if words[at] == b"$" || id == NO_ENTRY {
+            words[at] = id;
+        }
     }
     Some(primacy_resp::command(&words))
 }
 
-/// The places of each key and its `$`.
-fn dollars(words: &[&[u8]]) -> Vec<(usize, usize)> {
+/// The places of each key and its `$` or `+`.
+fn stream_ends(words: &[&[u8]]) -> Vec<(usize, usize)> {
     let is_xread = words.first().is_some_and(|name| name.eq_ignore_ascii_case(b"xread"));
     let option = words.iter().position(|word| is_xread && word.eq_ignore_ascii_case(b"streams"));
     let first = option.map_or(words.len(), |at| at + 1);
     let count = (words.len() - first) / 2;
-    (first..first + count).map(|key| (key, key + count)).filter(|(_, id)| words[*id] == b"$").collect()
+    (first..first + count)
+        .map(|key| (key, key + count))
+        .filter(|(_, id)| matches!(words[*id], b"$" | b"+"))
+        .collect()
 }
 
 fn place(request: &[u8]) -> Option<Place> {
@@ -99,9 +107,26 @@ fn behind_block(request: &[u8], first: usize) -> Option<usize> {
 mod tests {
     use super::*;
 
+    fn encode(text: &str) -> Vec<u8> {
+        primacy_resp::command(&text.split(' ').collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn a_read_keeps_its_place_in_each_stream() {
+        let ids = ["5-1", "0-0", "6-1"].map(|id| Some(id.into()));
+        let request = encode("XREAD BLOCK 0 STREAMS a $ c d $ 1-1 + +");
+        assert_eq!(
+            ask_last_entries(&request),
+            ["a", "c", "d"].map(|key| encode(&format!("XREVRANGE {key} + - COUNT 1")))
+        );
+        assert_eq!(
+            with_last_entries(&request, &ids),
+            Some(encode("XREAD BLOCK 0 STREAMS a $ c d 5-1 1-1 0-0 +"))
+        );
+    }
+
     #[test]
     fn a_command_keeps_the_rest_of_its_timeout() {
-        let encode = |text: &str| primacy_resp::command(&text.split(' ').collect::<Vec<_>>());
         for (request, rest) in [
             ("BLPOP a b 5", Some("BLPOP a b 3.5")),
             ("blmpop 1 1 a LEFT", Some("blmpop 0.002 1 a LEFT")),

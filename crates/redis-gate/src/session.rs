@@ -64,6 +64,8 @@ pub(crate) struct Outlook {
     pub(crate) watch: Watch,
     pub(crate) is_subscribed: bool,
     pub(crate) is_tracking: bool,
+    /// Whether it may have `NOLOOP`. The server then withholds the invalidations that follow a probe.
+    pub(crate) skips_own_changes: bool,
     pub(crate) is_caching: bool,
     /// Whether a login is under way, so that the user is unknown.
     pub(crate) is_logging_in: bool,
@@ -85,7 +87,7 @@ impl Outlook {
             (Some(Verb::Watch), None) if self.watch == Watch::None => self.watch = Watch::Open,
             (Some(Verb::Unwatch), None) => self.watch = Watch::None,
             (Some(Verb::Subscribe(_)), None) => self.is_subscribed = true,
-            (Some(Verb::Tracking), None) => self.is_tracking = true,
+            (Some(Verb::Tracking), None) => (self.is_tracking, self.skips_own_changes) = (true, true),
             (_, None) => {}
         }
     }
@@ -231,6 +233,7 @@ impl Session {
             watch: self.watch,
             is_subscribed: self.is_subscribed(),
             is_tracking: !self.tracking.is_empty(),
+            skips_own_changes: self.tracks_with(b"noloop"),
             is_caching: self.caching.is_some(),
             is_logging_in: false,
             is_resp3: self.is_resp3,
@@ -258,11 +261,14 @@ impl Session {
 
     /// Whether it can be restored on another connection.
     pub(crate) fn can_move(&self) -> bool {
-        let redirects = |on: &Bytes| words(on).any(|word| word.eq_ignore_ascii_case(b"redirect"));
         !self.is_incomplete
             && self.transaction.as_ref().is_none_or(|open| open.bytes <= TRANSACTION_BYTES_MAX)
-            && !self.tracking.iter().any(redirects)
-            && (self.is_resp3 || !self.subscriptions[Channels::Names as usize].contains(INVALIDATIONS))
+            && !self.tracks_with(b"redirect")
+            && !self.subscriptions[Channels::Names as usize].contains(INVALIDATIONS)
+    }
+
+    fn tracks_with(&self, option: &[u8]) -> bool {
+        self.tracking.iter().flat_map(|on| words(on)).any(|word| word.eq_ignore_ascii_case(option))
     }
 
     /// Notes that its connection to the primary has ended. Returns the push that empties the client's cache.

@@ -46,7 +46,9 @@ async fn a_far_gate_needs_no_second_round_trip_unless_the_user_may_not_ask() {
     ] {
         assert_eq!(barriers_for(commands).await, 0, "{commands}");
     }
-    barriers_for("DISCARD; AUTH limited secret").await;
+    barriers_for("DISCARD; CLIENT TRACKING ON NOLOOP").await;
+    assert_eq!(barriers_for("GET a").await, 1, "a probe would cost it invalidations");
+    barriers_for("CLIENT TRACKING OFF; AUTH limited secret").await;
     assert_eq!(barriers_for("SET a 1").await, 1);
 }
 

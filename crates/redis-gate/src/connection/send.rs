@@ -224,7 +224,7 @@ impl Connection {
         let instead = self.adapt(&mut request);
         let (class, mut after) = (request.class, self.session.outlook);
         after.note(class);
-        let ends_probes = !after.allows_probe() || request.part == Part::Piece;
+        let ends_probes = !after.allows_probe() || after.skips_own_changes || request.part == Part::Piece;
         if ends_probes || class.blocks || class.is_login() || class.verb == Some(Verb::Quit) {
             self.send_probe(probe);
         }
