@@ -12,7 +12,7 @@ pub(super) fn check(seen: Observations<'_>, positions: &Positions, findings: &mu
         let (Request::Write(kind), Some(own)) = (call.request, positions.get(&number)) else { continue };
         let (first, last, count) = (own[0], own[own.len() - 1], own.len());
         let mut add = |checker| {
-            findings.add(seen, checker, number, &format!("has {count} entries, at {first} to {last}"))
+            findings.add(seen, checker, number, &format!("has {count} entries, at {first} to {last}"));
         };
         // A write that is not where its reply says has also run at an earlier primary.
         let has_moved = matches!(call.outcome(), Some(Outcome::Written(Some(length))) if *length != last);
