@@ -8,8 +8,9 @@ use crate::defect::Defect;
 use crate::handles::Handle;
 use crate::request::words;
 use crate::standby_commands::STANDBY_COMMANDS;
+use fnv::FnvHashMap;
 use primacy_redis::CommandInfo;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 
 /// The longest name with its subcommand.
 const NAME_BYTES_MAX: usize = 64;
@@ -195,8 +196,8 @@ const HANDLES: [(Handle, &str); 6] = [
     (Handle::IdField, "hello"),
 ];
 
-/// The commands of a server.
-pub(crate) struct Commands(HashMap<Box<[u8]>, Entry>);
+/// The commands of a server. No client adds a name, so a simple hash is safe.
+pub(crate) struct Commands(FnvHashMap<Box<[u8]>, Entry>);
 
 #[derive(Clone, Copy)]
 struct Entry {
@@ -208,7 +209,7 @@ struct Entry {
 impl Commands {
     /// `added` are further commands that a standby may answer, if the server calls them read-only.
     pub(crate) fn new(of_server: &[CommandInfo], added: &[String]) -> Commands {
-        let mut table = Commands(HashMap::new());
+        let mut table = Commands(FnvHashMap::default());
         let own =
             || KINDS.iter().flat_map(|(kind, names)| names.split_whitespace().map(|name| (name, *kind)));
         for info in of_server {

@@ -3,10 +3,15 @@
 use super::{Connection, Member};
 use crate::clients::Interest;
 use crate::handles::Translator;
+use crate::request::Request;
 use crate::rights::{Right, Rights};
 use crate::shared::{Job, Shared};
 use primacy_core::Moment;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// A little less than the default of `slowlog-log-slower-than`.
+const SLOW: Duration = Duration::from_millis(8);
 
 pub(super) struct Identity {
     /// Among the connections of its gate.
@@ -48,6 +53,14 @@ impl Connection {
         if *self.identity.rights.user != *settings.user() {
             self.identity.rights = self.shared.rights_of(settings.user());
             self.renew_rights();
+        }
+    }
+
+    /// Called with the reply to `request`.
+    pub(super) fn note_duration(&mut self, request: &Request, from: Member) {
+        let round_trip = self.links.to(from).map_or(Duration::ZERO, |link| link.round_trip);
+        if !request.class.blocks && self.turn.now.since(request.sent_last_at) >= SLOW + round_trip {
+            self.identity.interest = Interest::Logged;
         }
     }
 

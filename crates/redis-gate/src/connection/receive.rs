@@ -5,7 +5,6 @@ use super::link::{Failure, LinkId};
 use super::replies::Course;
 use super::{Connection, Life, Member, Mode};
 use crate::blocking;
-use crate::clients::Interest;
 use crate::commands::{Kind, Verb};
 use crate::defect::Defect;
 use crate::handles::Handle;
@@ -16,10 +15,7 @@ use crate::scripts::ScriptUse;
 use crate::shared::Job;
 use primacy_redis::offset_in_role;
 use std::sync::Arc;
-use std::time::Duration;
 
-/// A little less than the default of `slowlog-log-slower-than`.
-const SLOW: Duration = Duration::from_millis(8);
 const BROKEN_REDIRECT: &[u8] = b">2\r\n$21\r\ntracking-redir-broken\r\n";
 
 impl Connection {
@@ -157,9 +153,13 @@ impl Connection {
         } else if request.class.is_login() && self.replies.collected().starts_with(b"-WRONGPASS") {
             self.note_refused_login();
         }
-        let round_trip = self.links.to(from).map_or(Duration::ZERO, |link| link.round_trip);
-        if !request.class.blocks && self.turn.now.since(request.sent_last_at) >= SLOW + round_trip {
-            self.identity.interest = Interest::Logged;
+        // The last reply of a turn's requests is the slowest.
+        if self
+            .sent
+            .front()
+            .is_none_or(|next| !next.is_of_client() || next.sent_last_at > request.sent_last_at)
+        {
+            self.note_duration(&request, from);
         }
         self.session.seen.apply(&request, outcome);
         let settings = &self.session.seen.settings;
