@@ -1,6 +1,8 @@
 //! The standbys stand in for a lease, and what the leader waits for so that this is safe.
 
-use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, member, reads_to, redis, replica_of};
+use crate::rules::scene::{
+    EPOCH, NEXT, NOW, Scene, WALL, ago, gate_report, member, reads_to, redis, replica_of,
+};
 use primacy_core::confirmation::{self, PROBES_COUNT_FOR, Unconfirmed};
 use primacy_core::plan::StepKind;
 use primacy_core::view::{
@@ -31,32 +33,14 @@ impl Scene {
     }
 
     fn reports_gates(&mut self, node: u64, epoch: Epoch, open: bool) {
-        self.view.gates.insert(
-            (self.name(), NodeId(node)),
-            GateReport {
-                at: NOW,
-                epoch,
-                open,
-                applied: None,
-                shut_since: None,
-                requests: GateRequests::Untracked,
-            },
-        );
+        self.view.gates.insert((self.name(), NodeId(node)), gate_report(epoch, open));
     }
 
     fn has_applied(&mut self, node: u64, revision: Revision, since: Moment) {
         let applied = Some(AppliedRevision { revision, since });
-        self.view.gates.insert(
-            (self.name(), NodeId(node)),
-            GateReport {
-                at: NOW,
-                epoch: EPOCH,
-                open: true,
-                applied,
-                shut_since: None,
-                requests: GateRequests::Untracked,
-            },
-        );
+        self.view
+            .gates
+            .insert((self.name(), NodeId(node)), GateReport { applied, ..gate_report(EPOCH, true) });
     }
 
     fn establishes(&self) -> bool {

@@ -1,8 +1,7 @@
 //! Endpoints: no action is performed on them, and gates lead to the primary.
 
-use crate::rules::scene::{EPOCH, NOW, ago, of};
+use crate::rules::scene::{EPOCH, NOW, ago, gate_report, of};
 use primacy_core::detect::nothing_leads;
-use primacy_core::view::{GateReport, GateRequests};
 use primacy_core::{Cause, Epoch, GroupKind, NodeId, Phase};
 
 #[test]
@@ -22,17 +21,7 @@ fn a_group_gets_its_first_primary_when_no_gate_is_open() {
     let mut scene = of(GroupKind::Endpoint);
     scene.view.granted.insert((scene.name(), NodeId(1)), ago(1_000));
     let mut said = |epoch: Epoch, open: bool| {
-        scene.view.gates.insert(
-            (scene.name(), NodeId(1)),
-            GateReport {
-                at: NOW,
-                epoch,
-                open,
-                applied: None,
-                shut_since: None,
-                requests: GateRequests::Untracked,
-            },
-        );
+        scene.view.gates.insert((scene.name(), NodeId(1)), gate_report(epoch, open));
         nothing_leads(&scene.group, &scene.view, NOW)
     };
     assert!(said(EPOCH, false));

@@ -1,12 +1,12 @@
 //! `failback`: a group returns to its home when that has been healthy for long enough.
 
 use crate::common;
-use crate::rules::scene::{NOW, Scene, WALL, ago, member, of, replica_of};
+use crate::rules::scene::{NOW, Scene, WALL, ago, gate_report, member, of, replica_of};
 use primacy_core::apply::check_groups;
 use primacy_core::check::{Request, switchover};
 use primacy_core::plan::{Failback, away};
 use primacy_core::run::{self, Runner};
-use primacy_core::view::{Facts, GateReport, GateRequests, MemberStatus, MirrorMode, MirrorReport};
+use primacy_core::view::{Facts, MemberStatus, MirrorMode, MirrorReport};
 use primacy_core::{
     Block, BlockReason, Cause, Command, Draft, Entrance, Epoch, GroupKind, MirrorEngine, Moment, NodeId,
     Pause, Phase, Rejected, Run, RunKind, RunRequest, State, TransitionOutcome,
@@ -228,17 +228,7 @@ fn a_kafka_group_returns_while_a_mirror_copies_to_its_home() {
     let epoch = scene.group.epoch_last();
     for node in (1..=3).map(NodeId) {
         scene.view.granted.insert((scene.name(), node), ago(1_500));
-        scene.view.gates.insert(
-            (scene.name(), node),
-            GateReport {
-                at: NOW,
-                epoch,
-                open: true,
-                applied: None,
-                shut_since: None,
-                requests: GateRequests::Untracked,
-            },
-        );
+        scene.view.gates.insert((scene.name(), node), gate_report(epoch, true));
     }
     scene.healthy_since(20_000);
     assert_eq!(scene.failback(), "no node mirrors to north");

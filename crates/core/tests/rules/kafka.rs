@@ -1,11 +1,11 @@
 //! Kafka groups: the gates are the fence, and the mirror brings the rest to the candidate before it stops.
 
 use crate::common;
-use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, member, of};
+use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, gate_report, member, of};
 use primacy_core::check::{CheckResults, switchover};
 use primacy_core::view::{
-    ConnectFailure, GateReport, GateRequests, MemberRole, MemberStatus, MirrorEnding, MirrorItem, MirrorMode,
-    MirrorReport, OrphanExport, Reach, Reset,
+    ConnectFailure, MemberRole, MemberStatus, MirrorEnding, MirrorItem, MirrorMode, MirrorReport,
+    OrphanExport, Reach, Reset,
 };
 use primacy_core::{
     Cause, Command, Entrance, Epoch, FailoverMode, LagBudget, Loss, MirrorEngine, MirrorSpec, NodeId,
@@ -48,17 +48,7 @@ impl Scene {
     }
 
     fn gate(&mut self, node: u64, epoch: Epoch, open: bool) {
-        self.view.gates.insert(
-            (self.name(), NodeId(node)),
-            GateReport {
-                at: NOW,
-                epoch,
-                open,
-                applied: None,
-                shut_since: None,
-                requests: GateRequests::Untracked,
-            },
-        );
+        self.view.gates.insert((self.name(), NodeId(node)), gate_report(epoch, open));
     }
 
     fn phase_began(&mut self, ago_ms: u64) -> Vec<String> {

@@ -1,9 +1,8 @@
 //! Which nodes may rely on a lease on the primary, and until when.
 
 use crate::common::RedisKeys;
-use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, ago, redis};
+use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, ago, gate_report, redis};
 use primacy_core::lease::{NoLease, gates_over_at, gates_shut, leased_nodes, may_come, may_witness, over_at};
-use primacy_core::view::{GateReport, GateRequests};
 use primacy_core::{
     Block, BlockReason, Cause, Epoch, FencePolicy, GroupName, Moment, NodeId, Phase, SiteName, WallTime,
 };
@@ -76,17 +75,7 @@ fn gates_that_closed_for_a_transition_rely_on_no_lease() {
     assert_eq!(over_at(&scene.group, &scene.view), over(ago(1_000)));
 
     let mut says = |epoch: Epoch, open: bool| {
-        scene.view.gates.insert(
-            (t.group.clone(), NodeId(1)),
-            GateReport {
-                at: NOW,
-                epoch,
-                open,
-                applied: None,
-                shut_since: None,
-                requests: GateRequests::Untracked,
-            },
-        );
+        scene.view.gates.insert((t.group.clone(), NodeId(1)), gate_report(epoch, open));
         (gates_shut(&scene.group, &t, &scene.view, NodeId(1)), gates_over_at(&scene.group, &t, &scene.view))
     };
     assert_eq!(

@@ -5,8 +5,8 @@ use crate::rules::words;
 use primacy_core::apply::Leadership;
 use primacy_core::plan::{Plan, StepKind, plan_group};
 use primacy_core::view::{
-    AttachedReplica, BootFence, ClusterStatus, ConnectFailure, FENCED_MIN_REPLICAS, LinkEnd, MemberRole,
-    MemberStatus, Observation, Reach, RemoteCopyReport, View, WitnessReport,
+    AttachedReplica, BootFence, ClusterStatus, ConnectFailure, FENCED_MIN_REPLICAS, GateReport, GateRequests,
+    LinkEnd, MemberRole, MemberStatus, Observation, Reach, RemoteCopyReport, View, WitnessReport,
 };
 use primacy_core::{
     ActionKey, Address, Cause, Command, Epoch, FenceQuorum, Group, GroupKind, GroupName, Lineage, Loss,
@@ -364,4 +364,9 @@ impl Scene {
     pub(crate) fn key(&self, name: &str, word: &'static str) -> ActionKey {
         ActionKey { group: self.name(), epoch: NEXT, member: member(name), word }
     }
+}
+
+/// The present report of a node whose gates read no commands.
+pub(crate) fn gate_report(epoch: Epoch, open: bool) -> GateReport {
+    GateReport { at: NOW, epoch, open, applied: None, shut_since: None, requests: GateRequests::Untracked }
 }
