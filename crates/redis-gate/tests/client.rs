@@ -34,6 +34,13 @@ impl Client {
         let _ = self.stream.write_all(&encode(commands)).await;
     }
 
+    /// Sends the commands and the end in one packet, however busy the machine is.
+    pub(crate) async fn send_and_close(&mut self, commands: &str) {
+        rustix::net::sockopt::set_tcp_cork(self.stream.get_ref(), true).unwrap();
+        self.send(commands).await;
+        self.stream.shutdown().await.unwrap();
+    }
+
     pub(crate) async fn ask(&mut self, commands: &str) -> String {
         self.send(commands).await;
         self.replies(commands.split("; ").count()).await

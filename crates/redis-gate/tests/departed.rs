@@ -6,8 +6,7 @@ use tokio::io::AsyncWriteExt;
 
 async fn send_and_close(scene: &Scene, commands: &str) -> Client {
     let mut client = scene.client().await;
-    client.send(commands).await;
-    client.stream.shutdown().await.unwrap();
+    client.send_and_close(commands).await;
     client
 }
 

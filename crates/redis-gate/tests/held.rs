@@ -5,7 +5,6 @@ use crate::scene::{FAR, NEAR, Scene, Setup, ask};
 use primacy_redis_gate::Stage;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
-use tokio::io::AsyncWriteExt;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replies_that_show_a_write_wait_until_it_is_durable() {
@@ -99,8 +98,7 @@ async fn a_connection_ends_when_either_side_ends_it() {
     ask(&scene.primary, &format!("CLIENT KILL ID {id}")).await;
     assert_eq!(killed.reply().await, CLOSED);
 
-    done.send("INCR a; INCR a").await;
-    done.stream.shutdown().await.unwrap();
+    done.send_and_close("INCR a; INCR a").await;
     assert_eq!(done.replies(3).await, format!("1; 2; {CLOSED}"));
 
     blocked.send("BLPOP list 0").await;

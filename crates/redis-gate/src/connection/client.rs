@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// A client that has waited so long before it closed has given up.
 const GIVES_UP_AFTER: Duration = Duration::from_millis(100);
+/// The same in a switchover, which outlasts the shortest timeouts of applications.
+const GIVES_UP_IN_PAUSE_AFTER: Duration = Duration::from_millis(30);
 /// How long the writes of a client that has left may hold up those of all others. A switchover is shorter.
 const DEPARTED_WITHIN: Duration = Duration::from_secs(3);
 /// One that has waited less has not waited for a reply.
@@ -86,9 +88,9 @@ impl Connection {
         self.life == Life::Open && !self.client.has_left() && !self.is_drained() && self.has_request_room()
     }
 
-    /// Whether requests have been waiting for the gate.
+    /// Whether requests wait for the gate.
     pub(crate) fn is_stalled(&self) -> bool {
-        self.client.stalled_since.is_some() && self.replies.held.is_empty()
+        self.client.waits_since.is_some() || self.view.closed_since.is_some() || self.links.open().is_none()
     }
 
     /// No bytes: the client has closed its side, or is gone.
@@ -202,7 +204,10 @@ impl Connection {
         }
         let is_switchover = self.view.switchover_at.is_some_and(|at| now.since(at) < DEPARTED_WITHIN);
         // An element that a blocking command takes after the pause would reach no client.
-        self.has_primary() || (is_switchover && !waiting.iter().any(|request| request.class.blocks))
+        self.has_primary()
+            || (is_switchover
+                && waited < GIVES_UP_IN_PAUSE_AFTER
+                && !waiting.iter().any(|request| request.class.blocks))
     }
 
     /// Whether no write of a client that has left could run after one that is sent now.
