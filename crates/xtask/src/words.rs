@@ -24,9 +24,10 @@ pub(crate) const CHECK: Check = Check {
 const ROLES: [&str; 2] = [concat!("mas", "ter"), concat!("sla", "ve")];
 
 /// Where the words of the Redis protocol are allowed.
-const REDIS_SPOKEN: [&str; 7] = [
+const REDIS_SPOKEN: [&str; 8] = [
     "crates/canary/src/redis.rs",
     "crates/redis",
+    "crates/redis-gate/src/sim/commands.rs",
     "crates/sentinel",
     "crates/testbed",
     "crates/client/tests",
