@@ -123,6 +123,11 @@ impl Class {
         matches!(self.verb, Some(Verb::Auth | Verb::Hello | Verb::Reset))
     }
 
+    /// Whether other pushes may follow its reply than came before it.
+    pub(crate) fn changes_pushes(self) -> bool {
+        matches!(self.verb, Some(Verb::Subscribe(_) | Verb::Unsubscribe(_) | Verb::Hello | Verb::Reset))
+    }
+
     /// Whether the gate needs all of such a request to follow the session.
     pub(crate) fn is_followed(self) -> bool {
         let is_about_script = matches!(self.verb, Some(Verb::Eval | Verb::EvalSha | Verb::ScriptLoad));

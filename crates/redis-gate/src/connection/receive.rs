@@ -314,21 +314,10 @@ impl Connection {
         if self.mode == Mode::MonitorRequested {
             self.mode = if read.starts_with(b"+") { Mode::Monitor } else { Mode::Raw };
         }
-        // Where no barrier holds back the replies of a replica, its redirect would lead the client away from the gate.
-        let (mut rest, mut redirects) = (if self.needs_offsets() { &[] } else { read }, false);
-        while let Ok(Some(length)) = self
-            .replies
-            .frame
-            .scanner
-            .scan(rest, |line| redirects |= reply::refusal(line) == Some(Refusal::Redirect))
-        {
-            rest = &rest[length..];
-        }
         let hold = match self.mode {
-            _ if redirects => Hold::Unknown,
             // A monitor may touch no key, and would see each barrier that its own lines cause.
             Mode::Monitor => Hold::None,
-            Mode::Paired | Mode::Raw | Mode::MonitorRequested => Hold::Until(self.cover_by_barrier()),
+            Mode::Paired | Mode::Raw | Mode::MonitorRequested => Hold::Until(self.prove_by_barrier()),
         };
         self.replies.append(read);
         self.replies.hold(None, Outcome::Done, hold, self.turn.now);

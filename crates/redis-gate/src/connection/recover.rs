@@ -137,17 +137,12 @@ impl Connection {
     fn can_repeat_held(&self) -> bool {
         let held = &self.replies.held;
         let requests = || held.iter().filter_map(|held| held.request.as_ref());
-        let changes_pushes = |request: &Request| {
-            matches!(
-                request.class.verb,
-                Some(Verb::Subscribe(_) | Verb::Unsubscribe(_) | Verb::Hello | Verb::Reset)
-            )
-        };
         let is_abandoned = self.client.has_left()
             && !Defect::RunsAbandonedWrites.is_on()
             && requests().chain(&self.sent).any(Request::has_effect);
         // A push would overtake the reply that announces it.
-        let is_reordered = requests().count() < held.len() && requests().any(changes_pushes);
+        let is_reordered =
+            requests().count() < held.len() && requests().any(|request| request.class.changes_pushes());
         held.iter().all(Held::is_repeatable) && !is_abandoned && !is_reordered
     }
 

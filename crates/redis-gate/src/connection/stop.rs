@@ -41,8 +41,12 @@ impl Connection {
                 || request.class.verb == Some(Verb::ScriptLoad)
                 || request.origin == Origin::LastEntry
         };
+        // These could not be sent again, nor could a read before them.
+        let cannot_move = |request: &Request| request.class.changes_pushes() || self.client.has_left();
+        let mut requests =
+            self.replies.held.iter().filter_map(|held| held.request.as_ref()).chain(&self.sent);
         self.sent.iter().any(must_end)
             || self.replies.held.iter().filter(|held| held.needs_proof()).any(is_unproven)
-            || (self.links.is_inside_request() && !is_late)
+            || (!is_late && (self.links.is_inside_request() || requests.any(cannot_move)))
     }
 }

@@ -78,7 +78,12 @@ fn thousands_of_seeds_hold_the_invariants() {
     check(SEEDS..5_000);
 }
 
-fn check(seeds: std::ops::Range<u64>) {
+#[test]
+fn rare_seeds_hold_the_invariants() {
+    check([70_318, 80_593, 84_017, 93_439, 95_948].into_iter());
+}
+
+fn check(seeds: impl Iterator<Item = u64>) {
     let failures = seeds.filter_map(|seed| Some((seed, simulate(seed, None).err()?)));
     let failures = failures.inspect(|(seed, Violation { invariant, details })| {
         println!("PRIMACY_TEST_SEED={seed} breaks {invariant:?}: {details}");
