@@ -47,6 +47,7 @@ impl Connection {
             self.replies.held.iter().filter_map(|held| held.request.as_ref()).chain(&self.sent);
         self.sent.iter().any(must_end)
             || self.replies.held.iter().filter(|held| held.needs_proof()).any(is_unproven)
-            || (!is_late && (self.links.is_inside_request() || requests.any(cannot_move)))
+            || (!is_late
+                && (self.links.is_inside_request() || (!self.is_blocked() && requests.any(cannot_move))))
     }
 }
