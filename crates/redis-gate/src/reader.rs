@@ -84,7 +84,8 @@ impl RequestReader {
         if class.is_followed() {
             return self.give_up(to);
         }
-        let kind = if class.is_opaque { Kind::Script } else { class.kind.max(Kind::Write) };
+        // A read in pieces cannot be sent again, and a replica would answer it.
+        let kind = if class.kind == Kind::Write { Kind::Write } else { Kind::Script };
         self.state = State::LongArray(kind);
         to.push_back(piece(std::mem::take(&mut self.begun).into(), kind, Part::Piece));
     }

@@ -80,7 +80,7 @@ fn thousands_of_seeds_hold_the_invariants() {
 
 #[test]
 fn rare_seeds_hold_the_invariants() {
-    check([18_413, 70_318, 80_593, 84_017, 93_439, 95_948].into_iter());
+    check([18_413, 23_383, 70_318, 80_593, 84_017, 93_439, 95_948].into_iter());
 }
 
 fn check(seeds: impl Iterator<Item = u64>) {
