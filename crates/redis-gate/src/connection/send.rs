@@ -149,6 +149,15 @@ impl Connection {
         {
             return self.turn.has_come(self.turn.now.after(MOVED_PAUSE));
         }
+        if class.verb == Some(Verb::ClientId)
+            && let (Some(primary), Some(open)) = (&self.primary, self.links.open())
+            && primary.durability.holds_replies()
+            && !primary.durability.has_passed(Wait::Answered(open.proven_by))
+        {
+            // A server that has restarted gives out the ids of its predecessor again.
+            primary.durability.wake_at(Wait::Answered(open.proven_by), self.identity.id, &self.turn.waker);
+            return false;
+        }
         if class.kind.runs_at_replica()
             && self.view.closed_since.is_none()
             && self.view.without_primary_since().is_some()

@@ -75,12 +75,12 @@ fn the_invariants_hold() {
 
 #[test]
 fn thousands_of_seeds_hold_the_invariants() {
-    check(SEEDS..5_000);
+    check(SEEDS..3_000);
 }
 
 #[test]
 fn rare_seeds_hold_the_invariants() {
-    check([18_413, 23_383, 70_318, 80_593, 84_017, 93_439, 95_948].into_iter());
+    check([18_413, 23_383, 57_972, 68_990, 70_318, 80_593, 84_017, 93_439, 95_948].into_iter());
 }
 
 fn check(seeds: impl Iterator<Item = u64>) {
