@@ -79,3 +79,23 @@ async fn the_end_of_a_client_is_seen_behind_any_request() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gate_that_drains_sees_a_client_leave_and_completes_a_transaction() {
+    let scene = Scene::start(NEAR).await;
+    let (mut leaving, mut staying) = (scene.client().await, scene.client().await);
+    scene.announce(false);
+    // A gate that drains still takes the first request of a connection.
+    scene.gate.drain();
+    for (client, first, second) in
+        [(&mut leaving, "SET a old", "PING"), (&mut staying, "MULTI", "GET a; EXEC")]
+    {
+        client.send(first).await;
+        assert!(client.is_silent().await);
+        client.send(second).await;
+    }
+    leaving.stream.shutdown().await.unwrap();
+    assert_eq!(leaving.reply().await, CLOSED);
+    scene.open().await;
+    assert_eq!(staying.replies(4).await, format!("OK; QUEUED; [nil]; {CLOSED}"));
+}

@@ -3,7 +3,7 @@
 //! A client that has given up must not have its writes run later. One that sends and then closes its side must be served.
 //! Both look the same, except for how long they have waited.
 
-use super::{Connection, Life, Mode, REQUEST_BYTES_MAX};
+use super::{Connection, Life, Mode, REQUEST_BYTES_MAX, SHARE_BYTES};
 use crate::commands::Verb;
 use crate::defect::Defect;
 use crate::departures::{Progress, Ticket};
@@ -32,6 +32,8 @@ const LENGTH_JUDGED_AFTER: (Duration, Duration) = (Duration::from_secs(1), Durat
 #[derive(Default)]
 pub(super) struct Client {
     pub(super) reader: RequestReader,
+    /// What came behind the last request of a gate that drains. The gate reads on only to see its client leave.
+    unread: Vec<u8>,
     pub(super) waiting: VecDeque<Request>,
     /// The weight of the requests in all three queues.
     pub(super) request_bytes: usize,
@@ -85,7 +87,10 @@ impl Client {
 impl Connection {
     /// Whether the driver should read from the client.
     pub(crate) fn wants_requests(&self) -> bool {
-        self.life == Life::Open && !self.client.has_left() && !self.is_drained() && self.has_request_room()
+        self.life == Life::Open
+            && !self.client.has_left()
+            && self.client.unread.len() < SHARE_BYTES
+            && self.has_request_room()
     }
 
     /// Whether requests wait for the gate.
@@ -97,8 +102,11 @@ impl Connection {
     pub(crate) fn take_requests(&mut self, read: &[u8]) {
         self.turn.repeat();
         if read.is_empty() {
-            self.client.presence = Presence::Leaving;
+            (self.client.presence, self.client.unread) = (Presence::Leaving, Vec::new());
             return;
+        }
+        if self.is_drained() || !self.client.unread.is_empty() {
+            return self.client.unread.extend_from_slice(read);
         }
         let kept_bytes_max = self.share_of(REQUEST_BYTES_MAX) / 2;
         self.client.read(|reader, to| reader.take(read, &self.view.commands, kept_bytes_max, to));
@@ -110,6 +118,14 @@ impl Connection {
         self.view.is_draining
             && self.client.reader.is_between_requests()
             && self.session.outlook.transaction.is_none()
+    }
+
+    /// A gate that drains still takes the rest of a transaction that it has begun.
+    pub(super) fn take_unread(&mut self) {
+        if !self.client.unread.is_empty() && !self.is_drained() {
+            let unread = std::mem::take(&mut self.client.unread);
+            self.take_requests(&unread);
+        }
     }
 
     pub(super) fn note_silence(&mut self) {
@@ -133,7 +149,7 @@ impl Connection {
             return;
         }
         let since = *self.client.waits_since.get_or_insert(self.turn.now);
-        if self.has_request_room() || self.client.has_left() {
+        if self.wants_requests() || self.client.has_left() {
             return;
         }
         if !self.has_primary() {

@@ -193,6 +193,7 @@ impl Connection {
             self.connect();
             self.serve_departed();
             self.send();
+            self.take_unread();
             self.note_waiting();
             self.follow_subscriber();
         }
