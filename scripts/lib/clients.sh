@@ -171,7 +171,7 @@ lint_clients_node() {
 # Also checks the script of the web page.
 lint_clients_browser() {
     mkdir "$2/browser" &&
-        cp "$CLIENTS_TESTS"/{browser/*.{js,json},node/tsconfig.json} crates/web/assets/*.js "$2/browser" &&
+        cp "$CLIENTS_TESTS"/{browser/*.{js,json},node/tsconfig.json} crates/ui/web/assets/*.js "$2/browser" &&
         ln -s "$1/$CLIENTS_TESTS/browser/node_modules" "$2/browser" &&
         "$2/browser/node_modules/.bin/tsc" --project "$2/browser"
 }

@@ -259,7 +259,7 @@ fn the_page_has_every_field_of_json() {
     };
     let in_page =
         tables(json).into_iter().filter(|(heading, _)| !heading.is_empty()).flat_map(of_table).collect();
-    let sources = ["crates/show/src", "crates/cli/src/show", "crates/cli/src/demo"].map(sources).concat();
+    let sources = ["crates/ui/show/src", "crates/cli/src/show", "crates/cli/src/demo"].map(sources).concat();
     let items = sources.iter().flat_map(|source| source.split("#[derive(").skip(1));
     compare("commands.md", &in_page, &items.filter_map(fields).flatten().collect());
 }
@@ -289,7 +289,7 @@ fn the_pages_have_every_word_for_a_state() {
 #[test]
 fn the_page_has_every_metric() {
     let described = |kind| {
-        let (telemetry, before) = (read("crates/node/src/telemetry/mod.rs"), format!("describe_{kind}!("));
+        let (telemetry, before) = (read("crates/node/server/src/telemetry/mod.rs"), format!("describe_{kind}!("));
         quoted(&telemetry, &before).map(|name| (name.to_owned(), kind)).collect::<Vec<_>>()
     };
     let described = ["gauge", "counter", "histogram"].map(described).concat();
@@ -303,7 +303,7 @@ fn the_page_has_every_metric() {
     );
 
     let mut recorded = Set::new();
-    for source in sources("crates/node/src") {
+    for source in sources("crates/node/server/src") {
         let literals = source.match_indices("\"primacy_");
         let literals = literals
             .filter(|(at, _)| !source[..*at].trim_end().rsplit(' ').next().unwrap().starts_with("describe_"));
@@ -314,7 +314,7 @@ fn the_page_has_every_metric() {
 
 #[test]
 fn the_page_has_every_path() {
-    let http = read("crates/node/src/api/http.rs");
+    let http = read("crates/node/server/src/api/http.rs");
     let in_code = quoted(&http, ".route(").map(|path| path.replace("{group}", "GROUP")).collect();
     let rows = &tables(&read("deploy/manual/monitoring.md"))["HTTP paths"];
     compare("monitoring.md", &rows.iter().map(|row| bare(&row[0]).to_owned()).collect(), &in_code);

@@ -6,8 +6,8 @@
 //! seed. A simulated disk loses unsynced data. A simulated network delays, cuts and loses messages. Faults,
 //! an operator and clients act on the cluster. The invariants in `check/` are checked after every step.
 //!
-//! The simulation leaves out the files of the log and sled (`crates/storage` tests them with killed processes
-//! and lost power), gRPC and TCP (`crates/consensus/tests` uses real connections), and threads.
+//! The simulation leaves out the files of the log and sled (`crates/raft/storage` tests them with killed processes
+//! and lost power), gRPC and TCP (`crates/raft/consensus/tests` uses real connections), and threads.
 //!
 //! This crate must not know what the commands mean.
 

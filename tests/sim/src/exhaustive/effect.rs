@@ -1,4 +1,4 @@
-//! The effect of an action on a server, in the same order of steps as the actions in `crates/redis`.
+//! The effect of an action on a server, in the same order of steps as the actions in `crates/redis/control`.
 
 use super::Defect;
 use super::world::{Flight, Link, Source, World, history};

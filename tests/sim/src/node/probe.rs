@@ -1,5 +1,5 @@
 //! Probes every member over an open connection and reports answers, ended connections, refused connections
-//! and silence, like the prober of `crates/redis`.
+//! and silence, like the prober of `crates/redis/control`.
 
 use crate::defect::Defect;
 use crate::message::{Answer, Control, Payload};

@@ -1,7 +1,7 @@
 //! The requests of nodes to a server over control connections. The server runs each pipeline without
 //! interruption and answers it.
 //!
-//! The pipelines have the same commands in the same order as those of `crates/redis`.
+//! The pipelines have the same commands in the same order as those of `crates/redis/control`.
 
 use super::{Source, id_of, replid, status};
 use crate::defect::Defect;

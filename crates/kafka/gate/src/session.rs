@@ -1,0 +1,244 @@
+//! A period in which a gate leads to one cluster under one epoch, and what the gate knows of that cluster.
+
+use crate::brokers::Brokers;
+use crate::commits::Commits;
+use crate::context::GateContext;
+use crate::fillers::FillerBudget;
+use crate::ids::{self, TopicIds};
+use crate::{GateHold, GateTls, KafkaGateOptions, Route};
+use parking_lot::Mutex;
+use primacy_core::{Epoch, Moment};
+use primacy_relay::Counters;
+use primacy_kafka::link::TopicSelection;
+use primacy_kafka::{Cluster, ClusterAccess};
+use primacy_runtime::{now, sleep_until, spawn, timeout};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Once};
+use std::time::Duration;
+use tokio::sync::{OnceCell, watch};
+
+/// How long a client waits while the gate asks the cluster for its brokers or topics.
+const LOOK_UP_WITHIN: Duration = Duration::from_secs(1);
+
+/// The gate asks for all topics no more often.
+const LOOK_UP_EVERY: Duration = Duration::from_millis(500);
+
+/// What passes in a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// Requests and answers.
+    Serving,
+    /// Answers alone.
+    Paused,
+    /// Nothing.
+    Ended,
+}
+
+pub(crate) struct Session {
+    pub(crate) epoch: Epoch,
+    pub(crate) gate: Arc<GateContext>,
+    access: Mutex<(Arc<ClusterAccess>, GateTls)>,
+    pub(crate) options: Arc<KafkaGateOptions>,
+    pub(crate) counters: Arc<Counters>,
+    pub(crate) cluster_id: String,
+    pub(crate) brokers: Mutex<Brokers>,
+    pub(crate) topic_ids: Mutex<TopicIds>,
+    pub(crate) room: Arc<FillerBudget>,
+    /// Set if the gate has led to another cluster before.
+    pub(crate) commits: Option<Arc<Commits>>,
+    tags_producers: AtomicBool,
+    hold: Mutex<Option<Arc<GateHold>>>,
+    until_us: AtomicU64,
+    stage: watch::Sender<Stage>,
+    /// The requests that a switchover waits for.
+    awaited: AtomicUsize,
+    first_look: OnceCell<()>,
+    /// When the gate last asked for all topics.
+    looked_up: tokio::sync::Mutex<Option<Moment>>,
+    lacks_ports: Once,
+    early_look: Once,
+}
+
+/// Counts a request as in flight until this guard is dropped.
+pub(crate) struct InFlightGuard {
+    session: Arc<Session>,
+    _of_connection: Arc<()>,
+}
+
+impl Drop for InFlightGuard {
+    fn drop(&mut self) {
+        self.session.awaited.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+impl Session {
+    pub(crate) fn new(
+        route: Route,
+        gate: Arc<GateContext>,
+        options: Arc<KafkaGateOptions>,
+        counters: Arc<Counters>,
+        room: Arc<FillerBudget>,
+        commits: Option<Arc<Commits>>,
+    ) -> Session {
+        Session {
+            gate,
+            room,
+            commits,
+            tags_producers: AtomicBool::new(route.tags_producers),
+            hold: Mutex::new(route.hold),
+            epoch: route.epoch,
+            access: Mutex::new((Arc::new(route.cluster), route.tls)),
+            cluster_id: ids::cluster_id(&options.group),
+            brokers: Mutex::new(Brokers::new(options.ports.len())),
+            options,
+            counters,
+            topic_ids: Mutex::default(),
+            until_us: AtomicU64::new(route.until.0),
+            stage: watch::Sender::new(Stage::Serving),
+            awaited: AtomicUsize::new(0),
+            first_look: OnceCell::new(),
+            looked_up: tokio::sync::Mutex::default(),
+            lacks_ports: Once::new(),
+            early_look: Once::new(),
+        }
+    }
+
+    /// Whether bytes may pass now.
+    pub(crate) fn is_open(&self) -> bool {
+        now() < self.until()
+    }
+
+    /// Whether requests may pass now.
+    pub(crate) fn serves(&self) -> bool {
+        self.is_open() && self.stage() == Stage::Serving
+    }
+
+    /// Whether no request can change the cluster any more, until the session is renewed.
+    pub(crate) fn is_drained(&self) -> bool {
+        self.stage() != Stage::Serving && self.awaited.load(Ordering::SeqCst) == 0
+    }
+
+    pub(crate) fn tags_producers(&self) -> bool {
+        self.tags_producers.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn access(&self) -> Arc<ClusterAccess> {
+        self.access.lock().0.clone()
+    }
+
+    pub(crate) fn hold(&self) -> Option<Arc<GateHold>> {
+        self.hold.lock().clone()
+    }
+
+    pub(crate) fn tls(&self) -> GateTls {
+        self.access.lock().1.clone()
+    }
+
+    pub(crate) fn stage(&self) -> Stage {
+        *self.stage.borrow()
+    }
+
+    /// Lets requests pass until the end of a new lease.
+    pub(crate) fn renew(&self, route: &Route) {
+        *self.access.lock() = (Arc::new(route.cluster.clone()), route.tls.clone());
+        self.hold.lock().clone_from(&route.hold);
+        self.tags_producers.store(route.tags_producers, Ordering::Relaxed);
+        self.until_us.store(route.until.0, Ordering::SeqCst);
+        self.turn_to(Stage::Serving);
+    }
+
+    pub(crate) fn pause(&self) {
+        self.turn_to(Stage::Paused);
+    }
+
+    /// When this returns, no byte passes any more and every connection is being closed.
+    pub(crate) fn end(&self) {
+        self.until_us.store(0, Ordering::SeqCst);
+        self.turn_to(Stage::Ended);
+    }
+
+    /// Returns when the session is in that stage.
+    pub(crate) async fn reaches(&self, wanted: impl Fn(Stage) -> bool) {
+        // The session itself holds the sender.
+        let _ = self.stage.subscribe().wait_for(|stage| wanted(*stage)).await;
+    }
+
+    /// Returns when the session or its lease has ended.
+    pub(crate) async fn is_over(&self) {
+        while self.is_open() {
+            tokio::select! {
+                () = self.reaches(|stage| stage == Stage::Ended) => return,
+                () = sleep_until(self.until()) => {}
+            }
+        }
+    }
+
+    /// Begins a request, unless the session is paused. The request is counted before the stage is read, so no
+    /// request begins once the session counts as drained.
+    pub(crate) fn begin(self: &Arc<Self>, of_connection: &Arc<()>) -> Option<InFlightGuard> {
+        self.awaited.fetch_add(1, Ordering::SeqCst);
+        let awaited = InFlightGuard { session: self.clone(), _of_connection: of_connection.clone() };
+        (self.stage() == Stage::Serving).then_some(awaited)
+    }
+
+    /// The port that clients get for a broker.
+    pub(crate) fn port_of(&self, broker: i32) -> u16 {
+        let KafkaGateOptions { ports, group, .. } = &*self.options;
+        let port = self.brokers.lock().port_of(broker).unwrap_or_else(|| {
+            self.lacks_ports.call_once(|| {
+                tracing::error!(group, broker, "clients cannot reach this broker, because the gate has fewer ports than the cluster has brokers: widen `ports` in node.toml and restart this node");
+            });
+            0
+        });
+        ports.clone().nth(port).unwrap_or(*ports.start())
+    }
+
+    /// Learns the brokers before the first client of the session is connected. Clients of the previous cluster
+    /// come to the ports of brokers at once.
+    pub(crate) async fn learn_brokers(&self) {
+        self.first_look.get_or_init(|| self.look_up(TopicSelection::None)).await;
+    }
+
+    /// Learns the brokers in the background. A gate without clients must know which of its ports are spare.
+    pub(crate) fn learn_brokers_early(self: &Arc<Self>) {
+        self.early_look.call_once(|| {
+            let session = self.clone();
+            let looking = async move {
+                tokio::select! {
+                    () = session.is_over() => {}
+                    () = session.look_up(TopicSelection::None) => {}
+                }
+            };
+            spawn(looking).detach();
+        });
+    }
+
+    /// Learns the ids of all topics, because a client may have learnt an id from another gate or cluster.
+    pub(crate) async fn learn_topics(&self) {
+        let mut looked_up = self.looked_up.lock().await;
+        if looked_up.is_none_or(|at| now().since(at) >= LOOK_UP_EVERY) {
+            self.look_up(TopicSelection::All).await;
+            *looked_up = Some(now());
+        }
+    }
+
+    /// Asks the cluster as the node's own user. If that fails, the gate learns the same later from the
+    /// answers to clients.
+    async fn look_up(&self, wanted: TopicSelection<'_>) {
+        let Ok(cluster) = Cluster::new(ClusterAccess::clone(&self.access())) else { return };
+        let Ok(Ok(topology)) = timeout(LOOK_UP_WITHIN, cluster.topology(wanted)).await else { return };
+        self.brokers.lock().replace(topology.brokers.into_iter().map(|(id, b)| (id, b.address)).collect());
+        let mut ids = self.topic_ids.lock();
+        for (name, topic) in &topology.topics {
+            ids.learn(name, topic.id);
+        }
+    }
+
+    fn until(&self) -> Moment {
+        Moment(self.until_us.load(Ordering::SeqCst))
+    }
+
+    fn turn_to(&self, next: Stage) {
+        self.stage.send_if_modified(|stage| std::mem::replace(stage, next) != next);
+    }
+}

@@ -1,0 +1,94 @@
+//! What a node tells a gate.
+
+use primacy_core::{Epoch, Lineage, Moment};
+use primacy_relay::DurabilityTracker;
+use primacy_redis::Server;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How a gate is configured.
+#[derive(Clone, Debug)]
+pub struct RedisGateOptions {
+    /// The gate's name in the log.
+    pub name: String,
+    /// The gate refuses further connections above this number.
+    pub connections_max: usize,
+    /// None: the primary answers every read.
+    pub local_reads: Option<LocalReads>,
+    /// How long requests wait for a primary. The gate closes their connections then.
+    pub wait_max: Duration,
+    /// What a failover does to subscribers.
+    pub on_missed_messages: MissedMessages,
+    /// Further commands that a standby may answer, in lower case.
+    pub standby_commands: Vec<String>,
+}
+
+/// What becomes of a subscriber that may have missed messages in a failover.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MissedMessages {
+    /// It goes on at the next primary.
+    Ignore,
+    /// Its connection is closed.
+    Close,
+}
+
+/// When the standby at the gate's site may answer a read. It always has the earlier writes of the same connection.
+#[derive(Clone, Copy, Debug)]
+pub struct LocalReads {
+    /// Whether it must also have all that the gate has shown to its other connections.
+    pub follows_all_connections: bool,
+    /// How far it may be behind the primary.
+    pub stale_max: Duration,
+}
+
+/// The TLS settings of a gate.
+#[derive(Clone, Debug, Default)]
+pub struct GateTls {
+    /// None: clients connect without TLS.
+    pub clients: Option<Arc<rustls::ServerConfig>>,
+    /// For members with a `rediss://` address.
+    pub members: Option<Arc<rustls::ClientConfig>>,
+}
+
+/// The group as a gate must know it.
+#[derive(Clone)]
+pub struct Route {
+    /// The epoch of the primary.
+    pub epoch: Epoch,
+    /// The lineage that its promotion began.
+    pub lineage: Lineage,
+    /// Whether it has read the last byte of its predecessor, as after a switchover.
+    pub has_all: bool,
+    /// The primary.
+    pub primary: Server,
+    /// Whether it is at another site than the gate.
+    pub is_far: bool,
+    /// The other members.
+    pub standbys: Vec<Server>,
+    /// The one among them that may answer reads.
+    pub local_standby: Option<Server>,
+    /// None: the tracker that this epoch had last.
+    pub tracker: Option<Arc<dyn DurabilityTracker>>,
+    /// Whether replies wait until their writes are durable.
+    pub holds_replies: bool,
+    /// What passes.
+    pub stage: Stage,
+}
+
+/// Whether requests pass to the primary.
+#[derive(Clone, Debug)]
+pub enum Stage {
+    /// They do, until this moment if there is one.
+    Open(Option<Moment>),
+    /// They wait: the node has no lease, and the members do not confirm the primary.
+    Closed,
+    /// They wait: `next` is about to replace the primary.
+    Leaving {
+        /// The candidate.
+        next: Server,
+        /// Whether this is a switchover.
+        is_planned: bool,
+    },
+    /// They wait: the primary is promoted and does not accept writes yet. Subscriptions pass.
+    Opening,
+}
