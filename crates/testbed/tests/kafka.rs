@@ -1,5 +1,4 @@
 //! Starts real Kafka clusters, writes to them, and kills, freezes and restarts brokers.
-#![allow(clippy::print_stderr)]
 
 use std::time::Duration;
 
@@ -74,7 +73,7 @@ async fn kafka_3_9_works_too() {
     if KafkaVersion::V3_9.is_installed() {
         writes_survive_a_kill(KafkaVersion::V3_9).await;
     } else {
-        eprintln!("left out: Kafka {} could not be fetched", KafkaVersion::V3_9.number());
+        primacy_testbed::report_missing("Kafka 3.9", "run scripts/setup");
     }
 }
 

@@ -176,9 +176,9 @@ async fn missing_rights_are_named_and_a_wrong_password_is_refused() {
 }
 
 #[tokio::test]
-async fn the_previous_version_of_kafka_is_recognised() {
+async fn long_the_previous_version_of_kafka_is_recognised() {
     if !KafkaVersion::V3_9.is_installed() {
-        eprintln!("left out: Kafka {} could not be fetched", KafkaVersion::V3_9.number());
+        primacy_testbed::report_missing("Kafka 3.9", "run scripts/setup");
         return;
     }
     let dir = Workdir::create().unwrap();

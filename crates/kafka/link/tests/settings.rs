@@ -1,5 +1,4 @@
 //! Topics whose settings, or whose records, another cluster would refuse.
-#![allow(clippy::print_stderr)]
 
 use crate::common;
 use crate::common::{
@@ -66,9 +65,9 @@ async fn until_set(pair: &Pair, topic: &str, expected: &[(&str, &str)]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_newer_standby_has_every_topic_and_record_of_an_older_source() {
+async fn long_a_newer_standby_has_every_topic_and_record_of_an_older_source() {
     if !KafkaVersion::V3_9.is_installed() {
-        eprintln!("left out: Kafka {} could not be fetched", KafkaVersion::V3_9.number());
+        primacy_testbed::report_missing("Kafka 3.9", "run scripts/setup");
         return;
     }
     let pair = Pair::start_as(|options| {

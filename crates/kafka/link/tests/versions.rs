@@ -1,14 +1,13 @@
 //! Mirrors between the previous and the current version of Kafka, in both directions.
-#![allow(clippy::print_stderr)]
 
 use crate::common::{Pair, assert_same, consume, create_topic, group, until_copied, write};
 use primacy_kafka::{Mirror, MirrorPlan};
 use primacy_testbed::KafkaVersion;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_previous_version_works_as_source_and_as_standby() {
+async fn long_the_previous_version_works_as_source_and_as_standby() {
     if !KafkaVersion::V3_9.is_installed() {
-        eprintln!("left out: Kafka {} could not be fetched", KafkaVersion::V3_9.number());
+        primacy_testbed::report_missing("Kafka 3.9", "run scripts/setup");
         return;
     }
     let pair = Pair::start_as(|options| {

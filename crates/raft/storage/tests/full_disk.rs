@@ -42,7 +42,7 @@ impl Drop for Tmpfs {
 async fn a_full_disk_loses_no_acknowledged_entry() {
     let disk = match Tmpfs::mount(4) {
         Ok(disk) => disk,
-        Err(reason) => return println!("skipped: mounting a tmpfs needs root ({reason})"),
+        Err(reason) => return primacy_testbed::report_missing(&format!("a tmpfs ({reason})"), "run as root"),
     };
     let entry = |index| Entry { log_id: log_id(1, index), payload: command(3_000) };
     let Store { mut log, snapshots, .. } = reopen(disk.path()).unwrap();
