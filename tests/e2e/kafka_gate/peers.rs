@@ -63,13 +63,16 @@ async fn a_client_of_one_gate_is_sent_back_to_it_and_moves_when_it_is_lost() {
     transaction(&billing, TOPIC, "second", 9, true).await;
 
     wait_for("the peer port to be no broker for Java", PATIENCE, async || {
-        ensure!(!lists_itself(&mut TcpStream::connect(&peer_port)?, "apache-kafka-java"), "it lists itself");
+        ensure!(
+            !lists_itself(&mut TcpStream::connect(&peer_port)?, "apache-kafka-java").unwrap(),
+            "it lists itself"
+        );
         Ok(())
     })
     .await
     .unwrap();
     let mut moved = TcpStream::connect(&peer_port).unwrap();
-    assert!(lists_itself(&mut moved, "librdkafka"));
+    assert!(lists_itself(&mut moved, "librdkafka").unwrap());
     assert_eq!(moved.read(&mut [0]).unwrap(), 0, "the gate ends that connection when it is idle");
     send_all(&producer, TOPIC, "later", 9).await;
     transaction(&billing, TOPIC, "third", 9, true).await;
@@ -138,33 +141,47 @@ async fn a_java_consumer_moves_to_a_gate_that_was_away_when_it_started() {
     reads("with one gate").await;
     d.nodes.node_mut(1).unwrap().restart(PATIENCE).await.unwrap();
     announces(1).await;
+    let peer_port = wait_for("the other gate to serve", PATIENCE, async || {
+        let all = brokers(&gate, "shop")?;
+        ensure!(all.len() == 2 && brokers(&all[1], "shop")? == all, "{all:?}");
+        Ok(all[1].clone())
+    })
+    .await
+    .unwrap();
     for value in ["by the fetch under way", "by a new connection", "after the metadata"] {
         reads(value).await;
     }
 
     d.nodes.node(2).unwrap().kill().unwrap();
     reads("at the other gate").await;
+    // An answer that is under way at the loss still has the brokers of the lost gate. Java must get more than these.
+    wait_for("the peer port of the last gate to be a broker for Java", PATIENCE, async || {
+        ensure!(lists_itself(&mut TcpStream::connect(&peer_port)?, "apache-kafka-java")?, "it is not listed");
+        Ok(())
+    })
+    .await
+    .unwrap();
 }
 
 /// Whether a port is in its own metadata. A library could ask another port.
-fn lists_itself(stream: &mut TcpStream, software: &str) -> bool {
-    let address = stream.peer_addr().unwrap().to_string();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    let mut ask = |key: u8, version: u8, body: &[u8]| {
+fn lists_itself(stream: &mut TcpStream, software: &str) -> std::io::Result<bool> {
+    let address = stream.peer_addr()?.to_string();
+    stream.set_read_timeout(Some(PATIENCE))?;
+    let mut ask = |key: u8, version: u8, body: &[u8]| -> std::io::Result<Vec<u8>> {
         let header = [0, 0, 0, u8::try_from(10 + body.len()).unwrap(), 0, key, 0, version, 0, 0, 0, 1, 0, 0];
-        stream.write_all(&[&header, body].concat()).unwrap();
+        stream.write_all(&[&header, body].concat())?;
         let mut length = [0; 4];
-        stream.read_exact(&mut length).unwrap();
+        stream.read_exact(&mut length)?;
         let mut answer = vec![0; u32::from_be_bytes(length) as usize];
-        stream.read_exact(&mut answer).unwrap();
-        answer
+        stream.read_exact(&mut answer)?;
+        Ok(answer)
     };
     let (api_versions, metadata, all_topics) = (18, 3, (-1_i32).to_be_bytes());
     let length = u8::try_from(software.len() + 1).unwrap();
-    ask(api_versions, 3, &[&[0, length], software.as_bytes(), &[2, b'1', 0]].concat());
+    ask(api_versions, 3, &[&[0, length], software.as_bytes(), &[2, b'1', 0]].concat())?;
     let (host, port) = address.split_once(':').unwrap();
     let broker = [host.as_bytes(), &port.parse::<u32>().unwrap().to_be_bytes()].concat();
-    ask(metadata, 1, &all_topics).windows(broker.len()).any(|bytes| bytes == broker)
+    Ok(ask(metadata, 1, &all_topics)?.windows(broker.len()).any(|bytes| bytes == broker))
 }
 
 /// Waits until the metrics and the status say this of the gate of n2.

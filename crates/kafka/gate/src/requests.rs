@@ -64,13 +64,10 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
             if let (ApiKey::ApiVersions, 3..) = (request.key, request.version) {
                 library = Some(ClientLibrary::named_in(pipe.peek_some(usize::MAX).await?));
             }
-            let is_java = library == Some(ClientLibrary::Java);
-            if is_java && request.key == ApiKey::Fetch {
+            if library == Some(ClientLibrary::Java) && request.key == ApiKey::Fetch {
                 check_peers(connection, connected_at)?;
             }
-            // Java asks a listed port that it is connected to before any other gate. If this gate falls silent,
-            // that costs it further timeouts, and its records expire.
-            request.peer_port = peer_port.clone().filter(|_| !is_java);
+            (request.library, request.peer_port) = (library, peer_port.clone());
             has_moved =
                 library == Some(ClientLibrary::Librdkafka) && peer_port.is_some() && request.peer.is_none();
             request.reset = questions.reset(&request, library, &mut pipe).await?;
@@ -103,7 +100,8 @@ pub(crate) struct Request {
     pub(crate) peer: Option<Arc<GateAddresses>>,
     /// Whether the client must not learn of other gates.
     pub(crate) stays: bool,
-    /// The peer port that it came to, if that must stay among the brokers of its client.
+    pub(crate) library: Option<ClientLibrary>,
+    /// The peer port that it came to, also if the gate of its client is lost.
     pub(crate) peer_port: Option<Arc<MetadataResponseBroker>>,
     pub(crate) reset: Option<CoordinatorReset>,
     /// Whether it asks for the producer of a transactional id.
@@ -188,6 +186,7 @@ fn header(frame: &mut [u8; 12]) -> io::Result<Request> {
             scope: None,
             peer: None,
             stays: false,
+            library: None,
             peer_port: None,
             reset: None,
             question: Question::Other,

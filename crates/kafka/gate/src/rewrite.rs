@@ -1,6 +1,7 @@
 //! Replaces addresses, ids and leader epochs in the small messages that have them.
 
 use crate::connection::Connection;
+use crate::library::ClientLibrary;
 use crate::message::Message;
 use crate::peers::{self, GateAddresses};
 use crate::pipe::malformed;
@@ -123,18 +124,7 @@ pub(crate) async fn answer(frame: Bytes, mut request: Request, session: &Session
         ApiKey::ApiVersions => message.change(cap_versions),
         ApiKey::Metadata => message.change(|body| {
             metadata(body, session, peer);
-            // Tools ask without topics for the brokers to administer.
-            if !request.stays && !body.topics.is_empty() && !body.brokers.is_empty() {
-                body.brokers.extend(session.gate.peers.lock().announce(peer, primacy_runtime::now()));
-            }
-            // Without its only connection, librdkafka forgets all brokers and returns to the lost gate.
-            if let Some(own) = request
-                .peer_port
-                .as_deref()
-                .filter(|own| !body.brokers.is_empty() && !body.brokers.contains(own))
-            {
-                body.brokers.push(own.clone());
-            }
+            list_peer_ports(body, &request, session);
             if let Some(scope) = &request.scope {
                 scope.answer_metadata(body, &request.question);
             }
@@ -245,6 +235,30 @@ fn metadata(body: &mut MetadataResponse, session: &Session, peer: Option<&GateAd
             partition.leader_epoch = NO_EPOCH;
         }
     }
+}
+
+/// Adds the ports at which the client can ask when it reaches none of its brokers.
+fn list_peer_ports(body: &mut MetadataResponse, request: &Request, session: &Session) {
+    if body.brokers.is_empty() {
+        return;
+    }
+    // Tools ask without topics for the brokers to administer.
+    let mut ports = if request.stays || body.topics.is_empty() {
+        Vec::new()
+    } else {
+        session.gate.peers.lock().announce(request.peer.as_deref(), primacy_runtime::now())
+    };
+    // Without its only connection, librdkafka forgets all brokers and returns to the lost gate. So does Java when it
+    // reaches no listed port, and the brokers here may be those of a gate that was lost since the request.
+    // But Java asks a listed port that it is connected to before any other gate. If this gate falls silent, that
+    // costs it further timeouts, and its records expire.
+    if let Some(own) = request.peer_port.as_deref()
+        && !ports.contains(own)
+        && (ports.is_empty() || request.library != Some(ClientLibrary::Java))
+    {
+        ports.push(own.clone());
+    }
+    body.brokers.extend(ports);
 }
 
 fn coordinators(body: &mut FindCoordinatorResponse, session: &Session, peer: Option<&GateAddresses>) {
