@@ -8,7 +8,7 @@ use super::credentials::{
 };
 use super::section::{Findings, Section, ValueError, word};
 use super::{gate, kafka, text};
-use primacy_core::{CanaryMode, GroupName, MirrorSpec, canary};
+use primacy_core::{CanaryMode, GroupName, MirrorSpec, canary_topic};
 use primacy_kafka::{Mechanism, Patterns};
 use std::path::{Path, PathBuf};
 use toml::Value;
@@ -77,7 +77,7 @@ pub(super) fn read_mode(group: &Section<'_>) -> CanaryMode {
 
 /// Refuses a canary whose topic would stay behind at a change of the active cluster.
 pub(super) fn check_topic(group: &Section<'_>, name: &GroupName, mode: CanaryMode, mirror: &MirrorSpec) {
-    let topic = canary::topic(name);
+    let topic = canary_topic(name);
     if mode != CanaryMode::Off
         && Patterns::new(&mirror.topics).is_ok_and(|topics| !topics.match_topic(&topic))
     {

@@ -6,7 +6,7 @@
 //!
 //! This module must not know the syntax of patterns.
 
-use crate::{GroupSpec, MemberSpec, Rejected, State};
+use crate::{ForeignPatterns, GroupSpec, MemberSpec, Rejected, State};
 
 /// The remedy when two groups name one cluster in different ways.
 pub const SAME_BOOTSTRAP: &str =
@@ -18,26 +18,15 @@ pub const OWN_CLUSTER: &str = "each member of a group needs a cluster of its own
 /// Finds a name that two lists of patterns both select.
 pub type CommonName = fn(&[String], &[String]) -> Option<String>;
 
-/// The patterns of the other groups on the clusters of a group. Empty if the group shares no cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ForeignPatterns {
-    /// Of their topics.
-    pub topics: Vec<String>,
-    /// Of their consumer groups.
-    pub groups: Vec<String>,
-}
-
-impl ForeignPatterns {
-    /// Collects them from the committed groups.
-    pub fn of(state: &State, spec: &GroupSpec) -> ForeignPatterns {
-        let mut foreign = ForeignPatterns::default();
-        let others = state.groups.values().map(|group| &group.spec).filter(|other| share(spec, other));
-        for mirror in others.filter_map(GroupSpec::mirror) {
-            foreign.topics.extend_from_slice(&mirror.topics);
-            foreign.groups.extend_from_slice(&mirror.groups);
-        }
-        foreign
+/// Collects the patterns of the committed groups that share a cluster with this one.
+pub fn foreign_patterns(state: &State, spec: &GroupSpec) -> ForeignPatterns {
+    let mut foreign = ForeignPatterns::default();
+    let others = state.groups.values().map(|group| &group.spec).filter(|other| share(spec, other));
+    for mirror in others.filter_map(GroupSpec::mirror) {
+        foreign.topics.extend_from_slice(&mirror.topics);
+        foreign.groups.extend_from_slice(&mirror.groups);
     }
+    foreign
 }
 
 /// Whether these are two Kafka groups with a cluster in common.

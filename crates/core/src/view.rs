@@ -2,7 +2,6 @@
 
 mod busy;
 mod canary;
-mod cluster;
 mod condition;
 mod current;
 mod growth;
@@ -19,15 +18,15 @@ mod unlinked;
 
 pub use busy::BusyReport;
 pub use canary::{CanaryFailure, CanaryMeasure, CanaryPath, CanaryReport};
-pub use cluster::{ClusterStatus, PartitionList, Reset};
 pub use condition::{Condition, DataMark, Persistence};
 pub use current::{IDLE_EVERY, PROBE_EVERY};
 pub use growth::Growth;
 pub use home::HealthyHome;
 pub use member::{AttachedReplica, BootFence, FENCED_MIN_REPLICAS, MemberRole, MemberStatus};
-pub use mirror::{MirrorEnding, MirrorItem, MirrorLag, MirrorMode, MirrorReport, OrphanExport, SyncReport};
+pub use mirror::{MirrorEnding, MirrorItem, MirrorLag, MirrorMode, MirrorReport, SyncReport};
 pub use of_group::{GroupKey, of_group, retain_in_group};
 pub use period::{MirrorPeriod, MirrorWork};
+pub use primacy_base::{ClusterStatus, OrphanExport, PartitionList, Reset};
 pub use rate::StreamRate;
 pub use reports::{AppliedRevision, GateReport, GateRequests, RemoteCopyReport, WitnessGrant, WitnessReport};
 pub use turns::{TURN_COVERED, Turns};

@@ -24,7 +24,7 @@ use crate::stats::{Counters, add};
 use crate::upstream::{DurabilityTracker, EVERYTHING, StreamEnd};
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
-use primacy_core::Moment;
+use primacy_base::Moment;
 use primacy_runtime::{now, sleep, sleep_until, watch};
 use std::collections::VecDeque;
 use std::future::poll_fn;

@@ -5,7 +5,7 @@ use crate::scanner::{NewScanner, Scanner};
 use crate::stats::{Counters, add};
 use crate::upstream::{RelayMode, Upstream};
 use parking_lot::{Mutex, MutexGuard};
-use primacy_core::{Address, Epoch, Moment};
+use primacy_base::{Address, Epoch, Moment};
 use primacy_runtime::{Task, now, spawn};
 use std::collections::HashMap;
 use std::io;

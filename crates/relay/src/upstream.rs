@@ -10,7 +10,7 @@ use crate::session::{Stage, UpstreamSession};
 use crate::stats::Counters;
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
-use primacy_core::{Address, Epoch, Moment};
+use primacy_base::{Address, Epoch, Moment};
 use primacy_runtime::{now, sleep_until, watch};
 use std::io;
 use std::sync::Arc;

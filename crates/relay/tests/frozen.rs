@@ -8,7 +8,7 @@ use crate::common::tracker::ManualTracker;
 use crate::common::{TestGate, held_upstream_to, read_to_the_end, soon, upstream_to};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use primacy_core::{Moment, WallTime};
+use primacy_base::{Moment, WallTime};
 use primacy_relay::{StreamEnd, Upstream};
 use primacy_runtime::{Backend, Job, Stream, install};
 use std::io;

@@ -1,10 +1,8 @@
 //! Ten thousand idle connections need little memory and do not slow down the others.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
-mod common;
-
-use common::{TestGate, eventually, exchange, raise_open_files, unbuffered_echo, upstream_to};
+use crate::common::{TestGate, eventually, exchange, raise_open_files, unbuffered_echo, upstream_to};
 
 const CONNECTIONS: usize = 10_000;
 /// One of the client, two of the gate and one of the target: all of them are in this process.
@@ -12,7 +10,7 @@ const FILES_EACH: usize = 4;
 /// Includes the tasks and sockets of client, gate and target. Far less than one buffer.
 const BYTES_EACH_MAX: usize = 8 * 1024;
 
-/// The resident memory of this process.
+/// The resident memory of this process. Nextest runs no other test in it.
 fn resident_bytes() -> usize {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();

@@ -4,6 +4,7 @@
 mod common;
 mod frozen;
 mod held;
+mod idle;
 mod redis;
 mod relay;
 mod switch;

@@ -1,7 +1,5 @@
 //! A relay behaves as TCP does: half-closed streams, slow readers, and the address of the client.
 
-#![allow(clippy::print_stdout)]
-
 use crate::common::{TestGate, echo, eventually, options, read_to_the_end, server, soon, upstream_to};
 use primacy_relay::GateOptions;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -149,7 +147,7 @@ async fn the_target_receives_the_client_address_in_a_proxy_header() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_of_another_address_family_is_reached() {
     let Ok(listener) = tokio::net::TcpListener::bind("[::1]:0").await else {
-        return println!("no IPv6 here: not tested");
+        return primacy_testbed::report_missing("the address ::1", "enable IPv6 on loopback");
     };
     let fixture = TestGate::new(Some(upstream_to(listener.local_addr().unwrap()))).await;
     let mut client = fixture.client().await;

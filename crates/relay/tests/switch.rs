@@ -5,7 +5,7 @@ use crate::common::tracker::{BarrierReply, ManualTracker};
 use crate::common::{
     TestGate, WordScanner, eventually, held_upstream_to, in_time, read_to_the_end, server, soon,
 };
-use primacy_core::Epoch;
+use primacy_base::Epoch;
 use primacy_relay::{EVERYTHING, RelayMode, StreamEnd, Upstream};
 use std::io;
 use std::sync::Arc;

@@ -4,7 +4,7 @@ use crate::common::{
     SOON, TestGate, address_of, echo, eventually, exchange, in_time, options, read_to_the_end, soon,
     upstream_to,
 };
-use primacy_core::Epoch;
+use primacy_base::Epoch;
 use primacy_relay::{GateOptions, Upstream};
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use crate::Stream;
 use futures::future::BoxFuture;
-use primacy_core::{Moment, WallTime};
+use primacy_base::{Moment, WallTime};
 use std::cell::RefCell;
 use std::io;
 use std::marker::PhantomData;

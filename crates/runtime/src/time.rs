@@ -5,7 +5,7 @@
 
 use crate::backend::{self, Backend};
 use futures::future::BoxFuture;
-use primacy_core::{Moment, WallTime};
+use primacy_base::{Moment, WallTime};
 use rustix::time::{ClockId, clock_gettime};
 use std::fmt;
 use std::future::Future;

@@ -2,7 +2,7 @@
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use primacy_core::{Moment, WallTime};
+use primacy_base::{Moment, WallTime};
 use primacy_runtime::{self as runtime, Backend, Job, Stream};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};

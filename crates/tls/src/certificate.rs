@@ -1,7 +1,7 @@
 //! What a certificate says: its names, its validity, and the identity that it proves.
 
 use crate::subject::Subject;
-use primacy_core::{Identity, NodeId, Token, WallTime};
+use primacy_base::{Identity, NodeId, Token, WallTime};
 use rustls::pki_types::DnsName;
 use x509_parser::der_parser::asn1_rs::Any;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};

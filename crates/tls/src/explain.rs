@@ -1,7 +1,7 @@
 //! Puts the errors of rustls into words. Its own texts have names of Rust, bytes and UNIX times.
 
 use crate::Unusable;
-use primacy_core::WallTime;
+use primacy_base::WallTime;
 use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error};
 use std::io;

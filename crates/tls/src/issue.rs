@@ -1,7 +1,7 @@
 //! A small certificate authority for clusters that have none, and the secrets of tokens. Keys are ECDSA P-256.
 
 use crate::{Certificate, Unusable, pem};
-use primacy_core::WallTime;
+use primacy_base::WallTime;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams,

@@ -3,7 +3,7 @@
 use crate::explain::of_own_certificate;
 use crate::revocations::Verifier;
 use crate::{Certificate, Revocations, chain_of_key, pem};
-use primacy_core::WallTime;
+use primacy_base::WallTime;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::CryptoProvider;

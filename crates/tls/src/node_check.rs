@@ -3,7 +3,7 @@
 use crate::explain::of_own_certificate;
 use crate::material::{TlsConfigs, unix};
 use crate::{Certificate, NodeNames, Tls, Unusable};
-use primacy_core::{NodeId, WallTime};
+use primacy_base::{NodeId, WallTime};
 use rustls::pki_types::ServerName;
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, Error};

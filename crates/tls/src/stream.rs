@@ -4,7 +4,7 @@ use crate::explain::{ExplainedStream, UNTRUSTED_PEER, WRONG_NAME, explain};
 use crate::material::TlsConfigs;
 use crate::{Certificate, NodeNames, Pems, Revocations, Unusable, explained};
 use arc_swap::ArcSwap;
-use primacy_core::{NodeId, WallTime};
+use primacy_base::{NodeId, WallTime};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use std::pin::Pin;
 use std::sync::Arc;

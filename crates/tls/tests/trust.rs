@@ -3,7 +3,7 @@
 
 mod company;
 
-use primacy_core::{NodeId, WallTime};
+use primacy_base::{NodeId, WallTime};
 use primacy_tls::issue::{Authority, IssuedCertificate};
 use primacy_tls::{ClientName, NodeNames, Pems, Protocol, Tls, TrustedStream};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};

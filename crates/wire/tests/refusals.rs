@@ -68,7 +68,7 @@ fn own((key, value): (&str, &str)) -> (String, String) {
 }
 
 #[test]
-fn long_texts_are_truncated_at_a_character() {
+fn a_long_text_is_truncated_at_a_character() {
     let long = Refusal::Rule { code: "x".to_owned(), message: "é".repeat(4_000) };
     let Some(Refusal::Rule { message, .. }) = Refusal::from_status(&long.into()) else {
         panic!("a rule comes back");

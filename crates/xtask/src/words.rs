@@ -77,8 +77,8 @@ mod tests {
     fn old_names_of_roles_fail_in_any_case_and_inside_words() {
         let text = format!("fine\nlet is_{0} = {1}Of;\n", ROLES[0], ROLES[1].to_uppercase());
         assert_eq!(
-            check_text("crates/node/server/src/a.rs", &text),
-            [format!("crates/node/server/src/a.rs:2: \"{}\"", ROLES[0])]
+            check_text("crates/node/engine/src/a.rs", &text),
+            [format!("crates/node/engine/src/a.rs:2: \"{}\"", ROLES[0])]
         );
         let text = format!("fn {}of() {{}}", ROLES[1].to_uppercase());
         assert_eq!(check_text("crates/core/a.rs", &text), [format!("crates/core/a.rs:1: \"{}\"", ROLES[1])]);
@@ -86,10 +86,12 @@ mod tests {
 
     #[test]
     fn old_names_pass_where_the_redis_protocol_needs_them() {
-        for path in ["crates/redis/control/src/a.rs", "crates/client/tests/a.rs", "tests/e2e/src/a.rs", "README.md"] {
+        for path in
+            ["crates/redis/control/src/a.rs", "crates/client/tests/a.rs", "tests/e2e/src/a.rs", "README.md"]
+        {
             assert_eq!(check_text(path, ROLES[0]), Vec::<String>::new(), "{path}");
         }
-        for path in ["crates/redis_like/src/a.rs", "crates/client/src/a.rs", "crates/node/server/tests/a.rs"] {
+        for path in ["crates/redis_like/src/a.rs", "crates/client/src/a.rs", "crates/node/api/tests/a.rs"] {
             assert_eq!(check_text(path, ROLES[0]).len(), 1, "{path}");
         }
     }

@@ -28,7 +28,9 @@ impl GroupSpec {
             GroupKind::Kafka(kafka) => {
                 keys.extend([("durability", reach(next.durability()) < reach(kafka.durability)), members]);
                 keys.extend(next.kafka().into_iter().flat_map(|next| kafka.weakened_by(next)));
-                keys.extend(next.mirror().into_iter().flat_map(|next| kafka.mirror.weakened_by(next)));
+                keys.extend(
+                    next.mirror().into_iter().flat_map(|next| weaker_mirror_keys(&kafka.mirror, next)),
+                );
             }
         }
         keys.into_iter().filter_map(|(key, is_weaker)| is_weaker.then_some(key)).collect()
@@ -74,22 +76,20 @@ impl KafkaSpec {
     }
 }
 
-impl MirrorSpec {
-    fn weakened_by(&self, next: &MirrorSpec) -> [(&'static str, bool); 7] {
-        let is_within = match (self.max_lag, next.max_lag) {
-            (LagBudget::Any, _) | (_, LagBudget::Records(0)) | (LagBudget::Auto, LagBudget::Auto) => true,
-            (LagBudget::Records(a), LagBudget::Records(b)) | (LagBudget::Ms(a), LagBudget::Ms(b)) => b <= a,
-            (LagBudget::Auto | LagBudget::Records(_) | LagBudget::Ms(_), _) => false,
-        };
-        let rate = |mirror: &MirrorSpec| mirror.rate_max_bytes.unwrap_or(u64::MAX);
-        [
-            ("max_lag", !is_within),
-            ("mirror", (self.engine, next.engine) == (MirrorEngine::Builtin, MirrorEngine::External)),
-            ("mirror_rate", rate(next) < rate(self)),
-            ("topics", !self.topics.iter().all(|pattern| next.topics.contains(pattern))),
-            ("groups", !self.groups.iter().all(|pattern| next.groups.contains(pattern))),
-            ("entrance", (self.entrance, next.entrance) == (Entrance::Gate, Entrance::Direct)),
-            ("rejoin", (self.rejoin, next.rejoin) == (Rejoin::Whole, Rejoin::Recent)),
-        ]
-    }
+fn weaker_mirror_keys(present: &MirrorSpec, next: &MirrorSpec) -> [(&'static str, bool); 7] {
+    let is_within = match (present.max_lag, next.max_lag) {
+        (LagBudget::Any, _) | (_, LagBudget::Records(0)) | (LagBudget::Auto, LagBudget::Auto) => true,
+        (LagBudget::Records(a), LagBudget::Records(b)) | (LagBudget::Ms(a), LagBudget::Ms(b)) => b <= a,
+        (LagBudget::Auto | LagBudget::Records(_) | LagBudget::Ms(_), _) => false,
+    };
+    let rate = |mirror: &MirrorSpec| mirror.rate_max_bytes.unwrap_or(u64::MAX);
+    [
+        ("max_lag", !is_within),
+        ("mirror", (present.engine, next.engine) == (MirrorEngine::Builtin, MirrorEngine::External)),
+        ("mirror_rate", rate(next) < rate(present)),
+        ("topics", !present.topics.iter().all(|pattern| next.topics.contains(pattern))),
+        ("groups", !present.groups.iter().all(|pattern| next.groups.contains(pattern))),
+        ("entrance", (present.entrance, next.entrance) == (Entrance::Gate, Entrance::Direct)),
+        ("rejoin", (present.rejoin, next.rejoin) == (Rejoin::Whole, Rejoin::Recent)),
+    ]
 }

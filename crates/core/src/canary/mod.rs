@@ -18,11 +18,6 @@ use std::time::Duration;
 /// A node that is silent for longer has no clients that could be asked.
 const HEARD_WITHIN: Duration = Duration::from_secs(5);
 
-/// The Kafka topic of a group's canary.
-pub fn topic(group: &GroupName) -> String {
-    format!("primacy-canary-{group}")
-}
-
 /// The group that is being drilled, and the name of the step under way.
 pub fn step_of(state: &State) -> Option<(GroupName, String)> {
     let run = state.admin.journal.progress.run.as_ref()?;

@@ -1,8 +1,8 @@
 //! What a node reports of a mirror that it runs, or would run.
 
-use super::MirrorPeriod;
 use super::period::follow;
-use crate::{Epoch, GapPolicy, GroupName, Moment, OrphanedPartition, Revision};
+use super::{MirrorPeriod, OrphanExport};
+use crate::{Epoch, GapPolicy, GroupName, Moment, Revision};
 
 /// The kind of synchronisation that a mirror does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,23 +73,6 @@ pub struct MirrorEnding {
     pub epoch: Epoch,
     /// Why the standby may lack something. None if it has every record and the offsets of every group.
     pub failure: Option<String>,
-}
-
-/// What a standby had from an earlier active cluster, and the present one lacks. It is saved in files.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct OrphanExport {
-    /// The number of records.
-    pub records: u64,
-    /// Their size in the files.
-    pub bytes: u64,
-    /// The partitions with the most of them.
-    pub partitions: Vec<OrphanedPartition>,
-    /// How many topics diverged, and are deleted on the standby.
-    pub diverged_topics: u64,
-    /// How many of their records are copied anew.
-    pub anew_records: u64,
-    /// Whether the standby has itself lost records that only it may have had. Then `records` may be too low.
-    pub is_incomplete: bool,
 }
 
 /// Whether gates can wait for the standby of a mirror.

@@ -180,7 +180,7 @@ fn a_primary_that_saved_before_its_exit_loses_no_more_than_its_last_turn() {
 
 /// Redis checks its replicas in every tenth turn of its timer, and that turn waits for the end of a command.
 #[test]
-fn long_turns_of_the_event_loop_stretch_the_passive_bound() {
+fn slow_turns_of_the_event_loop_stretch_the_passive_bound() {
     let bound = |turn_ms: u64| {
         let mut scene = redis();
         for ms in (1..=10).rev() {

@@ -14,7 +14,7 @@ use kafka_protocol::messages::offset_commit_response::{
 };
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use parking_lot::Mutex;
-use primacy_core::Moment;
+use primacy_base::Moment;
 use primacy_kafka::Cluster;
 use primacy_kafka::mirror::translated_topics;
 use primacy_runtime::{now, timeout};

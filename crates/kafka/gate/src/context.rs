@@ -4,8 +4,8 @@ use crate::peers::Peers;
 use crate::scope::Scope;
 use crate::switchover::Producers;
 use parking_lot::Mutex;
-use primacy_core::MirrorSpec;
-use primacy_core::shared_clusters::ForeignPatterns;
+use primacy_base::ForeignPatterns;
+use primacy_base::MirrorSpec;
 use std::sync::Arc;
 
 #[derive(Default)]

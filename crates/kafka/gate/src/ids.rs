@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use primacy_core::Epoch;
+use primacy_base::Epoch;
 use ring::digest::{SHA256, digest};
 use std::collections::HashMap;
 use uuid::Uuid;

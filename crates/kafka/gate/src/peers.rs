@@ -14,7 +14,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
 use kafka_protocol::messages::{
     ApiKey, BrokerId, DescribeLogDirsResponse, ListGroupsResponse, ListTransactionsResponse,
 };
-use primacy_core::{Moment, NodeId};
+use primacy_base::{Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::RangeInclusive;

@@ -6,7 +6,7 @@ use crate::fields::Fields;
 use crate::held::HeldWrite;
 use crate::ids::{ProducerTag, producer_id_in, untag};
 use crate::pipe::{LENGTH_BYTES, Pipe};
-use primacy_core::Epoch;
+use primacy_base::Epoch;
 use primacy_kafka::MARK_BYTES;
 use std::io;
 use tokio::io::{AsyncRead, AsyncWrite};

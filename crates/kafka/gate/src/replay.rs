@@ -4,7 +4,7 @@ use crate::connection::Connection;
 use crate::pipe::Pipe;
 use crate::session::Session;
 use crate::{KafkaGateOptions, Route, requests, responses};
-use primacy_core::{Epoch, Moment};
+use primacy_base::{Epoch, Moment};
 use primacy_kafka::ClusterAccess;
 use std::sync::Arc;
 use tokio::sync::mpsc;

@@ -14,7 +14,7 @@ use crate::switchover::{Admission, Alias};
 use crate::{apis, fetch, produce, rewrite};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
-use primacy_core::Moment;
+use primacy_base::Moment;
 use primacy_kafka::hold::CopyQuestion;
 use primacy_runtime::{now, timeout};
 use std::io;

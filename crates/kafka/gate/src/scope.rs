@@ -14,8 +14,8 @@ use kafka_protocol::messages::{
     TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable};
-use primacy_core::MirrorSpec;
-use primacy_core::shared_clusters::ForeignPatterns;
+use primacy_base::ForeignPatterns;
+use primacy_base::MirrorSpec;
 use primacy_kafka::{Patterns, is_internal};
 use std::io;
 
@@ -86,7 +86,7 @@ impl Scope {
         Scope {
             topics: topics.ok(),
             foreign_groups: Patterns::new(&foreign.groups).ok(),
-            canary: group.parse().map(|group| primacy_core::canary::topic(&group)).unwrap_or_default(),
+            canary: group.parse().map(|group| primacy_base::canary_topic(&group)).unwrap_or_default(),
             texts: (own.topics.clone(), foreign),
         }
     }

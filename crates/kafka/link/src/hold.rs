@@ -86,7 +86,7 @@ pub struct Hold {
     /// A topic is held if each of these selects it.
     pub topics: Vec<Patterns>,
     /// By how much the standby may be behind. With such a budget, consumers do not wait.
-    pub lag: Option<primacy_core::LagBudget>,
+    pub lag: Option<primacy_base::LagBudget>,
     /// Whom to ask.
     pub standby: Box<dyn StandbyLink>,
 }

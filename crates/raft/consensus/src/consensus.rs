@@ -122,10 +122,11 @@ impl Consensus {
     }
 
     /// The gRPC service for the other nodes.
-    pub fn raft_service(&self) -> RaftServer<RaftService> {
-        RaftServer::new(RaftService(Service::new(self.0.core.clone())))
+    pub fn raft_service(&self) -> tonic::service::Routes {
+        let service = RaftServer::new(RaftService(Service::new(self.0.core.clone())))
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX);
+        tonic::service::Routes::new(service)
     }
 
     /// The same service for a [`Transport`] within this process.

@@ -1,8 +1,8 @@
 //! What a node tells a gate.
 
 use primacy_core::{Epoch, Lineage, Moment};
-use primacy_relay::DurabilityTracker;
 use primacy_redis::Server;
+use primacy_relay::DurabilityTracker;
 use std::sync::Arc;
 use std::time::Duration;
 

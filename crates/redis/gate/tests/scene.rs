@@ -3,11 +3,11 @@
 use crate::client::{Client, SOON, eventually};
 use futures::future::BoxFuture;
 use primacy_core::{Epoch, Lineage, Position};
-use primacy_relay::{DurabilityTracker, StreamEnd};
 use primacy_redis::{Access, Links, Server, StreamOffset};
 use primacy_redis_gate::{
     GateTls, LocalReads, MissedMessages, ReadReason, RedisGate, RedisGateOptions, Route, Stage,
 };
+use primacy_relay::{DurabilityTracker, StreamEnd};
 use primacy_runtime::watch;
 use primacy_testbed::{RedisOptions, RedisServer, Workdir};
 use std::io;

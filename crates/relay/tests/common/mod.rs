@@ -5,7 +5,7 @@
 pub mod resp;
 pub mod tracker;
 
-use primacy_core::{Address, Epoch, Moment};
+use primacy_base::{Address, Epoch, Moment};
 use primacy_relay::{DurabilityTracker, Findings, Gate, GateOptions, RelayMode, ReplyScanner, Upstream};
 use primacy_runtime::{now, watch};
 use std::net::SocketAddr;

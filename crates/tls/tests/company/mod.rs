@@ -1,7 +1,7 @@
 //! Files as the authority of a company delivers them, made by OpenSSL.
 
 use super::{connect, names, now};
-use primacy_core::NodeId;
+use primacy_base::NodeId;
 use primacy_tls::{Certificate, ClientName, Pems, Revocations, Tls, pem};
 use std::process::Command;
 

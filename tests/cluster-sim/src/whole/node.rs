@@ -20,7 +20,7 @@ pub(crate) async fn run(cluster: Cluster, place: Place, config: NodeConfig, cons
     let mut accepted = net.accept_at(&format!("{}:{}", announce.0, announce.1), node);
     net.name(&config.node.advertise, node);
     let engine = Engine::start(config, consensus, peers, announce);
-    net.answer_with(place, engine.routes());
+    net.answer_with(place, primacy_node_api::routes(&engine));
     loop {
         let Ok(replica) = primacy_runtime::timeout(LOOK_EVERY, accepted.recv()).await else {
             if engine.members_vouched() > 0 {

@@ -1,4 +1,4 @@
-//! A copy of the stream at another site, which replies may rely on. It behaves like the one in `crates/node/server`.
+//! A copy of the stream at another site, which replies may rely on. It behaves like the one in `crates/node/engine`.
 
 use super::tail::GONE;
 use super::witness::{Intent, Tail, intent};

@@ -7,13 +7,10 @@
 mod kafka;
 mod redis;
 
-pub use kafka::{
-    Entrance, GapPolicy, KafkaSpec, LagBudget, LagBudgetError, MirrorEngine, MirrorSpec, OrphanedPartition,
-    Rejoin,
-};
+pub use kafka::KafkaSpec;
 pub use redis::{Durability, FencePolicy, OnNoSite, RedisSpec};
 
-use super::{Address, GroupSpec, MaxLoss, MemberSpec};
+use super::{Address, GroupSpec, MaxLoss, MemberSpec, MirrorSpec};
 use std::fmt;
 
 /// The kind of a group's members, and the keys of that kind.

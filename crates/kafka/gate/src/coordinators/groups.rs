@@ -1,6 +1,6 @@
 //! Which questions for the coordinator of a group get a reset.
 
-use primacy_core::Moment;
+use primacy_base::Moment;
 use std::time::Duration;
 
 /// So many equal questions in a row cause a reset.

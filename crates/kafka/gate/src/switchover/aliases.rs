@@ -10,7 +10,7 @@ use crate::ids::{self, ProducerTag};
 use crate::session::Session;
 use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
-use primacy_core::Epoch;
+use primacy_base::Epoch;
 use primacy_kafka::handover::{Handover, ProducerEpoch};
 use primacy_kafka::mirror::translated_topics;
 use primacy_kafka::{Cluster, ClusterAccess, LinkError};

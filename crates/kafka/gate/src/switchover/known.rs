@@ -5,7 +5,7 @@
 
 use super::{FORGOTTEN_AFTER, IDS_MAX};
 use crate::ids::{self, ProducerTag};
-use primacy_core::{Epoch, Moment};
+use primacy_base::{Epoch, Moment};
 use primacy_kafka::handover::ProducerEpoch;
 use std::collections::{BTreeSet, HashMap};
 

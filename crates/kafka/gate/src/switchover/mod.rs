@@ -22,7 +22,7 @@ use aliases::Aliases;
 use kafka_protocol::messages::ApiKey;
 use known::KnownProducers;
 use parking_lot::Mutex;
-use primacy_core::{Epoch, Moment};
+use primacy_base::{Epoch, Moment};
 use primacy_kafka::handover::{ProducerEpoch, owners};
 use primacy_kafka::{Cluster, ClusterAccess};
 use primacy_runtime::{Task, now, spawn};

@@ -11,7 +11,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::messages::{ApiKey, RequestHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, StrBytes};
 use parking_lot::Mutex;
-use primacy_core::Moment;
+use primacy_base::Moment;
 use primacy_runtime::{Stream, Task};
 use std::collections::BTreeMap;
 use std::io;

@@ -13,7 +13,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
 use kafka_protocol::protocol::StrBytes;
-use primacy_core::Moment;
+use primacy_base::Moment;
 use std::time::Duration;
 use tokio::sync::{RwLock, RwLockReadGuard};
 

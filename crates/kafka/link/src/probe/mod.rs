@@ -16,8 +16,8 @@ use crate::link::{Cluster, ClusterSample, Continuity, TopicSelection, Topology};
 use crate::{ClusterAccess, LinkError, Patterns};
 use controller::ControllerState;
 use kafka_protocol::messages::ApiKey;
-use primacy_core::Moment;
-use primacy_core::view::ClusterStatus;
+use primacy_base::ClusterStatus;
+use primacy_base::Moment;
 use std::time::Duration;
 
 /// How often to ask for partitions and their end offsets.

@@ -190,7 +190,7 @@ impl ClusterSetup {
                 }
             };
             let incoming = TcpListenerStream::new(listener);
-            tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming).await
+            tonic::transport::Server::builder().add_routes(service).serve_with_incoming(incoming).await
         });
         Ok(Node { consensus, runtime: Some(runtime) })
     }

@@ -74,7 +74,7 @@ fn the_invariants_hold() {
 }
 
 #[test]
-fn thousands_of_seeds_hold_the_invariants() {
+fn long_thousands_of_seeds_hold_the_invariants() {
     check(SEEDS..3_000);
 }
 
@@ -113,7 +113,7 @@ fn each_defect_is_found() {
 }
 
 #[test]
-fn a_seed_always_gives_the_same_run() {
+fn long_a_seed_always_gives_the_same_run() {
     for seed in 0..5 {
         assert_eq!(simulate(seed, None), simulate(seed, None));
     }

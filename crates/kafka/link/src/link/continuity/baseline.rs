@@ -8,8 +8,8 @@
 
 use crate::calls::TopicPartition;
 use crate::link::Topology;
-use primacy_core::Moment;
-use primacy_core::view::Reset;
+use primacy_base::Moment;
+use primacy_base::Reset;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Lets gates acknowledge records that the standby lacks, as far as `max_lag` allows. Time is an argument.
 
 use super::copies::{LogId, PartitionCopy};
-use primacy_core::LagBudget;
+use primacy_base::LagBudget;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
 

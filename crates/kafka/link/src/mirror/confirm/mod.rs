@@ -18,7 +18,7 @@ use allowance::Allowance;
 use copies::Copies;
 use leaders::Leaders;
 use parking_lot::Mutex;
-use primacy_core::LagBudget;
+use primacy_base::LagBudget;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

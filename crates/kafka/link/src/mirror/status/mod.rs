@@ -4,7 +4,7 @@ mod remedy;
 
 pub use remedy::Remedy;
 
-use primacy_core::view::OrphanExport;
+use primacy_base::OrphanExport;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant};

@@ -1,0 +1,12 @@
+//! What the rules and the code that speaks to Kafka tell each other.
+
+mod cluster;
+mod orphans;
+mod spec;
+
+pub use cluster::{ClusterStatus, PartitionList, Reset};
+pub use orphans::{OrphanExport, OrphanedPartition};
+pub use spec::{
+    Entrance, ForeignPatterns, GapPolicy, LagBudget, LagBudgetError, MirrorEngine, MirrorSpec, Rejoin,
+    canary_topic,
+};

@@ -1,0 +1,144 @@
+//! The coordinator nodes: their status, and changes of the membership.
+
+use crate::{Api, refuse};
+use primacy_consensus::Peer;
+use primacy_core::detect::CURRENT_WITHIN;
+use primacy_core::{NodeId, SiteName};
+use primacy_runtime::{now, sleep};
+use primacy_wire::v1::admin_client::AdminClient;
+use primacy_wire::{WireError, v1};
+use std::time::Duration;
+use tonic::metadata::MetadataMap;
+use tonic::{Response, Status};
+
+/// How long to wait until a new leader has reports from all nodes.
+const SETTLED_WITHIN: Duration = Duration::from_secs(2);
+
+impl Api {
+    /// The nodes as this node knows them. Fields that only the leader knows are unset on other nodes.
+    pub(crate) fn cluster_status(&self) -> v1::ClusterStatusResponse {
+        let at = now();
+        let leader = self.leader();
+        let heard = self.cluster_view.read(|view| view.heard.clone()).unwrap_or_default();
+        let mut versions = self.cluster_view.versions();
+        versions.insert(self.config.node.id, env!("CARGO_PKG_VERSION").to_owned());
+        let mut facts = self.neighbours.facts();
+        let nodes = self.consensus.membership().nodes.into_iter().map(|(id, node)| {
+            let me = id == self.config.node.id;
+            // A report and an acknowledgement of the log both show that the node is alive.
+            let ages = [heard.get(&id).map(|heard| at.since(*heard)), node.last_ack_age];
+            let age = if me { Some(Duration::ZERO) } else { ages.into_iter().flatten().min() };
+            v1::NodeStatus {
+                id: id.0,
+                site: node.site.to_string(),
+                address: node.address,
+                voter: node.voter && !node.is_promoting,
+                reachable: age
+                    .is_some_and(|age| age <= CURRENT_WITHIN.max(self.config.cluster.timings.election_max)),
+                last_heard_ms: age.map(|age| age.as_millis() as u64),
+                matched_index: node.matched_index,
+                version: versions.remove(&id).filter(|version| !version.is_empty()),
+                // A caller may not know of every group.
+                facts: facts.remove(&id).map(|facts| v1::NodeFacts { hooks: Vec::new(), ..facts }),
+            }
+        });
+        let nodes: Vec<v1::NodeStatus> = nodes.collect();
+        v1::ClusterStatusResponse {
+            cluster: self.config.cluster.name.clone(),
+            revision: self.consensus.read(|state| state.revision.0),
+            leader,
+            warnings: super::warnings::of(&self.config, &self.consensus, &self.neighbours, &nodes),
+            nodes,
+        }
+    }
+
+    fn leader(&self) -> Option<v1::LeaderStatus> {
+        let leadership = self.consensus.leadership();
+        let view = leadership.borrow();
+        view.leader.as_ref().map(|l| v1::LeaderStatus {
+            id: l.id.0,
+            site: l.site.to_string(),
+            address: l.address.clone(),
+            term: view.term.0,
+        })
+    }
+
+    pub(super) async fn add_node(
+        &self,
+        id: NodeId,
+        site: SiteName,
+        address: String,
+        within: Duration,
+    ) -> Result<v1::ClusterStatusResponse, Status> {
+        if id.0 == 0 {
+            return Err(WireError::new("id", "it is zero; ids begin with 1").into());
+        }
+        let parsed: Result<primacy_core::Address, _> = address.parse();
+        let dialled = parsed.map_err(|e| WireError::new("address", e.to_string()))?;
+        if dialled.tls || address.contains("://") {
+            return Err(
+                WireError::new("address", format!("{address:?} has a scheme; write HOST:PORT")).into()
+            );
+        }
+        let node = Peer { id, site, address: dialled.authority() };
+        self.consensus.add_learner(node, within).await.map_err(refuse::change)?;
+        Ok(self.cluster_status())
+    }
+
+    pub(super) async fn promote_node(
+        &self,
+        id: NodeId,
+        within: Duration,
+    ) -> Result<v1::ClusterStatusResponse, Status> {
+        self.consensus.promote(id, within).await.map_err(refuse::change)?;
+        Ok(self.cluster_status())
+    }
+
+    pub(super) async fn remove_node(
+        &self,
+        id: NodeId,
+        within: Duration,
+    ) -> Result<v1::ClusterStatusResponse, Status> {
+        self.archivist.check_removal(id).await?;
+        self.consensus.remove(id, within).await.map_err(refuse::change)?;
+        Ok(self.cluster_status())
+    }
+
+    pub(super) async fn transfer(
+        &self,
+        to: Option<NodeId>,
+        within: Duration,
+    ) -> Result<v1::ClusterStatusResponse, Status> {
+        let heard = |status: &v1::ClusterStatusResponse| {
+            status.nodes.iter().filter(|n| n.reachable && n.version.is_some()).count()
+        };
+        let (deadline, before) = (now().after(within), heard(&self.cluster_status()));
+        let leader = self.consensus.transfer(to, within).await.map_err(refuse::change)?;
+        // Only the new leader knows which nodes answer it, a moment after its election.
+        let patience = now().after(SETTLED_WITHIN).min(deadline);
+        loop {
+            let status = self.status_at(&leader.address).await;
+            let leads = status.leader.as_ref().is_some_and(|l| l.id == leader.id.0);
+            if leads && heard(&status) >= before || now() >= patience {
+                return Ok(status);
+            }
+            sleep(SETTLED_WITHIN / 100).await;
+        }
+    }
+
+    /// The nodes as the node at `address` knows them, or as this node does if that one does not answer.
+    async fn status_at(&self, address: &str) -> v1::ClusterStatusResponse {
+        let Some(channel) = self.router.peers.channel(address) else { return self.cluster_status() };
+        let call = |channel, request| async move { AdminClient::new(channel).cluster_status(request).await };
+        let status =
+            self.router.ask_leader(channel, &MetadataMap::new(), v1::ClusterStatusRequest {}, call).await;
+        status.map_or_else(|_| self.cluster_status(), Response::into_inner)
+    }
+
+    pub(super) async fn snapshot(&self, within: Duration) -> Result<v1::SnapshotResponse, Status> {
+        let log_index = self.consensus.snapshot(within).await.map_err(refuse::change)?;
+        // The snapshot consists of the state and a few bytes for each node.
+        let size_bytes = self.consensus.read(|state| primacy_wire::encode_state(state).len() as u64);
+        Ok(v1::SnapshotResponse { log_index, size_bytes })
+    }
+}

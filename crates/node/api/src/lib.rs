@@ -1,0 +1,131 @@
+//! The services of a node: gRPC on `listen`, HTTP on `http`, and the protocol of Sentinel on `sentinel`.
+//!
+//! Each service only translates between the API and the committed state, the view or a proposal. None of them
+//! decides anything. Every request is limited in size and in time, and the number of concurrent requests is
+//! limited, too.
+//!
+//! [`Node`] opens the ports, starts the engine behind them, and stops both so that every primary goes on serving.
+
+// This crate also runs in simulations.
+#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+
+mod acceptor;
+mod admin;
+mod admission;
+mod answer;
+mod archive;
+mod caller;
+mod clients;
+mod directory;
+mod grpc;
+mod guard;
+mod health;
+mod http;
+mod limits;
+mod node;
+mod pages;
+mod recovery;
+mod refusals;
+mod refuse;
+mod router;
+mod sentinel;
+mod series;
+mod site;
+mod trail;
+mod versions;
+mod watch;
+mod web;
+
+pub use node::{Node, RunError};
+
+use guard::Guard;
+use primacy_config::NodeConfig;
+use primacy_consensus::Consensus;
+use primacy_core::Moment;
+use primacy_core::view::View;
+use primacy_node::Engine;
+use primacy_node::archive::Archivist;
+use primacy_node::lead::Recovery;
+use primacy_node::observe::{ClusterView, Neighbours};
+use primacy_node::site::SiteServices;
+use primacy_runtime::watch::Receiver;
+use router::Router;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+use trail::Trail;
+use versions::Versions;
+
+/// The most watch streams of a node.
+const WATCHERS_MAX: usize = 1_024;
+
+/// The gRPC services of an engine, without ports and without the admission of callers.
+pub fn routes(engine: &Engine) -> tonic::service::Routes {
+    grpc::routes(&Arc::new(Api::new(engine)))
+}
+
+/// What the handlers of requests use.
+pub(crate) struct Api {
+    archivist: Arc<Archivist>,
+    config: Arc<NodeConfig>,
+    consensus: Consensus,
+    cluster_view: Arc<ClusterView>,
+    neighbours: Arc<Neighbours>,
+    services: Arc<SiteServices>,
+    recovery: Arc<Recovery>,
+    router: Arc<Router>,
+    versions: Arc<Versions>,
+    trail: Arc<Trail>,
+    guard: Arc<Guard>,
+    turns: admin::Turns,
+    watchers: Arc<Semaphore>,
+    /// Becomes true when the node stops, which ends the streams.
+    stopping: Receiver<bool>,
+}
+
+impl Api {
+    fn new(engine: &Engine) -> Api {
+        let (services, neighbours) = (engine.services.clone(), engine.neighbours.clone());
+        let (me, config, consensus) = (services.me, services.config.clone(), services.consensus.clone());
+        let cluster_view = services.cluster_view.clone();
+        let router = Arc::new(Router { me, consensus: consensus.clone(), peers: services.peers.clone() });
+        let versions = Arc::new(Versions {
+            me,
+            consensus: consensus.clone(),
+            cluster_view: cluster_view.clone(),
+            neighbours: neighbours.clone(),
+        });
+        let trail = Arc::new(Trail::new(consensus.clone(), router.clone(), versions.clone()));
+        let guard = Arc::new(Guard {
+            config: config.clone(),
+            consensus: consensus.clone(),
+            trail: trail.clone(),
+            clients: Arc::default(),
+        });
+        let watchers = Arc::new(Semaphore::new(WATCHERS_MAX));
+        Api {
+            archivist: engine.archivist.clone(),
+            config,
+            consensus,
+            cluster_view,
+            neighbours,
+            services,
+            recovery: engine.recovery.clone(),
+            router,
+            versions,
+            trail,
+            guard,
+            turns: admin::Turns::default(),
+            watchers,
+            stopping: engine.stopping.clone(),
+        }
+    }
+
+    /// Writes refusals into the audit trail until it is dropped.
+    async fn keep_trail(self: Arc<Self>) {
+        self.trail.keep().await;
+    }
+
+    fn with_view<R>(&self, at: Moment, f: impl Fn(&View) -> R) -> R {
+        self.cluster_view.read_or_own(&self.consensus, at, f)
+    }
+}

@@ -1,0 +1,164 @@
+//! A node as a whole: how it starts, and how it stops.
+//!
+//! Every primary goes on serving when a node stops. First the node drains: its gates finish their requests, and other
+//! nodes take over its leadership, its witnesses and its remote copies. Then consensus ends, and then its services.
+
+use crate::grpc::{self, Audience};
+use crate::{Api, clients, health, http, sentinel};
+use futures::future::{self, BoxFuture, FutureExt};
+use primacy_config::NodeConfig;
+use primacy_consensus::{Consensus, HaltReason};
+use primacy_core::NodeId;
+use primacy_node::{Engine, Reloader, StartError, listen};
+use primacy_runtime::{Task, spawn, timeout, watch};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tracing::{debug, info};
+
+/// How long the current requests may take once the node stops. The report streams of other nodes end only
+/// when those nodes end them, so the node usually waits for the whole time.
+const DRAIN_WITHIN: Duration = Duration::from_millis(300);
+
+/// Why a running node ended by itself.
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    /// The node no longer takes part in the cluster.
+    #[error(transparent)]
+    Halted(#[from] HaltReason),
+    /// A service ended.
+    #[error("the {service} service ended: {reason}")]
+    Service {
+        /// The service.
+        service: &'static str,
+        /// The reason.
+        reason: String,
+    },
+}
+
+impl RunError {
+    /// As [`StartError::is_known_elsewhere`].
+    pub fn is_known_elsewhere(&self) -> bool {
+        matches!(self, Self::Halted(HaltReason::KnownElsewhere { .. }))
+    }
+}
+
+/// A running node. [`Node::run_until`] ends it in order; dropping it ends it at once.
+pub struct Node {
+    me: NodeId,
+    consensus: Consensus,
+    services: Vec<(&'static str, Task<Result<(), String>>)>,
+    /// Ends when dropped.
+    engine: Engine,
+}
+
+impl Node {
+    /// Opens the data directory and the ports, and joins the cluster. Returns at once, even if no other node
+    /// runs.
+    ///
+    /// # Errors
+    /// [`StartError`] names the key and the remedy.
+    pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<(Node, Reloader), StartError>> {
+        Box::pin(async move {
+            let config = Arc::new(config);
+            let grpc = listen("node.listen", config.node.listen).await?;
+            let http = listen_if("node.http", config.node.http).await?;
+            let directory = listen_if("node.directory", config.node.directory).await?;
+            let sentinel = listen_if("node.sentinel", config.node.sentinel).await?;
+            let (mut engine, reloader) = Engine::open(config.clone()).await?;
+            let api = Arc::new(Api::new(&engine));
+            let (consensus, stopping) = (api.consensus.clone(), api.stopping.clone());
+            let (health, health_service) = tonic_health::server::health_reporter();
+            engine.tasks.add("health", spawn(health::run(api.clone(), health)));
+            engine.tasks.add("clients", spawn(clients::follow(api.clone())));
+            engine.tasks.add("audit", spawn(api.clone().keep_trail()));
+            if let Some((section, listener)) = config.sentinel.clone().zip(sentinel) {
+                engine.tasks.add("sentinel", spawn(sentinel::serve(api.clone(), section, listener)));
+            }
+            let mut services = Vec::new();
+            if let Some(http) = http {
+                let serving = http::serve(api.clone(), http, stopped(stopping.clone()));
+                services.push(("HTTP", spawn(serving.map(|ended| ended.map_err(|e| e.to_string())))));
+            }
+            for (audience, listener) in [(Audience::Nodes, Some(grpc)), (Audience::Clients, directory)] {
+                let Some(listener) = listener else { continue };
+                let until = stopped(stopping.clone());
+                let serving = grpc::serve(api.clone(), audience, listener, health_service.clone(), until);
+                services.push(("gRPC", spawn(serving.map(|ended| ended.map_err(|e| e.to_string())))));
+            }
+            let me = config.node.id;
+            info!(node = me.0, site = %config.node.site, listen = %config.node.listen, "node started");
+            Ok((Node { me, consensus, services, engine }, reloader))
+        })
+    }
+
+    /// Runs until `shutdown` is done, then drains and stops. Every primary goes on serving.
+    ///
+    /// # Errors
+    /// [`RunError`] if the node ended by itself before.
+    pub fn run_until(mut self, shutdown: BoxFuture<'_, ()>) -> BoxFuture<'_, Result<(), RunError>> {
+        Box::pin(async move {
+            let mut halted = self.consensus.halted();
+            let services = self.services.iter_mut().map(|(name, task)| task.map(|ended| (*name, ended)));
+            let service_ended = future::select_all(services);
+            let result = tokio::select! {
+                biased;
+                () = shutdown => Ok(()),
+                _ = halted.wait_for(Option::is_some) => match halted.borrow().clone() {
+                    Some(why) => Err(RunError::Halted(why)),
+                    None => Ok(()),
+                },
+                ((service, ended), _, _) = service_ended => {
+                    let reason = match ended {
+                        Ok(Ok(())) => "it was not asked to stop".to_owned(),
+                        Ok(Err(reason)) => reason,
+                        Err(cancelled) => cancelled.to_string(),
+                    };
+                    Err(RunError::Service { service, reason })
+                }
+                (service, panicked) = self.engine.tasks.panicked() => {
+                    Err(RunError::Service { service, reason: panicked.to_string() })
+                }
+            };
+            if result.is_ok() {
+                info!(node = self.me.0, "node drains");
+                self.engine.drain().await;
+            }
+            self.stop().await;
+            result
+        })
+    }
+
+    /// The consensus of this node, for tests and for programs that embed a node.
+    pub fn consensus(&self) -> &Consensus {
+        &self.consensus
+    }
+
+    async fn stop(self) {
+        let Node { me, consensus, services, engine } = self;
+        info!(node = me.0, "node stops");
+        consensus.shutdown().await;
+        engine.stop();
+        let drained = future::join_all(services.into_iter().map(|(_, task)| task));
+        if timeout(DRAIN_WITHIN, drained).await.is_err() {
+            debug!(node = me.0, "streams that had not ended were cut off");
+        }
+        info!(node = me.0, "node stopped");
+    }
+}
+
+async fn listen_if(
+    key: &'static str,
+    address: Option<SocketAddr>,
+) -> Result<Option<TcpListener>, StartError> {
+    match address {
+        Some(address) => listen(key, address).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+async fn stopped(mut stopping: watch::Receiver<bool>) {
+    // A dropped sender also means that the node stops.
+    let _ = stopping.wait_for(|stop| *stop).await;
+}

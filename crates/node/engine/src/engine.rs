@@ -1,0 +1,225 @@
+//! Everything that a node does except answering requests: the observers, the leader's loop and the site services.
+//!
+//! The problem: a simulation must run the shipped code, connected as it is shipped, but ports, telemetry and
+//! data directories belong to the machine. The idea: an [`Engine`] starts on a running consensus and on
+//! channels to the other nodes, whatever transport is below them. [`Engine::open`] adds the rest.
+
+use crate::archive::Archivist;
+use crate::credentials::access_for;
+use crate::lead::{Lead, Recovery, place_leader};
+use crate::observe::{
+    ActiveClusters, ClusterView, Neighbours, News, Observer, ProbeRequests, report_to_leader,
+};
+use crate::peers::Peers;
+use crate::reload::LatestConfig;
+use crate::site::{Gates, SiteDependencies, SiteServices};
+use futures::future::BoxFuture;
+use futures::stream::{FuturesUnordered, StreamExt};
+use primacy_config::{LeaderPlacement, NodeConfig};
+use primacy_consensus::{Config, Consensus, Peer, Timings};
+use primacy_core::view::SafetyTimes;
+use primacy_redis::{ActionExecutor, Links, TailServer};
+use primacy_runtime::{Cancelled, Task, spawn, watch};
+use std::sync::Arc;
+use tokio::runtime::Handle;
+
+/// The number of log entries between two snapshots.
+const SNAPSHOT_EVERY: u64 = 5_000;
+
+/// A node without its ports. Dropping it ends it at once.
+pub struct Engine {
+    /// The history that has left the state.
+    pub archivist: Arc<Archivist>,
+    /// The witnesses, gates and mirrors.
+    pub services: Arc<SiteServices>,
+    /// What this node knows of the others.
+    pub neighbours: Arc<Neighbours>,
+    /// Drills, evacuations and their record.
+    pub recovery: Arc<Recovery>,
+    /// Becomes true when the node stops.
+    pub stopping: watch::Receiver<bool>,
+    stop: watch::Sender<bool>,
+    /// The tasks of all parts.
+    pub tasks: Tasks,
+}
+
+/// The tasks that run as long as the node does, by name.
+pub struct Tasks(Vec<(&'static str, Task<()>)>);
+
+impl Tasks {
+    /// Runs `task` as long as the other tasks.
+    pub fn add(&mut self, name: &'static str, task: Task<()>) {
+        self.0.push((name, task));
+    }
+
+    /// Waits until a task has panicked. The node must end then, because the other nodes rely on what each
+    /// part does.
+    pub async fn panicked(&mut self) -> (&'static str, Cancelled) {
+        let tasks = self.0.iter_mut().map(|(name, task)| async { (*name, task.await) });
+        let mut ended: FuturesUnordered<_> = tasks.collect();
+        while let Some((name, result)) = ended.next().await {
+            if let Err(panicked) = result {
+                return (name, panicked);
+            }
+        }
+        std::future::pending().await
+    }
+}
+
+impl Engine {
+    /// Starts everything except the gates, even if the configuration has some. Replicas read tails at
+    /// `announce`, where [`Engine::tails`] must answer.
+    pub fn start(config: NodeConfig, consensus: Consensus, peers: Peers, announce: (String, u16)) -> Engine {
+        Engine::with_gates(
+            &watch::channel(Arc::new(config)).1,
+            consensus,
+            peers,
+            announce,
+            Gates::default(),
+            None,
+        )
+    }
+
+    /// The probers run on the threads of `probes`, if there is one.
+    pub(crate) fn with_gates(
+        latest: &LatestConfig,
+        consensus: Consensus,
+        peers: Peers,
+        announce: (String, u16),
+        gates: Gates,
+        probes: Option<&Handle>,
+    ) -> Engine {
+        let config = latest.borrow().clone();
+        let me = config.node.id;
+        let times = SafetyTimes {
+            rtt: config.cluster.timings.rtt,
+            ..SafetyTimes::of(config.cluster.timings.lease_ttl)
+        };
+        let mut cluster_view = ClusterView::new(me, times);
+        cluster_view.kafka = ActiveClusters::new(&config.node.data_dir);
+        let cluster_view = Arc::new(cluster_view);
+        let news = Arc::new(News::default());
+        let peers = Arc::new(peers);
+        let access = latest.clone();
+        let links = Links::new(move |group| access_for(&access.borrow().redis, group));
+        let (stop, stopping) = watch::channel(false);
+        let services = SiteServices::new(SiteDependencies {
+            me,
+            latest: latest.clone(),
+            consensus: consensus.clone(),
+            links: links.clone(),
+            cluster_view: cluster_view.clone(),
+            news: news.clone(),
+            peers: peers.clone(),
+            announce,
+            gates,
+        });
+        let neighbours = Arc::new(Neighbours::new(config.clone()));
+        let recovery = Arc::new(Recovery::new(latest.clone(), consensus.clone(), neighbours.clone()));
+        let archivist =
+            Arc::new(Archivist::new(&config, consensus.clone(), peers.clone(), neighbours.clone()));
+        let executor = ActionExecutor::new(links.clone());
+        let probe_requests = Arc::new(ProbeRequests::default());
+        let observer = Observer {
+            site: config.node.site.clone(),
+            consensus: consensus.clone(),
+            links,
+            config: latest.clone(),
+            cluster_view: cluster_view.clone(),
+            news: news.clone(),
+            probe_requests: probe_requests.clone(),
+        };
+        let observer = {
+            let _entered = probes.map(Handle::enter);
+            spawn(observer.run())
+        };
+        let vouches =
+            cluster_view.vouches.clone().run(consensus.clone(), me, config.node.site.clone(), peers.clone());
+        let mut tasks = Tasks(vec![
+            ("observer", observer),
+            ("vouches", spawn(vouches)),
+            ("report", spawn(report_to_leader(consensus.clone(), me, cluster_view.clone(), news, peers))),
+            ("guard", spawn(services.clone().run())),
+        ]);
+        if config.cluster.leader_placement == LeaderPlacement::Auto {
+            tasks.add("placement", spawn(place_leader(consensus.clone(), cluster_view.clone())));
+        }
+        tasks.add(
+            "leader",
+            spawn(
+                Lead {
+                    me,
+                    consensus,
+                    executor,
+                    cluster_view,
+                    probe_requests,
+                    neighbours: neighbours.clone(),
+                    services: services.clone(),
+                    recovery: recovery.clone(),
+                }
+                .run(),
+            ),
+        );
+        Engine { archivist, services, neighbours, recovery, stopping, stop, tasks }
+    }
+
+    /// Lets the gates finish their requests, and hands everything over that other nodes can take.
+    pub fn drain(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            self.recovery.hand_over().await;
+            self.services.drain().await;
+        })
+    }
+
+    /// Ends all tasks and the streams of the API.
+    pub fn stop(self) {
+        self.stop.send(true);
+    }
+
+    /// For how many members this node relies on the node at their site.
+    pub fn members_vouched(&self) -> usize {
+        self.services.cluster_view.vouches.members()
+    }
+
+    /// The server from which candidates read tails.
+    pub fn tails(&self) -> &TailServer {
+        &self.services.tails
+    }
+}
+
+/// The part of a node's configuration that consensus needs.
+pub fn consensus_config(config: &NodeConfig) -> Config {
+    let timings = config.cluster.timings;
+    let founding = config.cluster.peers.iter();
+    Config {
+        node: config.node.id,
+        site: config.node.site.clone(),
+        address: config.node.advertise.clone(),
+        cluster: config.cluster.name.clone(),
+        founding: founding
+            .map(|p| Peer { id: p.id, site: p.site.clone(), address: p.address.clone() })
+            .collect(),
+        timings: Timings {
+            heartbeat: timings.heartbeat,
+            election_min: timings.election_min,
+            election_max: timings.election_max,
+        },
+        data_dir: config.node.data_dir.clone(),
+        snapshot_every: SNAPSHOT_EVERY,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::panic)]
+    use super::*;
+
+    #[tokio::test]
+    async fn a_part_that_panics_is_named_and_one_that_ends_is_not() {
+        let mut tasks = Tasks(vec![("quiet", spawn(std::future::pending()))]);
+        tasks.add("done", spawn(async {}));
+        tasks.add("faulty", spawn(async { panic!("on purpose") }));
+        let (name, why) = tasks.panicked().await;
+        assert_eq!((name, why.panicked), ("faulty", true));
+    }
+}

@@ -1,0 +1,205 @@
+//! Asks every other node about itself, once a second.
+//!
+//! The questions keep the connections between all nodes open. So neither an election nor a failover waits for a
+//! handshake.
+
+use super::ClusterView;
+use super::gate_table::GateTable;
+use crate::peers::Peers;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use primacy_config::NodeConfig;
+use primacy_consensus::{Consensus, Peer};
+use primacy_core::record::{ClusterTimes, SiteDelay, Trend};
+use primacy_core::{Moment, NodeId, SiteName};
+use primacy_runtime::{addresses_of, blocking, interval, now, timeout};
+use primacy_wire::v1;
+use primacy_wire::v1::site_client::SiteClient;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+const EVERY: Duration = Duration::from_secs(1);
+/// The hosts of the nodes are looked up in one round of so many.
+const ROUNDS_PER_LOOKUP: u64 = 10;
+
+/// What this node knows about the nodes.
+pub struct Neighbours {
+    config: Arc<NodeConfig>,
+    /// The addresses of the nodes.
+    pub hosts: Arc<NodeHosts>,
+    /// What each node has last said about its gates.
+    pub gates: GateTable,
+    known: Mutex<NodeReports>,
+}
+
+#[derive(Default)]
+struct NodeReports {
+    /// The last answer of each other node, and its time.
+    facts: BTreeMap<NodeId, (v1::NodeFacts, Moment)>,
+    round_trips: BTreeMap<SiteName, Trend>,
+    tls_problem: Option<String>,
+    file_problems: BTreeMap<&'static str, String>,
+    /// The last runs of this node's hooks.
+    hooks: Vec<v1::HookStatus>,
+}
+
+/// The addresses of the other nodes' hosts.
+#[derive(Default)]
+pub struct NodeHosts(Mutex<BTreeSet<IpAddr>>);
+
+impl NodeHosts {
+    /// Whether a node has this address.
+    pub fn contains(&self, address: IpAddr) -> bool {
+        self.0.lock().contains(&address)
+    }
+}
+
+impl Neighbours {
+    pub(crate) fn new(config: Arc<NodeConfig>) -> Neighbours {
+        Neighbours { config, hosts: Arc::default(), gates: GateTable::default(), known: Mutex::default() }
+    }
+
+    /// Notes the last runs of this node's hooks, for the other nodes.
+    pub(crate) fn note_hooks(&self, hooks: Vec<v1::HookStatus>) {
+        self.known.lock().hooks = hooks;
+    }
+
+    /// The timings, and the round trips that the nodes have measured.
+    pub fn times(&self) -> ClusterTimes {
+        let delay = |delay: v1::SiteDelay| {
+            let round_trip = Duration::from_micros(delay.round_trip_us);
+            Some(SiteDelay { from: delay.from.parse().ok()?, to: delay.to.parse().ok()?, round_trip })
+        };
+        let delays = self.facts().into_values().flat_map(|facts| facts.delays).filter_map(delay).collect();
+        ClusterTimes { timings: self.config.cluster.timings, site: self.config.node.site.clone(), delays }
+    }
+
+    /// The longest round trip that this node has measured.
+    pub(crate) fn round_trip_max(&self) -> Option<Duration> {
+        self.known.lock().round_trips.values().map(|trend| Duration::from_micros(trend.us())).max()
+    }
+
+    /// The other nodes that listen for clients of Sentinel.
+    pub fn sentinels(&self) -> Vec<primacy_sentinel::Node> {
+        let one = |(id, (facts, at)): (&NodeId, &(v1::NodeFacts, Moment))| {
+            Some(primacy_sentinel::Node {
+                id: *id,
+                address: facts.sentinel.as_ref()?.parse().ok()?,
+                silence: now().since(*at),
+            })
+        };
+        self.known.lock().facts.iter().filter_map(one).collect()
+    }
+
+    /// Notes why this node does not use its files. Returns whether that is news.
+    pub(crate) fn note_tls_problem(&self, problem: Option<String>) -> bool {
+        let mut known = self.known.lock();
+        let before = std::mem::replace(&mut known.tls_problem, problem);
+        before != known.tls_problem
+    }
+
+    /// Notes why a file is not in force, or that it is.
+    pub fn note_file_problem(&self, file: &'static str, problem: Option<String>) {
+        let problems = &mut self.known.lock().file_problems;
+        problems.remove(file);
+        problems.extend(problem.map(|problem| (file, problem)));
+    }
+
+    /// What this node says about itself.
+    pub fn own_facts(&self) -> v1::NodeFacts {
+        let tls = self.config.tls.as_ref();
+        let delay = |(to, trend): (&SiteName, &Trend)| v1::SiteDelay {
+            from: self.config.node.site.to_string(),
+            to: to.to_string(),
+            round_trip_us: trend.us(),
+            trend: trend.word().to_owned(),
+        };
+        let known = self.known.lock();
+        let delays = known.round_trips.iter().map(delay).collect();
+        v1::NodeFacts {
+            delays,
+            tls: tls.map_or("off", |tls| tls.mode.word()).to_owned(),
+            certificate_ends_us: tls.map(|tls| tls.present.ends_at().0),
+            tls_problem: known.tls_problem.clone(),
+            sentinel: self.config.sentinel.as_ref().map(|sentinel| sentinel.announce.to_string()),
+            knows_sentinel_name: true,
+            knows_producer_tags: true,
+            hooks: known.hooks.clone(),
+            gates: Vec::new(),
+            file_problems: known.file_problems.values().cloned().collect(),
+        }
+    }
+
+    /// The runs of all nodes' hooks, by group.
+    pub fn hook_runs(&self) -> BTreeMap<String, Vec<v1::HookStatus>> {
+        let mut runs = BTreeMap::<_, Vec<_>>::new();
+        for run in self.facts().into_values().flat_map(|facts| facts.hooks) {
+            runs.entry(run.group.clone()).or_default().push(run);
+        }
+        runs
+    }
+
+    /// What each node has last said about itself, this one included.
+    pub fn facts(&self) -> BTreeMap<NodeId, v1::NodeFacts> {
+        let mut facts: BTreeMap<_, _> =
+            self.known.lock().facts.iter().map(|(id, (facts, _))| (*id, facts.clone())).collect();
+        facts.insert(self.config.node.id, self.own_facts());
+        facts
+    }
+
+    /// Asks until it is dropped.
+    pub(crate) async fn run(
+        self: Arc<Self>,
+        consensus: Consensus,
+        peers: Arc<Peers>,
+        cluster_view: Arc<ClusterView>,
+    ) {
+        let (mut ticks, mut looked_up) = (interval(EVERY), 0);
+        for round in 0_u64.. {
+            ticks.tick().await;
+            let nodes = consensus.membership().nodes;
+            self.known.lock().facts.retain(|id, _| nodes.contains_key(id));
+            self.known.lock().round_trips.retain(|site, _| nodes.values().any(|node| node.site == *site));
+            let others = nodes.into_iter().filter(|(id, _)| *id != self.config.node.id);
+            let others: Vec<Peer> =
+                others.map(|(id, node)| Peer { id, site: node.site, address: node.address }).collect();
+            if round.is_multiple_of(ROUNDS_PER_LOOKUP) || others.len() != looked_up {
+                looked_up = others.len();
+                // A name service that hangs must not delay the questions.
+                primacy_runtime::spawn(look_up(self.hosts.clone(), others.clone())).detach();
+            }
+            join_all(others.iter().map(|peer| self.ask(&consensus, &peers, peer))).await;
+            let are_known = self.known.lock().facts.values().all(|(facts, _)| facts.knows_producer_tags);
+            cluster_view.kafka.set_tags_producers(are_known);
+        }
+    }
+
+    async fn ask(&self, consensus: &Consensus, peers: &Peers, peer: &Peer) {
+        let Some(channel) = peers.channel(&peer.address) else { return };
+        let mut client = SiteClient::new(channel);
+        let asked = now();
+        let ping = async { (client.ping(v1::Nothing {}).await, now()) };
+        let both = async { tokio::join!(ping, consensus.open_link(peer)).0 };
+        let Ok((Ok(facts), at)) = timeout(EVERY, both).await else { return };
+        let mut facts = facts.into_inner();
+        self.gates.note(peer.id, std::mem::take(&mut facts.gates));
+        let mut known = self.known.lock();
+        let before = known.facts.insert(peer.id, (facts, at));
+        // An answer after a silence has also paid for a connection.
+        if before.is_some_and(|(_, before)| at.since(before) < 2 * EVERY) {
+            let trend = known.round_trips.entry(peer.site.clone()).or_default();
+            trend.add(at.since(asked).as_micros() as u64);
+            metrics::gauge!("primacy_site_delay_seconds", "site" => peer.site.to_string())
+                .set(trend.us() as f64 / 1e6);
+        }
+    }
+}
+
+async fn look_up(hosts: Arc<NodeHosts>, peers: Vec<Peer>) {
+    let addresses = peers.into_iter().filter_map(|peer| peer.address.parse::<primacy_core::Address>().ok());
+    if let Ok(found) = blocking(|| addresses.flat_map(|at| addresses_of(&at.host, at.port)).collect()).await {
+        *hosts.0.lock() = found;
+    }
+}

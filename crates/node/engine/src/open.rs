@@ -1,0 +1,132 @@
+//! Starts an engine on this machine: with its data directory, its gates, and the tasks that a simulation leaves out.
+
+use crate::dial::Dialer;
+use crate::engine::{Engine, consensus_config};
+use crate::lead::stray_writers;
+use crate::peers::Peers;
+use crate::reload::Reloader;
+use crate::site::{Gates, hooks};
+use crate::{certificates, open_files, telemetry};
+use futures::future::BoxFuture;
+use primacy_config::NodeConfig;
+use primacy_consensus::{Consensus, Grpc, HaltReason};
+use primacy_redis::TailServer;
+use primacy_runtime::{spawn, watch};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::net::TcpListener;
+
+/// Why a node does not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// A port is in use, or this process may not use it.
+    #[error("{key}: cannot listen on {address}: {error}; free the port or choose another")]
+    Listen {
+        /// The configuration key, such as `node.listen`.
+        key: &'static str,
+        /// The address.
+        address: SocketAddr,
+        /// The error of the system.
+        error: std::io::Error,
+    },
+    /// Consensus does not start.
+    #[error(transparent)]
+    Consensus(#[from] primacy_consensus::StartError),
+}
+
+impl StartError {
+    /// Whether the cluster knows this node with another data directory.
+    pub fn is_known_elsewhere(&self) -> bool {
+        matches!(
+            self,
+            Self::Consensus(primacy_consensus::StartError::Halted(HaltReason::KnownElsewhere { .. }))
+        )
+    }
+}
+
+impl Engine {
+    /// Opens the data directory, the gates and the port for tails, and joins the cluster.
+    ///
+    /// # Errors
+    /// [`StartError`] names the key and the remedy.
+    pub fn open(config: Arc<NodeConfig>) -> BoxFuture<'static, Result<(Engine, Reloader), StartError>> {
+        Box::pin(async move {
+            telemetry::metrics();
+            open_files::permit(&config.gates);
+            let tails = listen("node.witness", witness_address(&config)).await?;
+            let announce = announce(&config, &tails);
+            let gates = Gates::default();
+            gates.replace(&config).await?;
+            let (latest, of_latest) = watch::channel(config.clone());
+            let founding = || config.founding_sites().into_keys().collect();
+            let dialer =
+                |consensus| Arc::new(Dialer { tls: config.tls.clone(), founding: founding(), consensus });
+            let consensus =
+                Consensus::start_over(consensus_config(&config), Arc::new(Grpc(dialer(None)))).await?;
+            let peers = Peers::over(dialer(Some(consensus.clone())));
+            let mut engine = Engine::with_gates(
+                &of_latest,
+                consensus.clone(),
+                peers,
+                announce,
+                gates,
+                crate::observe::probe_threads::handle(),
+            );
+            let (site, neighbours) = (engine.services.clone(), engine.neighbours.clone());
+            let reloader = Reloader { services: site.clone(), neighbours: neighbours.clone(), latest };
+            let tail_server = engine.tails().clone();
+            engine.tasks.add("tail", spawn(serve_tails(tail_server, tails)));
+            engine.tasks.add("telemetry", spawn(telemetry::upkeep()));
+            engine.tasks.add("certificates", spawn(certificates::follow(&config, neighbours.clone())));
+            engine.tasks.add(
+                "neighbours",
+                spawn(neighbours.clone().run(
+                    consensus.clone(),
+                    site.peers.clone(),
+                    site.cluster_view.clone(),
+                )),
+            );
+            engine
+                .tasks
+                .add("stray writers", spawn(stray_writers::run(consensus.clone(), site.links.clone())));
+            let (series, dir) = (engine.recovery.series.clone(), config.node.data_dir.clone());
+            let series = series.keep(config.node.id, dir, consensus.clone(), site.peers.clone());
+            engine.tasks.add("series", spawn(series));
+            engine.tasks.add("canary", spawn(crate::site::canary::run(site.clone())));
+            engine
+                .tasks
+                .add("gates", spawn(crate::site::sample_gates(site.clone(), neighbours.clone())));
+            engine.tasks.add("gates without a group", spawn(site.clone().close_gates_without_group()));
+            engine.tasks.add("kafka_peers", spawn(site.clone().follow_kafka_peers()));
+            engine.tasks.add("hooks", spawn(hooks::run(site, neighbours)));
+            engine.tasks.add("archive", spawn(engine.archivist.clone().run()));
+            engine.tasks.add("journal", spawn(engine.recovery.clone().run()));
+            Ok((engine, reloader))
+        })
+    }
+}
+
+/// Opens the port that `key` of node.toml names.
+pub async fn listen(key: &'static str, address: SocketAddr) -> Result<TcpListener, StartError> {
+    TcpListener::bind(address).await.map_err(|error| StartError::Listen { key, address, error })
+}
+
+/// The address of the tail server: as configured, else a free port on the host of `node.listen`.
+fn witness_address(config: &NodeConfig) -> SocketAddr {
+    config.node.witness.unwrap_or_else(|| SocketAddr::new(config.node.listen.ip(), 0))
+}
+
+/// The address at which replicas read tails.
+fn announce(config: &NodeConfig, tails: &TcpListener) -> (String, u16) {
+    let port = tails.local_addr().map_or(0, |address| address.port());
+    let own = witness_address(config).ip();
+    let advertised = config.node.advertise.rsplit_once(':').map(|(host, _)| host.trim_matches(['[', ']']));
+    let host = if own.is_unspecified() { advertised.map(str::to_owned) } else { Some(own.to_string()) };
+    (host.unwrap_or_else(|| own.to_string()), port)
+}
+
+async fn serve_tails(server: TailServer, listener: TcpListener) {
+    if let Err(error) = server.serve(listener).await {
+        tracing::error!(%error, "the tail server failed; standbys can no longer read tails from this node");
+    }
+}

@@ -1,0 +1,89 @@
+//! The ways by which clients reach a group through this node.
+
+use primacy_canary_protocol::{Login, Route, Service, TlsPaths};
+use primacy_config::{CanaryLogin, GateConfig, NodeConfig, SentinelSection};
+use primacy_core::{Address, GroupKind, GroupSpec, canary_topic};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+/// Each path with its name.
+pub(super) fn of(config: &NodeConfig, spec: &GroupSpec) -> Vec<(String, Route)> {
+    let gates = config.gates.iter().filter(|gate| gate.group == spec.name);
+    let gates = gates.filter_map(|gate| of_gate(config, spec, gate));
+    let sentinel = config.sentinel.as_ref().zip(config.node.sentinel).filter(|_| spec.is_redis());
+    gates.chain(sentinel.map(|(section, listen)| of_sentinel(config, spec, section, listen))).collect()
+}
+
+fn of_gate(config: &NodeConfig, spec: &GroupSpec, gate: &GateConfig) -> Option<(String, Route)> {
+    let own = config.canary.of(&spec.name);
+    let (service, speaks_tls) = match spec.kind {
+        // A gate without a certificate passes the TLS of the members on.
+        GroupKind::Redis(_) => (Service::RedisGate, gate.tls.is_some() || members_speak_tls(spec)),
+        GroupKind::Kafka(_) => {
+            let sasl = own.sasl.map(|mechanism| mechanism.name().to_owned());
+            (Service::KafkaGate { topic: canary_topic(&spec.name), sasl }, gate.tls.is_some())
+        }
+        GroupKind::Endpoint => return None,
+    };
+    let named = own.host.clone().or_else(|| Some(gate.kafka.as_ref()?.announce.clone()));
+    let route = Route {
+        writer: writer(config, gate.listen),
+        host: named.unwrap_or_else(|| host(config, gate.listen, speaks_tls)),
+        port: gate.listen.port(),
+        login: login(own, speaks_tls),
+        service,
+    };
+    Some((format!("gate {}", gate.listen), route))
+}
+
+/// The canary has the port's password. Without one, a port that needs a login gets the node's certificate.
+fn of_sentinel(
+    config: &NodeConfig,
+    spec: &GroupSpec,
+    section: &SentinelSection,
+    listen: SocketAddr,
+) -> (String, Route) {
+    let password = section.password.as_ref().map(|password| password.expose().to_owned());
+    let tls = config.tls.as_ref().filter(|_| section.needs_tls).map(|tls| TlsPaths {
+        ca: Some(tls.files.ca.clone()),
+        own: tls.files.own.clone().filter(|_| password.is_none()),
+    });
+    let username = password.as_ref().map(|_| section.username.clone());
+    let route = Route {
+        writer: writer(config, listen),
+        host: host(config, listen, tls.is_some()),
+        port: listen.port(),
+        login: login(config.canary.of(&spec.name), members_speak_tls(spec)),
+        service: Service::Sentinel {
+            name: spec.sentinel_name().to_owned(),
+            login: Login { username, password, tls },
+        },
+    };
+    (format!("sentinel {listen}"), route)
+}
+
+fn members_speak_tls(spec: &GroupSpec) -> bool {
+    spec.members.iter().all(|member| member.address.tls)
+}
+
+fn writer(config: &NodeConfig, listen: SocketAddr) -> String {
+    format!("n{}-{listen}", config.node.id)
+}
+
+fn login(own: &CanaryLogin, speaks_tls: bool) -> Login {
+    Login {
+        username: own.username.clone(),
+        password: own.password.as_ref().map(|password| password.expose().to_owned()),
+        tls: speaks_tls.then(|| TlsPaths { ca: own.ca_file.clone(), own: own.certificate.clone() }),
+    }
+}
+
+/// A certificate has the name that the node advertises rather than an address that it listens on.
+fn host(config: &NodeConfig, listen: SocketAddr, speaks_tls: bool) -> String {
+    let is_advertised = listen.ip().is_unspecified() || listen.ip() == config.node.listen.ip();
+    match (config.node.advertise.parse::<Address>(), listen.ip()) {
+        (Ok(advertised), _) if speaks_tls && is_advertised => advertised.host,
+        (_, IpAddr::V4(ip)) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.to_string(),
+        (_, IpAddr::V6(ip)) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.to_string(),
+        (_, ip) => ip.to_string(),
+    }
+}

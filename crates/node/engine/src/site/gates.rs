@@ -1,0 +1,250 @@
+//! The gates of this node: where each leads, and what its replies wait for.
+//!
+//! A gate is open only while the group serves: it is closed from the start of a transition until the new
+//! primary accepts writes. A gate needs a lease if it is the only fence, as for endpoints and Kafka. A gate
+//! that holds replies needs a lease, or the confirmations of all standbys. A Redis gate that passes replies at
+//! once needs neither: the fence quorum protects it, and a failure of the coordinator nodes must not stop clients.
+//!
+//! When a transition begins, a held reply may be the only copy of an element that a client popped from the
+//! old primary. So the gate passes on a held reply once the new primary is known to have its writes. After a
+//! switchover the new primary has everything that the old one answered. After a failover it has what lies
+//! before the offset at which its new history begins.
+
+mod clients;
+mod copy;
+mod entrance;
+mod kafka;
+mod kafka_peers;
+mod kafka_scope;
+mod redis;
+mod replies;
+mod sample;
+mod standbys;
+mod tls;
+mod tracker;
+
+use super::drain::wait;
+use super::{Intent, SiteServices, intent};
+use crate::StartError;
+use crate::open::listen;
+pub use clients::ClientFilter;
+pub(crate) use entrance::Entrance;
+use entrance::{Listeners, Relay};
+use metrics::gauge;
+use parking_lot::Mutex;
+use primacy_config::NodeConfig;
+use primacy_core::{Group, GroupName, Moment, Phase, RepliesOn};
+use primacy_redis_gate::Stage;
+use primacy_relay::{NewScanner, RelayMode, Upstream};
+pub(crate) use sample::sample_gates;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+use tracker::Trackers;
+
+/// The gates of a node.
+#[derive(Default)]
+pub(crate) struct Gates {
+    entrances: Mutex<BTreeMap<GroupName, Vec<Arc<Entrance>>>>,
+    trackers: Trackers,
+    kafka_holds: kafka::Holds,
+}
+
+/// Where the gates of a group lead.
+enum Destination {
+    To(Upstream),
+    /// Away from the old primary, which another member replaces. Held replies may still pass.
+    Away(RelayMode),
+    Nowhere,
+}
+
+impl SiteServices {
+    /// Ends the wait of the clients whose gates have no group, once this node has caught up after its start.
+    pub(crate) async fn close_gates_without_group(self: Arc<Self>) {
+        wait(redis::WAIT_MAX, || self.consensus.staleness().is_some()).await;
+        let mut groups: Vec<_> = self.gates.entrances.lock().keys().cloned().collect();
+        self.consensus.read(|state| groups.retain(|name| !state.groups.contains_key(name)));
+        self.note_gates_changed(groups);
+    }
+}
+
+impl Gates {
+    /// Opens the gates of `node` that are not open yet. Returns their groups, and the gates that it does not have.
+    ///
+    /// # Errors
+    /// An address cannot be bound. Nothing has changed then.
+    pub(crate) async fn replace(
+        &self,
+        node: &NodeConfig,
+    ) -> Result<(Vec<GroupName>, Vec<Arc<Entrance>>), StartError> {
+        let (kept, removed): (Vec<_>, Vec<_>) = self
+            .all()
+            .into_iter()
+            .partition(|open| node.gates.iter().any(|gate| gate.is_same_gate(&open.config)));
+        let new =
+            || node.gates.iter().filter(|gate| !kept.iter().any(|open| gate.is_same_gate(&open.config)));
+        let mut listeners: Listeners = removed.iter().flat_map(|gate| gate.listeners()).collect();
+        let addresses: Vec<_> = new().flat_map(|gate| gate.broker_addresses().chain([gate.listen])).collect();
+        for address in addresses {
+            if let Entry::Vacant(place) = listeners.entry(address) {
+                let key = "gate.listen";
+                let listener = listen(key, address).await?.into_std();
+                place.insert(Arc::new(listener.map_err(|error| StartError::Listen {
+                    key,
+                    address,
+                    error,
+                })?));
+            }
+        }
+        let opened = new().map(|gate| Entrance::open(gate, &listeners)).collect::<Result<Vec<_>, _>>()?;
+        let groups = opened.iter().map(|gate| gate.group().clone()).collect();
+        for gate in opened {
+            self.entrances.lock().entry(gate.group().clone()).or_default().push(Arc::new(gate));
+        }
+        Ok((groups, removed))
+    }
+
+    pub(super) fn all(&self) -> Vec<Arc<Entrance>> {
+        self.entrances.lock().values().flatten().cloned().collect()
+    }
+
+    fn of(&self, group: &GroupName) -> Vec<Arc<Entrance>> {
+        self.entrances.lock().get(group).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn remove(&self, gates: &[Arc<Entrance>]) {
+        let mut entrances = self.entrances.lock();
+        entrances.retain(|_, of_group| {
+            of_group.retain(|open| !gates.iter().any(|gate| Arc::ptr_eq(gate, open)));
+            !of_group.is_empty()
+        });
+        for gate in gates {
+            gate.record();
+            let labels = gate.labels();
+            gauge!("primacy_gate_connections", &labels).set(0.0);
+            gauge!("primacy_gate_held_bytes", &labels).set(0.0);
+            gauge!("primacy_gate_lost", &labels).set(0.0);
+        }
+    }
+
+    /// Whether this node has a gate of that group.
+    pub(crate) fn has(&self, group: &GroupName) -> bool {
+        self.entrances.lock().contains_key(group)
+    }
+
+    /// Records the metrics of the gates.
+    pub(crate) fn record(&self) {
+        self.entrances.lock().values().flatten().for_each(|entrance| entrance.record());
+    }
+
+    /// Closes the gates of a removed group.
+    pub(super) fn close(&self, group: &GroupName) {
+        for entrance in self.of(group) {
+            entrance.close();
+        }
+        self.kafka_holds.lock().remove(group);
+        self.forget_tracker(group);
+    }
+
+    /// Whether anything may still pass through the group's gates on this node.
+    pub(super) fn are_open(&self, group: &GroupName) -> bool {
+        !self.of(group).iter().all(|entrance| entrance.is_closed())
+    }
+
+    /// When the first clients of a gate of that group stop waiting for its upstream.
+    pub(super) fn waits_until(&self, group: &GroupName, at: Moment) -> Option<Moment> {
+        self.of(group).iter().filter_map(|entrance| entrance.waits_until(at)).min()
+    }
+
+    /// Makes the gates of a group match its state. Returns whether they lead to a primary.
+    pub(super) fn follow(
+        &self,
+        services: &Arc<SiteServices>,
+        name: &GroupName,
+        group: &Group,
+        at: Moment,
+    ) -> bool {
+        let entrances = self.of(name);
+        if entrances.is_empty() {
+            self.forget_tracker(name);
+            return false;
+        }
+        self.hand_over(name, group);
+        let way = self.way(services, name, group, at);
+        let upstream = if let Destination::To(upstream) = &way { Some(upstream) } else { None };
+        let mut leads = false;
+        for entrance in entrances {
+            if entrance.is_ended() || entrance.is_unusable(group) {
+                entrance.close();
+                continue;
+            }
+            entrance.fit(group, services, upstream, at);
+            match (&*entrance.relay(), &way) {
+                (Relay::Unknown, _) => {}
+                (Relay::Redis(gate), _) => {
+                    let route = self.route(services, group, at);
+                    gate.lead(route.as_ref());
+                    leads |= route.is_some_and(|route| matches!(route.stage, Stage::Open(_)));
+                }
+                (Relay::Kafka(gate), _) if entrance.is_draining() && intent(group) != Intent::Unplanned => {
+                    gate.pause();
+                }
+                (Relay::Kafka(gate), _) => {
+                    leads |= kafka::follow(gate, &entrance.config, services, group, at);
+                }
+                (Relay::Tcp(gate), Destination::To(upstream)) => {
+                    gate.lead(Some(upstream));
+                    leads = true;
+                }
+                (Relay::Tcp(gate), Destination::Away(passing)) => gate.lead_away(*passing, at),
+                (Relay::Tcp(gate), Destination::Nowhere) => gate.lead(None),
+            }
+        }
+        leads
+    }
+
+    /// Where the gates lead that pass bytes on.
+    fn way(&self, services: &Arc<SiteServices>, name: &GroupName, group: &Group, at: Moment) -> Destination {
+        let held = group.spec.holds_replies();
+        match intent(group) {
+            Intent::None => {}
+            Intent::Planned if held => return Destination::Away(RelayMode::Replies),
+            Intent::Unplanned if held => {
+                self.stop_following(name);
+                return Destination::Away(RelayMode::HeldReplies);
+            }
+            Intent::Planned | Intent::Unplanned => return Destination::Nowhere,
+        }
+        if let Some(t) = group.transition.as_ref().filter(|t| t.phase == Phase::Redirect) {
+            // Not open yet. The copy of the new stream is followed from now on, so that its offset is known
+            // when the gate opens.
+            if held && group.replies_on() != RepliesOn::NoNode {
+                self.tracker(services, name, group, at);
+            }
+            return Destination::Away(if t.planned { RelayMode::Replies } else { RelayMode::HeldReplies });
+        }
+        self.upstream(services, name, group, held, at).map_or(Destination::Nowhere, Destination::To)
+    }
+
+    fn upstream(
+        &self,
+        services: &Arc<SiteServices>,
+        name: &GroupName,
+        group: &Group,
+        held: bool,
+        at: Moment,
+    ) -> Option<Upstream> {
+        let primary = group.primary.as_ref()?;
+        let target = group.spec.member(&primary.member)?;
+        let (until, hold) = if group.spec.gates_need_lease() {
+            let hold = if held { Some(self.tracker(services, name, group, at)?) } else { None };
+            (Some(self.until(services, name, group, at)?), hold)
+        } else {
+            (None, None)
+        };
+        let (epoch, target) = (primary.epoch, target.address.clone());
+        let is_readable = group.spec.is_redis() && !target.tls;
+        let scanner = is_readable.then_some(replies::scanner as NewScanner);
+        Some(Upstream { epoch, target, until, hold, passing: RelayMode::All, scanner })
+    }
+}

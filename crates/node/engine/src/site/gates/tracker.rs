@@ -1,0 +1,253 @@
+//! What the replies of each Redis group wait for, and until when its gates pass requests on.
+//!
+//! The problem: the lease and the copy of the stream come from other nodes, and the loss of a node must not stop a
+//! healthy group. The idea: the standbys stand in for both (ADR 0065). Their answers to this node's probes keep the
+//! gates open, and their answers to new questions release replies.
+
+use super::copy::Source;
+use super::standbys::Standbys;
+use super::{Gates, replies};
+use crate::site::SiteServices;
+use crate::site::covered::DurableOffset;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use primacy_core::{Durability, Epoch, Group, GroupName, MemberSpec, Moment, Proof, RepliesOn, confirmation};
+use primacy_redis::StreamOffset;
+use primacy_relay::{DurabilityTracker, EVERYTHING, StreamEnd};
+use primacy_runtime::{Task, now, spawn, watch};
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// Held replies time out after 15 s. This bounds the wait for the primary's answer about its stream, and the
+/// wait until the stream is durable up to there: several times what a change of witness takes.
+const HELD_MAX: Duration = Duration::from_secs(15);
+/// How often the probes are looked at while there is no lease, or while it is about to end.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// The trackers of a node's groups.
+#[derive(Default)]
+pub(super) struct Trackers {
+    followed: Mutex<BTreeMap<GroupName, ReplyWait>>,
+    /// Until when this node's probes confirm the primary of an epoch.
+    confirmed: Mutex<BTreeMap<GroupName, (Epoch, Moment)>>,
+}
+
+/// What the replies of a group wait for. When it changes, the new tracker takes over the held replies.
+struct ReplyWait {
+    epoch: Epoch,
+    on: RepliesOn,
+    durability: Durability,
+    members: Vec<MemberSpec>,
+    since: Moment,
+    tracker: Arc<ReplyTracker>,
+    /// The replication id of the history that the offsets belong to.
+    replid: String,
+    /// `None` once the primary is lost. From then on the next primary's history decides which replies are
+    /// durable.
+    following: Option<Task<()>>,
+}
+
+impl ReplyWait {
+    fn is_for(&self, group: &Group, epoch: Epoch) -> bool {
+        (self.epoch, self.on, self.durability) == (epoch, group.replies_on(), group.spec.durability())
+            && self.members == group.spec.members
+            && self.following.is_some()
+    }
+
+    /// Marks as durable what the next primary has, if it continues the same history.
+    fn hand_over(&self, group: &Group) {
+        let Some(primary) = group.primary.as_ref().filter(|p| p.epoch != self.epoch) else { return };
+        if primary.lineage.previous.as_ref() != Some(&self.replid) {
+            return;
+        }
+        self.tracker.covered.raise_by_standbys(if has_all(group) {
+            EVERYTHING
+        } else {
+            primary.lineage.start.offset_bytes
+        });
+    }
+}
+
+/// Whether the primary has all that its predecessor wrote. In a switchover the old primary is fenced, and the new one is
+/// promoted only after it has read the last byte.
+pub(super) fn has_all(group: &Group) -> bool {
+    group.promotion().is_some_and(|t| t.planned && matches!(t.proof, Some(Proof::Acknowledged { .. })))
+}
+
+impl Gates {
+    /// What replies wait for under the current epoch; `None` without a primary. The tracker learns of a renewed lease
+    /// by this call. With `durability = "async"` it follows no copy, so its covered offset stays 0.
+    pub(super) fn tracker(
+        &self,
+        services: &Arc<SiteServices>,
+        name: &GroupName,
+        group: &Group,
+        at: Moment,
+    ) -> Option<Arc<dyn DurabilityTracker>> {
+        let epoch = group.primary.as_ref()?.epoch;
+        let mut followed = self.trackers.followed.lock();
+        if !followed.get(name).is_some_and(|known| known.is_for(group, epoch)) {
+            followed.insert(name.clone(), follow(services, group, at)?);
+        }
+        let tracker = followed.get(name)?.tracker.clone();
+        if let Some(until) = services.leases.until(name, epoch, at) {
+            tracker.leased_until_us.fetch_max(until.0, Ordering::SeqCst);
+        }
+        Some(tracker)
+    }
+
+    /// Until when requests may go to the present primary: the later of the end of the lease, and of the time for
+    /// which this node's probes confirm it. A lease does not count once no node has kept a copy for too long.
+    pub(super) fn until(
+        &self,
+        services: &SiteServices,
+        name: &GroupName,
+        group: &Group,
+        at: Moment,
+    ) -> Option<Moment> {
+        let epoch = group.primary.as_ref()?.epoch;
+        let lacks_copy = self.trackers.followed.lock().get(name).is_some_and(|known| {
+            (known.epoch, known.on) == (epoch, RepliesOn::NoNode)
+                && at.since(known.since) >= RepliesOn::NO_NODE_MAX
+        });
+        let leased = services.leases.until(name, epoch, at).filter(|_| !lacks_copy);
+        let confirmed = self.trackers.confirmed.lock().get(name).copied();
+        let confirmed = confirmed.filter(|(of, until)| *of == epoch && *until > at).map(|(_, until)| until);
+        leased.max(confirmed)
+    }
+
+    /// Takes in what this node's probes say of a group with gates. Returns when to look again. The caller must not
+    /// hold the state.
+    pub(in crate::site) fn note_probes(
+        &self,
+        services: &SiteServices,
+        name: &GroupName,
+        at: Moment,
+    ) -> Option<Moment> {
+        if !self.has(name) {
+            return None;
+        }
+        let (epoch, until) =
+            services.cluster_view.with_own_answers(&services.consensus, name, |group, answers| {
+                let epoch = group.primary.as_ref().filter(|_| group.spec.is_redis())?.epoch;
+                Some((epoch, confirmation::until(group, answers)))
+            })??;
+        let until = until.filter(|_| services.may_rely_on_standbys()).unwrap_or_default();
+        self.trackers.confirmed.lock().insert(name.clone(), (epoch, until));
+        let lease_ends_soon = services.leases.until(name, epoch, at).map(|until| until.before(LOOK_EVERY));
+        Some(lease_ends_soon.filter(|soon| *soon > at).unwrap_or(at.after(LOOK_EVERY)))
+    }
+
+    /// Once another primary has taken over, decides which replies of the old one are durable.
+    pub(super) fn hand_over(&self, name: &GroupName, group: &Group) {
+        if let Some(followed) = self.trackers.followed.lock().get(name) {
+            followed.hand_over(group);
+        }
+    }
+
+    /// From now on only the next primary's history makes replies durable.
+    pub(super) fn stop_following(&self, name: &GroupName) {
+        if let Some(followed) = self.trackers.followed.lock().get_mut(name) {
+            followed.following = None;
+        }
+    }
+
+    /// For a group that is removed, or has no gate any more.
+    pub(super) fn forget_tracker(&self, name: &GroupName) {
+        self.trackers.followed.lock().remove(name);
+        self.trackers.confirmed.lock().remove(name);
+    }
+}
+
+/// Begins to follow the stream of the present primary.
+fn follow(services: &Arc<SiteServices>, group: &Group, at: Moment) -> Option<ReplyWait> {
+    let (name, primary, member) = (&group.spec.name, group.primary.as_ref()?, group.primary_member()?);
+    let (epoch, on, run_id) = (primary.epoch, group.replies_on(), &primary.lineage.run_id);
+    let tracker = Arc::new(ReplyTracker {
+        offset: StreamOffset::new(&services.links, name, &member.name, &member.address, run_id, HELD_MAX),
+        covered: Arc::new(DurableOffset::new()),
+        standbys: Arc::new(Standbys::new(services, group)?),
+        leased_until_us: AtomicU64::new(0),
+    });
+    let source = Source { services: Arc::downgrade(services), group: name.clone(), epoch, on };
+    let (covered, standbys, is_held) =
+        (tracker.covered.clone(), tracker.standbys.clone(), group.spec.holds_replies());
+    // The tail of a new lineage rescues nothing until a standby has joined that lineage.
+    let is_new = group.transition.as_ref().is_some_and(|t| t.epoch == epoch && t.from.is_some());
+    covered.count_copy(!is_new);
+    let following = spawn(async move {
+        let joining = async {
+            if is_new {
+                standbys.wait_for_first().await;
+                covered.count_copy(true);
+            }
+        };
+        if is_held {
+            tokio::select! {
+                ((), ()) = futures::future::join(joining, source.follow(covered.clone())) => {}
+                () = standbys.stand_in(&covered) => {}
+            }
+        }
+    });
+    Some(ReplyWait {
+        epoch,
+        on,
+        durability: group.spec.durability(),
+        members: group.spec.members.clone(),
+        since: at,
+        tracker,
+        replid: primary.lineage.start.replid.clone(),
+        following: Some(following),
+    })
+}
+
+/// Holds replies until another node, or every standby, has the stream that carries their writes.
+struct ReplyTracker {
+    offset: StreamOffset,
+    /// Shared with the task that follows the copy: it outlives that task for as long as a gate uses it.
+    covered: Arc<DurableOffset>,
+    standbys: Arc<Standbys>,
+    /// The end of this node's lease on the epoch.
+    leased_until_us: AtomicU64,
+}
+
+impl DurabilityTracker for ReplyTracker {
+    fn barrier(&self) -> BoxFuture<'static, io::Result<StreamEnd>> {
+        let offset = self.offset.clone();
+        Box::pin(async move {
+            match offset.ask().await {
+                Ok(offset) => Ok(StreamEnd::At(offset)),
+                Err(error) if error.kind() == io::ErrorKind::ResourceBusy => Ok(StreamEnd::Busy),
+                Err(error) => Err(error),
+            }
+        })
+    }
+
+    fn covered(&self) -> watch::Receiver<u64> {
+        self.covered.subscribe()
+    }
+
+    fn is_leased(&self) -> bool {
+        now() < Moment(self.leased_until_us.load(Ordering::SeqCst))
+    }
+
+    fn confirm(&self, offset: u64) -> BoxFuture<'static, io::Result<()>> {
+        let standbys = self.standbys.clone();
+        Box::pin(async move { standbys.confirm(offset).await.map(drop) })
+    }
+
+    fn needs_none(&self, said: &[u8]) -> bool {
+        replies::says_nothing_of_data(said)
+    }
+
+    fn want(&self, offset: u64) {
+        self.covered.want(offset);
+    }
+
+    fn patience(&self) -> Duration {
+        HELD_MAX
+    }
+}
