@@ -36,6 +36,7 @@ impl Browser {
 
     /// Opens `url`. `login` is empty, or has the paths of a client certificate and of its key.
     pub fn open(&self, url: &str, login: &[&str]) -> Result<Tab<'_>> {
+        crate::loopback::check_text(url)?;
         let id = self.ask(0, "open", &[&[url], login].concat())?;
         Ok(Tab { browser: self, id: id.as_u64().context("the tab has no number")? })
     }

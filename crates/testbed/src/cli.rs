@@ -43,6 +43,7 @@ impl Cli {
     /// # Errors
     /// When the command cannot be started or does not end within 120 s.
     pub async fn run<A: Into<OsString>>(&self, args: impl IntoIterator<Item = A>) -> Result<CliOutput> {
+        self.endpoints.iter().map(String::as_str).try_for_each(crate::loopback::check_address)?;
         let args: Vec<OsString> = args.into_iter().map(Into::into).collect();
         let words: Vec<_> = args.iter().map(|arg| arg.to_string_lossy()).collect();
         let command = format!("{} {}", file_name(&self.binary), words.join(" "));

@@ -23,6 +23,7 @@ pub struct Response {
 /// # Errors
 /// When there is no answer within `deadline`, or it is not HTTP.
 pub async fn get(address: &str, path: &str, deadline: Duration) -> Result<Response> {
+    crate::loopback::check_address(address)?;
     timeout(deadline, async { get_over(TcpStream::connect(address).await?, address, path).await })
         .await
         .with_context(|| format!("http://{address}{path} did not answer within {deadline:?}"))?

@@ -22,6 +22,7 @@ pub mod http;
 pub mod kafka;
 pub mod ledger;
 pub mod load;
+mod loopback;
 mod missing;
 pub mod newest_servers;
 pub mod ports;

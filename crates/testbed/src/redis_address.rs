@@ -63,6 +63,9 @@ impl RedisAddress {
                 self.address.clone(),
             ))
         })?;
+        crate::loopback::check_address(&self.address).map_err(|error| {
+            redis::RedisError::from((redis::ErrorKind::InvalidClientConfig, "refused", error.to_string()))
+        })?;
         let mut settings = RedisConnectionInfo::default().set_skip_set_lib_name();
         if let Some(credentials) = &self.credentials {
             settings = settings.set_username(&credentials.username).set_password(&credentials.password);

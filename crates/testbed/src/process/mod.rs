@@ -63,11 +63,15 @@ impl Process {
     }
 
     /// Starts the program in the network of a host of a WAN, or in that of the calling thread when that is
-    /// `None`.
+    /// `None`. Outside a WAN it refuses a program that is given an address outside loopback.
     pub fn start_at(host: Option<&Host>, spec: &ProcessSpec) -> Result<Self> {
         let started = || format!("cannot start {} ({})", spec.name, spec.program.display());
         // Otherwise only `setpriv` would complain, in the log.
         ensure!(spec.program.exists(), "{}: there is no such file", started());
+        let host = host.cloned().or_else(Host::current);
+        if host.is_none() {
+            crate::loopback::check_process(spec).with_context(started)?;
+        }
         let log = OpenOptions::new()
             .create(true)
             .append(true)
@@ -82,7 +86,7 @@ impl Process {
             .stdout(log.try_clone().with_context(started)?)
             .stderr(log)
             .process_group(0);
-        let child = match host.cloned().or_else(Host::current) {
+        let child = match host {
             Some(host) => host.spawn(command),
             None => spawner::spawn(command),
         };
