@@ -1,6 +1,5 @@
 //! The files, processes and command lines of a deployment, with real Redis servers and a script in place of
 //! the `primacy` binary. The end-to-end tests use the real binary.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -20,6 +19,7 @@ const DEADLINE: Duration = Duration::from_secs(20);
 /// Only runs when the script starts it as a process of its own. Answers `/readyz` at the address in
 /// node.toml.
 #[test]
+#[ignore = "another test starts it as a process"]
 fn stand_in_for_a_node() {
     if std::env::var_os("STAND_IN").is_none() {
         return;
@@ -49,7 +49,7 @@ fn stand_in(dir: &Workdir) -> PathBuf {
         dir,
         &format!(
             r#"case "$*" in
-"serve -c node.toml") STAND_IN=1 exec {serve} --exact stand_in_for_a_node ;;
+"serve -c node.toml") STAND_IN=1 exec {serve} --ignored --exact deployment::stand_in_for_a_node ;;
 *" cluster status -o json") echo '{{"leader":{{"id":2,"site":"north"}},"term":1}}' ;;
 *" primary features -o json") echo '{{"group":"features","member":"east-a","epoch":3,"state":"serving"}}' ;;
 *" redis-conf --group features --member east-a -f "*) ;;

@@ -1,5 +1,5 @@
 //! Processes are started, frozen and killed, and none is left behind.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::time::Duration;
 
@@ -101,6 +101,7 @@ fn a_program_that_does_not_exist_is_refused_at_once() {
 /// Only runs as a process of its own, which the test below starts. Starts a child, prints its id and waits to
 /// be killed.
 #[test]
+#[ignore = "another test starts it as a process"]
 fn a_parent_that_will_be_killed() {
     if std::env::var_os("PARENT_TO_KILL").is_none() {
         return;
@@ -117,7 +118,9 @@ async fn the_children_of_a_killed_process_are_killed() {
     let parent = Process::start(&ProcessSpec {
         name: "parent".into(),
         program: std::env::current_exe().unwrap(),
-        args: ["--exact", "a_parent_that_will_be_killed", "--nocapture"].map(Into::into).to_vec(),
+        args: ["--ignored", "--exact", "process::a_parent_that_will_be_killed", "--nocapture"]
+            .map(Into::into)
+            .to_vec(),
         env: vec![
             ("PARENT_TO_KILL".into(), "1".into()),
             ("TMPDIR".into(), dir.path().to_str().unwrap().to_owned()),

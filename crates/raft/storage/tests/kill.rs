@@ -3,11 +3,9 @@
 //!
 //! The writer is this test binary, started with an environment variable. It prints what it is about to
 //! remove, and what is durable. Changes that it could not report before its death may or may not be there.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
-mod common;
-
-use common::{all, append, command, marked, reopen, snapshot_meta};
+use crate::common::{all, append, command, marked, reopen, snapshot_meta};
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 use primacy_storage::{Entry, Payload, Proposal, Store, Vote, log_id};
@@ -135,7 +133,7 @@ async fn write_until_killed(dir: &Path, seed: u64) {
 /// Starts a writer, kills it after `life`, and returns its output.
 fn run_and_kill(dir: &Path, seed: u64, life: Duration) -> String {
     let mut writer = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "the_writer", "--nocapture", "--quiet"])
+        .args(["--ignored", "--exact", "kill::the_writer", "--nocapture", "--quiet"])
         .env(DIR, dir)
         .env(SEED, seed.to_string())
         .stdout(Stdio::piped())
@@ -158,6 +156,7 @@ fn run_and_kill(dir: &Path, seed: u64, life: Duration) -> String {
 }
 
 #[tokio::test]
+#[ignore = "another test starts it as a process"]
 async fn the_writer() {
     if let (Ok(dir), Ok(seed)) = (std::env::var(DIR), std::env::var(SEED)) {
         write_until_killed(Path::new(&dir), seed.parse().unwrap()).await;

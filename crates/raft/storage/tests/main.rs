@@ -6,6 +6,7 @@ mod common;
 mod damage;
 mod format_1;
 mod full_disk;
+mod kill;
 mod model;
 mod openraft_suites;
 mod series;
