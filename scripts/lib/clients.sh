@@ -36,14 +36,14 @@ install_clients_go() {
 }
 
 # lint_clients: checks the sources in the checkout against the installed libraries, without a network. False on
-# any finding, and when a language is not installed. Skips Go on a machine without it, because Debian's is
+# any finding, and when a language is not installed. Only Go may be reported as missing, because Debian's is
 # too old.
 lint_clients() {
     local language scratch status=0
     scratch=$(mktemp -d) || return 1
     for language in python node browser java go; do
         if [[ $language == go ]] && ! command -v go >/dev/null; then
-            warn "there is no Go: its clients are not linted"
+            report_missing "the lints of the Go clients" Go "install Go 1.26 and run scripts/setup" || status=1
         elif [[ ! -f $CLIENTS_HOME/$language/complete ]]; then
             warn "the $language clients are not installed and cannot be linted: run scripts/setup --for test"
             status=1
@@ -54,6 +54,14 @@ lint_clients() {
     done
     rm -rf "$scratch"
     return "$status"
+}
+
+# report_missing CHECK TOOL REMEDY: lists a skipped check in the file PRIMACY_TEST_SKIPPED, as the testbed does for
+# a test. False under CI, and without that variable.
+report_missing() {
+    local line="$1: $2 is missing, $3"
+    warn "$line"
+    [[ -z ${CI:-} && -n ${PRIMACY_TEST_SKIPPED:-} ]] && printf '%s\n' "$line" >>"$PRIMACY_TEST_SKIPPED"
 }
 
 # install_clients LANGUAGE TOOLCHAIN SOURCE...: copies the sources and calls build_clients_LANGUAGE in the copy.

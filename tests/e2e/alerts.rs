@@ -183,7 +183,7 @@ async fn the_outage_of_a_paused_group_arrives_and_outlasts_alertmanager_and_the_
 async fn a_failover_counts_as_a_loss_only_if_clients_wrote() {
     const LOSSES: &str = "primacy_losses_total";
     let mut d = harness::deployment().await;
-    harness::at_rest(&d).await;
+    harness::place_leader(&d).await;
     // The promotion has written its mark. Each ping adds 14 bytes, so these are five seconds without a write.
     let offset = async || {
         let status: Value = serde_json::from_str(&harness::ok(&d, "status features -o json").await)?;
@@ -203,7 +203,7 @@ async fn a_failover_counts_as_a_loss_only_if_clients_wrote() {
 
     let primary = harness::wait_other(&d, "east-a").await;
     d.group.member_mut("east-a").unwrap().restart().await.unwrap();
-    harness::at_rest(&d).await;
+    harness::place_leader(&d).await;
     let load = harness::load(&d);
     harness::in_full_swing(&load).await;
     harness::loss_is_known(&d).await;

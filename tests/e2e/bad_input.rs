@@ -1,6 +1,6 @@
 //! What `check` and `apply` refuse. The message has key, reason and remedy, and nothing changes.
 
-use crate::harness::{GROUP, PATIENCE, at_rest, deployment, ok, options, run};
+use crate::harness::{GROUP, PATIENCE, deployment, ok, options, place_leader, run};
 use primacy_testbed::{Deployment, RedisOptions, RedisServer, ports, wait_for};
 use serde_json::Value;
 use std::io::Write as _;
@@ -14,7 +14,7 @@ struct Bad<'a> {
 
 impl<'a> Bad<'a> {
     async fn new(d: &'a Deployment) -> Bad<'a> {
-        at_rest(d).await;
+        place_leader(d).await;
         let mut bad = Bad { d, dir: tempfile::tempdir().unwrap(), before: String::new() };
         bad.before = bad.groups().await;
         bad

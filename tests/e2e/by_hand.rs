@@ -2,7 +2,7 @@
 
 use crate::harness::{
     GROUP, PATIENCE, at_rest, deployment, in_full_swing, last_transition, load, lost_bytes, ok, options,
-    reckon, refused, wait_state, writes_go_on,
+    place_leader, reckon, refused, wait_state, writes_go_on,
 };
 use primacy_testbed::{Deployment, RedisAddress, RedisSentinel, SentinelOptions, Workdir, wait_for};
 
@@ -10,7 +10,7 @@ async fn deployment_with(setting: &str) -> Deployment {
     let mut options = options();
     options.group_settings = vec![setting.to_owned()];
     let d = Deployment::start_serving(options).await.unwrap();
-    at_rest(&d).await;
+    place_leader(&d).await;
     d
 }
 

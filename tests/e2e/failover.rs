@@ -1,8 +1,9 @@
 //! Failovers: the primary is killed or frozen, also several times in a row.
 
 use crate::harness::{
-    GROUP, PATIENCE, at_rest, deployment, in_full_swing, last_transition, let_lead, load, lost_bytes, ok,
-    reckon, refused, transitions, wait_leader, wait_other, wait_state, writes_go_on,
+    GROUP, PATIENCE, at_rest, deployment, in_full_swing, last_transition, let_lead, load, lost_bytes,
+    manual_placement, ok, options, reckon, refused, transitions, wait_leader, wait_other, wait_state,
+    writes_go_on,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -85,7 +86,7 @@ async fn a_frozen_primary_without_standbys_blocks_the_group() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_failovers_with_the_first_primary_back_in_between() {
+async fn long_two_failovers_with_the_first_primary_back_in_between() {
     let mut d = deployment().await;
     let load = load(&d);
     in_full_swing(&load).await;
@@ -138,7 +139,7 @@ async fn a_paused_group_has_no_automatic_failover() {
 /// The primary and the leader are at one site, and that site is lost.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_and_the_primary_die_together() {
-    let mut d = deployment().await;
+    let mut d = primacy_testbed::Deployment::start_serving(manual_placement(options())).await.unwrap();
     at_rest(&d).await;
     let_lead(&d, 1).await;
     let load = load(&d);

@@ -24,6 +24,12 @@ pub fn options() -> DeploymentOptions {
     options
 }
 
+/// Only for a test whose subject is a leader at a particular place.
+pub fn manual_placement(mut options: DeploymentOptions) -> DeploymentOptions {
+    options.cluster.leader_moves = false;
+    options
+}
+
 pub async fn deployment() -> Deployment {
     Deployment::start_serving(options()).await.unwrap()
 }
@@ -238,15 +244,15 @@ async fn passes_checks(d: &Deployment, dry_run: &[&str]) {
     .unwrap();
 }
 
-/// Makes a node the leader.
+/// Makes a node the leader. Unless that is its best place, it moves on when it has led for ten seconds.
 pub async fn let_lead(d: &Deployment, id: u64) {
-    wait_for(&format!("n{id} to lead"), PATIENCE, async || {
-        if d.cluster.leader().await? != id {
-            let output = d.cli(["cluster", "transfer", "--to", &id.to_string()]).await?.success()?;
-            ensure!(output.stdout.contains(&format!("leader n{id}")), "{}", output.stdout);
-        }
-        Ok(())
-    })
-    .await
-    .unwrap();
+    d.cluster.let_lead(id, PATIENCE).await.unwrap();
+}
+
+/// Moves the leader at once to where it would move by itself: beside the most preferred standby. It stays there
+/// until the primary changes. Returns when the group is at rest.
+pub async fn place_leader(d: &Deployment) {
+    let primary = d.wait_settled(PATIENCE).await.unwrap().site.unwrap();
+    let_lead(d, d.cluster.nodes().iter().find(|node| node.site() != primary).unwrap().id()).await;
+    at_rest(d).await;
 }

@@ -150,7 +150,7 @@ fn notes(group: &Value) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn status_shows_clusters_and_bad_groups_are_refused() {
+async fn heavy_status_shows_clusters_and_bad_groups_are_refused() {
     let mut w = World::start().await;
     let port = w.east.bootstrap()[0].rsplit(':').next().unwrap().to_owned();
     let same = w.groups_toml(&format!("localhost:{port}"));
@@ -339,7 +339,7 @@ fn live(group: &Value) -> Result<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_site_runs_the_mirror_while_the_standbys_site_has_no_node() {
+async fn long_another_site_runs_the_mirror_while_the_standbys_site_has_no_node() {
     let mut w = World::start_as(["east", "west", "north"], |_| (), |_| String::new()).await;
     create_topic(&w.east).await;
     let writer = Writer::start(&w.east);

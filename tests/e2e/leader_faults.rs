@@ -1,8 +1,8 @@
 //! The leader dies at each point of a transition. The next leader finishes the transition or rolls it back.
 
 use crate::harness::{
-    GROUP, PATIENCE, at_rest, deployment, last_transition, let_lead, load, lost_bytes, ok, reckon, run,
-    transitions, wait_leader, wait_other, writes_go_on,
+    GROUP, PATIENCE, at_rest, last_transition, let_lead, load, lost_bytes, manual_placement, ok, options,
+    reckon, run, transitions, wait_leader, wait_other, writes_go_on,
 };
 use primacy_testbed::Deployment;
 
@@ -26,6 +26,11 @@ const FAILOVER: [&str; 6] = [
     "crash_after_action:open",
     "crash_after:confirm_open",
 ];
+
+/// The node with the fault point must lead, beside the old primary as well as elsewhere.
+async fn deployment() -> Deployment {
+    Deployment::start_serving(manual_placement(options())).await.unwrap()
+}
 
 /// Restarts the leader with a fault point, and makes it the leader again.
 async fn arm(d: &mut Deployment, fault: &str) -> u64 {
@@ -68,7 +73,7 @@ async fn a_switchover_survives_the_death_of_its_leader_at_every_point() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failover_survives_the_death_of_its_leader_at_every_point() {
+async fn long_a_failover_survives_the_death_of_its_leader_at_every_point() {
     let mut d = deployment().await;
     let load = load(&d);
     for fault in FAILOVER {

@@ -2,7 +2,7 @@
 
 use crate::harness::{
     GROUP, PATIENCE, at_rest, can_go_to, client, deployment, last_transition, let_lead, load, loss_is_known,
-    lost_bytes, ok, options, reckon, refused, run, wait_leader, wait_other, writes_go_on,
+    lost_bytes, ok, options, place_leader, reckon, refused, run, wait_leader, wait_other, writes_go_on,
 };
 use anyhow::ensure;
 use primacy_client::{Client, v1};
@@ -53,9 +53,7 @@ impl Reader {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_moves_away_from_the_site_of_the_primary() {
-    let mut options = options();
-    options.cluster.leader_moves = true;
-    let d = Deployment::start_serving(options).await.unwrap();
+    let d = deployment().await;
     let load = load(&d);
     for _ in 0..2 {
         at_rest(&d).await;
@@ -101,7 +99,7 @@ async fn another_node_runs_the_witness_when_the_primarys_site_has_no_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rolling_restart_interrupts_no_client() {
+async fn alone_a_rolling_restart_interrupts_no_client() {
     let mut d = deployment().await;
     let load = load(&d);
     let reader = read_on(client(&d));
@@ -188,7 +186,7 @@ async fn a_minority_serves_only_local_reads_with_their_age() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_nodes_can_be_replaced_one_by_one() {
+async fn long_all_nodes_can_be_replaced_one_by_one() {
     let mut d = deployment().await;
     let load = load(&d);
     let replaced = [(1_u64, 4_u64, "east"), (2, 5, "north"), (3, 6, "west")];
@@ -226,6 +224,7 @@ async fn all_nodes_can_be_replaced_one_by_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_lost_its_disk_is_replaced_at_the_same_address() {
     let mut d = deployment().await;
+    place_leader(&d).await;
     let leader = wait_leader(&d, None).await;
     let load = load(&d);
     writes_go_on(&load, 100).await;

@@ -84,7 +84,7 @@ async fn after_a_power_cut_the_primary_has_all_writes() {
 
 /// The standby that was away is then the only member with a mark.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_power_cut_right_after_function_flush_brings_no_old_data_back() {
+async fn long_a_power_cut_right_after_function_flush_brings_no_old_data_back() {
     let mut d = logging("everysec").await;
     // The leader does not mark the data of a paused group.
     ok(&d, &format!("pause {GROUP} --reason test")).await;

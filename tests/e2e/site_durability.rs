@@ -7,7 +7,8 @@ use crate::harness::{self, GROUP, PATIENCE, transitions};
 use anyhow::ensure;
 use primacy_testbed::load::StaticLocate;
 use primacy_testbed::{
-    Deployment, Host, Ledger, Load, LoadOptions, PrimaryAnswer, RedisAddress, Target, wait_for,
+    Deployment, DeploymentOptions, Host, Ledger, Load, LoadOptions, PrimaryAnswer, RedisAddress, Target,
+    wait_for,
 };
 use primacy_wan::{Verdict, Wan, WanOptions};
 use serde_json::Value;
@@ -19,7 +20,10 @@ const WRITERS: u16 = 32;
 const BEHIND: Duration = Duration::from_millis(300);
 
 async fn start(wan: &Wan, settings: &[&str]) -> Deployment {
-    let mut options = harness::options();
+    start_with(harness::options(), wan, settings).await
+}
+
+async fn start_with(mut options: DeploymentOptions, wan: &Wan, settings: &[&str]) -> Deployment {
     options.cluster.gates = vec![GROUP.to_owned()];
     "wan".clone_into(&mut options.cluster.profile);
     options.cluster.hosts = wan.hosts().to_vec();
@@ -169,7 +173,8 @@ async fn nothing_lost(d: &Deployment, load: Load) {
 #[test]
 fn without_a_node_for_the_remote_copy_the_gate_closes() {
     at_three_sites(async |wan, clients| {
-        let mut d = start(&wan, &["rto = \"2s\""]).await;
+        // The leader stays beside the primary, so it is never the node with the remote copy.
+        let mut d = start_with(harness::manual_placement(harness::options()), &wan, &["rto = \"2s\""]).await;
         harness::let_lead(&d, 1).await;
         wait_for_fence(&d, "a node for the remote copy", |fence| fence["holder_node"].is_u64()).await;
         let load = write(&d, &clients, 8);

@@ -12,6 +12,15 @@ pub fn is_installed(name: &str) -> bool {
     launcher(name).is_ok()
 }
 
+/// The same for a test, which reports a missing program with [`crate::report_missing`].
+pub fn is_installed_or_report(name: &str) -> bool {
+    let is_installed = is_installed(name);
+    if !is_installed {
+        crate::report_missing(name, "run scripts/setup, with Go 1.26 for the clients in Go");
+    }
+    is_installed
+}
+
 /// The command that runs a program in `dir`, with its log there.
 pub fn spec(name: &str, args: &[&str], dir: &Path) -> Result<ProcessSpec> {
     Ok(ProcessSpec {

@@ -75,10 +75,9 @@ pub(crate) struct Setting {
 }
 
 impl Setting {
-    /// Sets the options of the nodes. Unlike the testbed, it leaves `leader_placement` at its default.
+    /// Sets the options of the nodes.
     pub(crate) fn configure(self, nodes: &mut ClusterOptions) {
         self.profile.clone_into(&mut nodes.profile);
-        nodes.leader_moves = true;
         nodes.tls = self.tls;
     }
 }

@@ -14,7 +14,7 @@ const SEEDS: u64 = 150;
 const NOT_FOUND_YET: [Defect; 1] = [Defect::PromiseBroken];
 
 #[test]
-fn every_defect_violates_an_invariant() {
+fn long_every_defect_violates_an_invariant() {
     let mut missed = Vec::new();
     for defect in Defect::ALL.into_iter().filter(|defect| !NOT_FOUND_YET.contains(defect)) {
         let simulator = ClusterSimulator { defect: Some(defect), whole: false };

@@ -5,17 +5,16 @@
 use primacy_cluster_sim::ClusterSimulator;
 use primacy_sim::driver::{Options, Simulator};
 use primacy_sim::many::{Span, many};
-use std::time::Duration;
 
 const WHOLE: ClusterSimulator = ClusterSimulator { defect: None, whole: true };
 
-/// The number of seeds depends on the speed of the machine, but the result of each seed does not.
 #[test]
 fn seeds_violate_no_invariant() {
-    let span = Span { from: 0, seeds: 60, jobs: 2, violations_max: 3, within: Some(Duration::from_secs(20)) };
+    let span = Span { from: 0, seeds: 24, jobs: 2, violations_max: 3, within: None };
     let summary = many(&span, &WHOLE, &Options::default());
     println!("{summary}");
     assert!(summary.violations.is_empty(), "cargo xtask node-sim --seed N --trace: {:?}", summary.violations);
+    assert_eq!(summary.runs, span.seeds);
     assert!(summary.counts.get("writes_acknowledged").is_some_and(|count| *count > 0), "{summary}");
 }
 
@@ -33,7 +32,7 @@ fn seeds_that_once_failed_pass() {
 }
 
 #[test]
-fn a_seed_always_gives_the_same_run() {
+fn long_a_seed_always_gives_the_same_run() {
     let told = Options { told: true, ..Options::default() };
     let (one, other) = (WHOLE.run(1, &told), WHOLE.run(1, &told));
     assert_eq!(one.transcript, other.transcript);

@@ -13,7 +13,7 @@ const SEEDS: u64 = 25;
 const NOT_FOUND_YET: [Defect; 3] = [Defect::LongLease, Defect::SilenceCounts, Defect::StaleOffset];
 
 #[test]
-fn every_defect_violates_an_invariant() {
+fn long_every_defect_violates_an_invariant() {
     let mut missed = Vec::new();
     for defect in Defect::OF_WHOLE_NODES.into_iter().filter(|defect| !NOT_FOUND_YET.contains(defect)) {
         let simulator = ClusterSimulator { defect: Some(defect), whole: true };

@@ -24,6 +24,9 @@ fn node_toml_with(site: &Site, passwords: &[&str]) -> std::path::PathBuf {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refusal_changes_nothing_and_a_failure_is_undone() {
+    if valkey_server().is_none() {
+        primacy_testbed::report_missing("Valkey", "run scripts/setup");
+    }
     let mut site = Site::start(2, login("ops", "s3cret"), |options| {
         let acl = options.dir.join("users.acl");
         std::fs::write(&acl, USERS).unwrap();

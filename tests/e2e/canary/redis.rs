@@ -41,6 +41,7 @@ async fn the_canary_judges_drills_records_faults_and_losses_and_ends_with_its_no
     options.cluster.node_toml = login(dir.path(), &certificates);
     options.cluster.node_env = vec![(3, vec![("PRIMACY_CANARY".to_owned(), program.display().to_string())])];
     let d = Deployment::start_serving(options).await.unwrap();
+    harness::place_leader(&d).await;
     let (cli, file) = (d.cluster.cli(), d.groups_toml().unwrap());
     let groups = std::fs::read_to_string(&file).unwrap();
     let apply = async |mode: &str| {

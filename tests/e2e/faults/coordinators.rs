@@ -9,7 +9,7 @@ const DOWN: Duration = Duration::from_secs(10);
 const GAP_MAX: Duration = Duration::from_secs(1);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_write_is_refused_while_nodes_are_down_and_come_back() {
+async fn long_alone_no_write_is_refused_while_nodes_are_down_and_come_back() {
     let mut scene = Scene::start(options()).await;
     let (before, start) = (scene.direct.progress(), Instant::now());
     for (node, until) in [(1, Duration::ZERO), (2, DOWN), (3, DOWN + DOWN / 2)] {

@@ -4,7 +4,7 @@ use super::{
     ByGate, OUTAGE_MAX, Outage, SITES, Scene, far_apart, fence_is_whole, node_at, node_beside, over_a_wan,
     site,
 };
-use crate::harness::{let_lead, transitions};
+use crate::harness::{let_lead, manual_placement, transitions};
 use primacy_wan::Wan;
 use serde_json::Value;
 use std::time::{Duration, Instant};
@@ -34,7 +34,7 @@ pub(super) async fn isolate_primary(scene: &mut Scene, wan: &Wan, what: &str) {
 #[test]
 fn a_failover_replaces_a_primary_that_is_cut_off_with_or_without_the_leader() {
     over_a_wan(&[], async |wan| {
-        let mut scene = Scene::start(far_apart(&wan)).await;
+        let mut scene = Scene::start(manual_placement(far_apart(&wan))).await;
         let_lead(&scene.d, 2).await;
         isolate_primary(&mut scene, &wan, "primary's site cut off").await;
 
@@ -47,7 +47,7 @@ fn a_failover_replaces_a_primary_that_is_cut_off_with_or_without_the_leader() {
 }
 
 #[test]
-fn a_failover_replaces_a_primary_that_is_cut_off_in_one_direction() {
+fn long_a_failover_replaces_a_primary_that_is_cut_off_in_one_direction() {
     over_a_wan(&[], async |wan| {
         let mut scene = Scene::start(far_apart(&wan)).await;
         for (outwards, what) in
@@ -111,7 +111,7 @@ async fn cut_one_link(scene: &mut Scene, wan: &Wan, leads: Leads, time: Duration
 #[test]
 fn a_cut_of_one_link_causes_no_failover() {
     over_a_wan(&[], async |wan| {
-        let mut scene = Scene::start(far_apart(&wan)).await;
+        let mut scene = Scene::start(manual_placement(far_apart(&wan))).await;
         for leads in [Leads::Beside, Leads::Between] {
             // Longer than `down_after` and any lease.
             let outage = cut_one_link(&mut scene, &wan, leads, Duration::from_secs(6)).await;
@@ -127,9 +127,9 @@ fn a_cut_of_one_link_causes_no_failover() {
 /// The leader cannot reach the primary, and the third site reaches both: writes continue, perhaps after a
 /// short outage.
 #[test]
-fn writes_continue_when_only_the_leader_cannot_reach_the_primary() {
+fn long_writes_continue_when_only_the_leader_cannot_reach_the_primary() {
     over_a_wan(&[], async |wan| {
-        let mut scene = Scene::start(far_apart(&wan)).await;
+        let mut scene = Scene::start(manual_placement(far_apart(&wan))).await;
         let outage = cut_one_link(&mut scene, &wan, Leads::Beyond, Duration::from_secs(12)).await;
         eprintln!("FIGURE one link cut, leader beyond it: {outage:?}");
         assert!(outage.direct < OUTAGE_MAX && outage.gated < OUTAGE_MAX, "{outage:?}");
@@ -139,7 +139,7 @@ fn writes_continue_when_only_the_leader_cannot_reach_the_primary() {
 }
 
 #[test]
-fn a_failover_succeeds_with_one_standby_lost_before() {
+fn long_a_failover_succeeds_with_one_standby_lost_before() {
     over_a_wan(&[], async |wan| {
         let mut scene = Scene::start(far_apart(&wan)).await;
         let_lead(&scene.d, 2).await;

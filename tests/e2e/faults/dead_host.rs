@@ -4,7 +4,9 @@
 use super::{fence_is_whole, node_beside, options};
 use crate::harness::{self, GROUP, PATIENCE, at_rest, ok, transitions, wait_other, wait_state};
 use anyhow::{Result, ensure};
-use primacy_testbed::{Deployment, Load, LoadOptions, RedisAddress, load::StaticLocate, wait_for};
+use primacy_testbed::{
+    Deployment, DeploymentOptions, Load, LoadOptions, RedisAddress, load::StaticLocate, wait_for,
+};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
@@ -12,7 +14,10 @@ use tokio::task::JoinSet;
 const WRITES_PER_SECOND: u32 = 100;
 
 async fn start(members: usize, settings: &[&str]) -> Deployment {
-    let mut options = options();
+    start_with(options(), members, settings).await
+}
+
+async fn start_with(mut options: DeploymentOptions, members: usize, settings: &[&str]) -> Deployment {
     options.member_sites = options.cluster.sites[..members].to_vec();
     options.group_settings = settings.iter().map(|&line| line.to_owned()).collect();
     let d = Deployment::start_serving(options).await.unwrap();
@@ -71,7 +76,7 @@ fn thaw_host(d: &Deployment, member: &str) {
 }
 
 async fn is_replaced_at_each_rate(members: usize) {
-    let d = start(members, &[]).await;
+    let d = start_with(harness::manual_placement(options()), members, &[]).await;
     let load = harness::load(&d);
     let mut reported_bytes = 0;
     for (round, rate) in [100_000, 3_000_000, 30_000_000].into_iter().enumerate() {
@@ -103,12 +108,12 @@ async fn is_replaced_at_each_rate(members: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_host_is_replaced_at_any_rate_with_two_standbys() {
+async fn long_heavy_a_dead_host_is_replaced_at_any_rate_with_two_standbys() {
     is_replaced_at_each_rate(3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_host_is_replaced_at_any_rate_with_one_standby() {
+async fn long_heavy_a_dead_host_is_replaced_at_any_rate_with_one_standby() {
     is_replaced_at_each_rate(2).await;
 }
 
@@ -156,7 +161,7 @@ async fn lose_primary_with_standby_behind(d: &mut Deployment) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_primary_that_returns_after_its_node_goes_on_with_its_disk() {
+async fn long_a_primary_that_returns_after_its_node_goes_on_with_its_disk() {
     let mut options = options();
     options.member_sites = options.cluster.sites[..2].to_vec();
     options.member_lines.push("appendonly yes".to_owned());
@@ -187,6 +192,7 @@ async fn a_standby_that_is_far_behind_waits_for_an_operator() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_size_that_would_block_is_named_beforehand_and_the_remedy_works() {
     let d = start(3, &["max_loss = \"1 MiB\""]).await;
+    harness::place_leader(&d).await;
     assert!(d.apply().await.unwrap().stdout.contains("a lost host"));
     let _writer = bulk(&d, "east-a", 300_000).await;
     let outlook = outlook_is(&d, "a warning", |o| o["would_block"].to_string().contains("up to")).await;
@@ -213,9 +219,10 @@ async fn a_size_that_would_block_is_named_beforehand_and_the_remedy_works() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_burst_before_a_freeze_is_not_reported_as_a_rate() {
+async fn long_a_burst_before_a_freeze_is_not_reported_as_a_rate() {
     const BURST_BYTES: usize = 2_000_000;
     let d = start(3, &[]).await;
+    harness::place_leader(&d).await;
     outlook_is(&d, "the fence and the rate", |outlook| outlook["would_block"].is_null()).await;
     // Both pauses are part of the fault: a quiet group, a burst, and quiet again.
     tokio::time::sleep(Duration::from_secs(3)).await;

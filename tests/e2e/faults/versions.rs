@@ -39,14 +39,14 @@ async fn goes_through_the_cycle(mut options: DeploymentOptions) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_basic_cycle_works_on_the_installed_redis() {
+async fn long_the_basic_cycle_works_on_the_installed_redis() {
     goes_through_the_cycle(options()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_basic_cycle_works_on_the_newest_valkey_with_two_channels_for_a_copy() {
+async fn long_the_basic_cycle_works_on_the_newest_valkey_with_two_channels_for_a_copy() {
     let Some(program) = valkey_server() else {
-        eprintln!("left out: Valkey {VALKEY_VERSION} could not be installed");
+        primacy_testbed::report_missing(&format!("Valkey {VALKEY_VERSION}"), "run scripts/setup");
         return;
     };
     let mut options = options();

@@ -2,13 +2,13 @@
 
 use super::{far_apart, over_a_wan};
 use crate::harness::{
-    BINARY, GROUP, PATIENCE, deployment, last_transition, let_lead, load, lost_bytes, options, reckon,
-    transitions, wait_other,
+    BINARY, GROUP, PATIENCE, deployment, last_transition, let_lead, load, lost_bytes, manual_placement,
+    options, place_leader, reckon, transitions, wait_other,
 };
 use crate::idle::rate;
 use crate::security::metric;
 use anyhow::ensure;
-use primacy_testbed::{Cluster, ClusterOptions, Deployment, EndpointGroups, wait_for};
+use primacy_testbed::{Cluster, ClusterOptions, Deployment, DeploymentOptions, EndpointGroups, wait_for};
 use primacy_wan::Verdict;
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;
@@ -67,6 +67,7 @@ async fn one_node_probes_a_member_and_its_restart_causes_no_failover() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_standby_is_probed_seldom_until_its_acknowledgements_end() {
     let d = deployment().await;
+    place_leader(&d).await;
     wait_pings_below(&d, "west-a", 1.9).await;
     // By itself a failover takes the highest offset, and a ping may fall between the probes of two standbys.
     for command in [vec!["switchover"], vec!["failover", "--to", "north-a"]] {
@@ -88,16 +89,16 @@ async fn an_idle_standby_is_probed_seldom_until_its_acknowledgements_end() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_site_that_is_lost_with_the_leader_is_replaced_with_a_known_loss() {
-    east_is_lost(1).await;
+    east_is_lost(manual_placement(options()), 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_site_that_is_lost_without_the_leader_is_replaced_with_a_known_loss() {
-    east_is_lost(2).await;
+async fn long_a_site_that_is_lost_without_the_leader_is_replaced_with_a_known_loss() {
+    east_is_lost(options(), 2).await;
 }
 
-async fn east_is_lost(leader: u64) {
-    let mut d = deployment().await;
+async fn east_is_lost(options: DeploymentOptions, leader: u64) {
+    let mut d = Deployment::start_serving(options).await.unwrap();
     let_lead(&d, leader).await;
     let load = load(&d);
     wait_pings_below(&d, "east-a", 15.0).await;
@@ -169,12 +170,9 @@ async fn every_site_finds_that_an_endpoint_with_vouches_has_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_of_version_0_3_neither_vouches_nor_leads_nodes_that_rely() {
-    let Ok(earlier) = std::env::var("PRIMACY_TEST_0_3_0") else {
-        eprintln!("left out: PRIMACY_TEST_0_3_0 names no program of that version");
-        return;
-    };
-    let (dir, mut options) = (tempfile::tempdir().unwrap(), options());
+async fn released_a_node_of_version_0_3_neither_vouches_nor_leads_nodes_that_rely() {
+    let earlier = std::env::var("PRIMACY_TEST_0_3_0").expect("scripts/test --deploy released runs this test");
+    let (dir, mut options) = (tempfile::tempdir().unwrap(), manual_placement(options()));
     let program = dir.path().join("primacy");
     std::fs::write(&program, format!("#!/bin/sh\nexec \"${{PROGRAM:-{BINARY}}}\" \"$@\"\n")).unwrap();
     std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();

@@ -6,6 +6,8 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+/// The leader moves to this node by itself while east is active, also after east has died.
+const BESIDE_STANDBY: u64 = 3;
 /// The first request of a client, in version 0, with the correlation id 7 and without a client id.
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff];
 
@@ -13,6 +15,7 @@ const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff
 async fn what_a_failover_lost_is_counted_exported_and_replayed() {
     const ALL: &str = "topics = [\".*\"]";
     let mut d = deployment(|_| {}).await;
+    d.nodes.let_lead(BESIDE_STANDBY, PATIENCE).await.unwrap();
     let gates = d.gates(&[1, 3]).unwrap();
     let producer: FutureProducer = client(&gates).set("enable.idempotence", "true").create().unwrap();
     create(&gates, "quiet").await;
@@ -117,6 +120,7 @@ async fn a_recent_rejoin_protects_new_records_and_no_switchover_loses_the_old_on
     d.east.kill().unwrap();
     // The mirror has read them, and would still deliver them.
     d.nodes.node_mut(3).unwrap().restart(PATIENCE).await.unwrap();
+    d.nodes.let_lead(BESIDE_STANDBY, PATIENCE).await.unwrap();
     d.west.restart().await.unwrap();
     let cli = d.nodes.cli();
     let told = wait_for("a failover", PATIENCE, async || {

@@ -6,7 +6,7 @@ use primacy_testbed::{KafkaVersion, Process};
 use primacy_wan::{Wan, WanOptions};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_go_on_without_one_broker_and_without_one_gate() {
+async fn long_clients_go_on_without_one_broker_and_without_one_gate() {
     const LARGE_BYTES: usize = 20 << 20;
     let mut d = deployment(|options| {
         options.east.brokers = 3;
@@ -47,6 +47,8 @@ async fn clients_go_on_without_one_broker_and_without_one_gate() {
         writers.go_on().await;
     }
     for node in [1, 2] {
+        // This returns once the other gate serves.
+        create(&d.gates(&[3 - node]).unwrap(), TOPIC).await;
         d.nodes.node(node).unwrap().kill().unwrap();
         writers.go_on().await;
         d.nodes.node_mut(node).unwrap().restart(PATIENCE).await.unwrap();
@@ -56,7 +58,7 @@ async fn clients_go_on_without_one_broker_and_without_one_gate() {
 }
 
 #[test]
-fn a_switchover_passes_between_the_most_distant_sites() {
+fn long_a_switchover_passes_between_the_most_distant_sites() {
     Wan::run(&WanOptions::with_rtt(Duration::from_millis(100)), async |wan| {
         let d = deployment(|options| {
             options.place_at(wan.hosts());

@@ -4,7 +4,7 @@ use super::*;
 use futures::future::try_join_all;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_library_follows_a_switchover_and_a_failover() {
+async fn long_alone_every_library_follows_a_switchover_and_a_failover() {
     let automatic = "topics = [\".*\"]\nfailover = \"automatic\"";
     let mut d = deployment(|options| automatic.clone_into(&mut options.group)).await;
     let (gates, mut applications) = (d.gates(&[1, 3]).unwrap(), Vec::new());
@@ -52,7 +52,7 @@ async fn every_library_follows_a_switchover_and_a_failover() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_library_reads_a_transactional_and_compacted_topic_through_a_switchover() {
+async fn long_alone_every_library_reads_a_transactional_and_compacted_topic_through_a_switchover() {
     let d = with_compacted_topic("table").await;
     let gates = d.gates(&[1, 3]).unwrap();
     let write = async |site: &str| {
@@ -118,7 +118,7 @@ async fn every_library_reads_a_transactional_and_compacted_topic_through_a_switc
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_library_leaves_a_gate_that_is_lost() {
+async fn long_alone_every_library_leaves_a_gate_that_is_lost() {
     let d = deployment(|_| {}).await;
     let (gate, mut applications) = (d.gates(&[2]).unwrap(), Vec::new());
     peers::announced_by(&gate).await;
@@ -147,7 +147,7 @@ fn installed() -> impl Iterator<Item = &'static str> {
         let is_skipped =
             !Application::is_installed(library) && ["franz-go", "sarama", "java-3.9"].contains(library);
         if is_skipped {
-            eprintln!("skipped: {library} is not installed");
+            primacy_testbed::report_missing(library, "run scripts/setup, with Go 1.26 for the clients in Go");
         }
         !is_skipped
     })

@@ -35,7 +35,7 @@ async fn wait_logged(log: &Path, words: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_log_in_through_a_gate_with_mutual_tls_and_never_get_the_nodes_certificate() {
+async fn alone_clients_log_in_through_a_gate_with_mutual_tls_and_never_get_the_nodes_certificate() {
     let mut options = KafkaDeploymentOptions::new(BINARY).unwrap();
     let dir = options.dir.path().to_owned();
     let Certificates { authority, certificate, key } = Certificates::create(&dir);

@@ -84,7 +84,7 @@ fn a_site_that_is_cut_off_has_acknowledged_nothing_that_the_standby_lacks() {
 }
 
 #[test]
-fn producers_go_on_while_only_the_leader_is_cut_off_from_the_active_site() {
+fn long_producers_go_on_while_only_the_leader_is_cut_off_from_the_active_site() {
     Wan::run(&WanOptions::with_rtt(Duration::from_millis(20)), async |wan| {
         let d = deployment(|options| {
             options.place_at(wan.hosts());

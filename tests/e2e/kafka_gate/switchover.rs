@@ -23,7 +23,7 @@ async fn clients_follow_switchovers_to_and_fro_and_lose_nothing() {
     });
     let (writer, reader, mut read_so_far) = (Writer::start(&gates), assigned(&gates, TOPIC), Records::new());
     consumers_have(&consumers, &send_all(&client(&gates).create().unwrap(), TOPIC, "first", 9).await).await;
-    goes_on(&producer).await;
+    tokio::join!(goes_on(&producer), writer.goes_on());
     d.wait_checks("west").await.unwrap();
     the_web_page_lists_what_is_mirrored(&d).await;
     let ids = [&d.east, &d.west].map(|cluster| topic_id(cluster, TOPIC));
@@ -126,9 +126,10 @@ async fn committed_transactions_survive_switchovers_and_open_ones_are_aborted() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_switchover_ends_without_loss_whenever_its_leader_dies() {
+async fn long_a_switchover_ends_without_loss_whenever_its_leader_dies() {
     let mut d = deployment(|_| {}).await;
     let writers = Writers::start(&d, &d.gates(&[1, 3]).unwrap());
+    writers.go_on().await;
     for point in ["start_transition", "confirm_fence", "confirm_rescue", "confirm_promotion", "confirm_open"]
     {
         let node = d.nodes.node_mut(2).unwrap();

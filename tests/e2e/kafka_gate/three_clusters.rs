@@ -5,7 +5,7 @@ use primacy_testbed::kafka::{GROUP, Jvm};
 use primacy_testbed::{KafkaOptions, KafkaVersion};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_follow_through_three_clusters_and_both_standbys_get_every_record() {
+async fn long_clients_follow_through_three_clusters_and_both_standbys_get_every_record() {
     // Just below what brokers and clients take by default.
     const LARGE_BYTES: usize = 95 << 20;
     let mut options = KafkaDeploymentOptions::new(BINARY).unwrap();
@@ -15,6 +15,8 @@ async fn clients_follow_through_three_clusters_and_both_standbys_get_every_recor
     let mut north = KafkaOptions::new("north", options.dir.path().join("north"));
     if KafkaVersion::V3_9.is_installed() {
         north.version = KafkaVersion::V3_9;
+    } else {
+        primacy_testbed::report_missing("Kafka 3.9", "run scripts/setup");
     }
     let north = KafkaCluster::start(north).await.unwrap();
     options.group = format!(
@@ -62,7 +64,7 @@ async fn clients_follow_through_three_clusters_and_both_standbys_get_every_recor
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_the_loss_of_a_site_gates_wait_for_the_third_cluster_without_a_new_copy() {
+async fn long_after_the_loss_of_a_site_gates_wait_for_the_third_cluster_without_a_new_copy() {
     let mut options = KafkaDeploymentOptions::new(BINARY).unwrap();
     options.group.push_str("\ndurability = \"site\"");
     let north = options.start_north().await.unwrap();
@@ -93,7 +95,7 @@ async fn after_the_loss_of_a_site_gates_wait_for_the_third_cluster_without_a_new
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_cluster_becomes_a_standby_of_the_cluster_that_it_had_replaced() {
+async fn long_a_lost_cluster_becomes_a_standby_of_the_cluster_that_it_had_replaced() {
     let mut options = KafkaDeploymentOptions::new(BINARY).unwrap();
     let _north = options.start_north().await.unwrap();
     let mut d = KafkaDeployment::start(options).await.unwrap();

@@ -13,6 +13,7 @@ async fn a_drill_goes_away_and_back_by_hand_and_by_schedule_and_changes_nothing_
     let mut options = harness::options();
     options.group_settings = vec!["rto = \"20s\"".to_owned()];
     let mut d = Deployment::start_serving(options).await.unwrap();
+    harness::place_leader(&d).await;
     let (cli, load) = (d.cluster.cli(), harness::load(&d));
     wait_for("a rehearsal to pass", PATIENCE, || json(&cli, "drill features --rehearse")).await.unwrap();
     assert_eq!(harness::transitions(&d, 1).await.len(), 1);

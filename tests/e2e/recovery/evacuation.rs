@@ -55,7 +55,7 @@ async fn at_east(cli: &Cli) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fifty_groups_of_three_kinds_leave_a_site_while_the_leader_dies_and_return() {
+async fn long_fifty_groups_of_three_kinds_leave_a_site_while_the_leader_dies_and_return() {
     let (dir, mut options, mut endpoints) =
         (Workdir::create().unwrap(), harness::options(), Endpoints::default());
     options.cluster.kafka_gates.push(("events".to_owned(), String::new()));
@@ -74,20 +74,22 @@ async fn fifty_groups_of_three_kinds_leave_a_site_while_the_leader_dies_and_retu
     }
     text += &endpoints.group("elsewhere", "", &["north", "east"]).await;
     apply(&d, &text).await;
+    // The leader stays at west, which never has a primary.
+    harness::let_lead(&d, 3).await;
     let (cli, load, words) =
         (d.cluster.cli(), harness::load(&d), "evacuate east --at-once 2 --allow-unprotected");
     plan(&cli, words, 50).await;
     assert!(harness::refused(&d, "evacuate east", 3).await.contains("would have no standby outside east"));
 
-    let leader = d.cluster.leader().await.unwrap();
     let kill = async {
         wait_for("some groups to have left", PATIENCE, async || {
             (at_east(&cli).await < 45).then_some(()).ok_or(anyhow::anyhow!("few"))
         })
         .await
         .unwrap();
+        let leader = d.cluster.leader().await.unwrap();
         d.cluster.node(leader).unwrap().kill().unwrap();
-        primacy_testbed::programs::now_ms()
+        (leader, primacy_testbed::programs::now_ms())
     };
     // On a busy machine a check may fail for a moment. That changes nothing.
     let evacuate = wait_for("the evacuation", 4 * PATIENCE, async || {
@@ -95,7 +97,7 @@ async fn fifty_groups_of_three_kinds_leave_a_site_while_the_leader_dies_and_retu
         ensure!(output.status != Some(3), "{}", output.stderr);
         Ok(output)
     });
-    let (run, killed_ms) = tokio::join!(evacuate, kill);
+    let (run, (leader, killed_ms)) = tokio::join!(evacuate, kill);
     let run: Value = run.unwrap().success().unwrap().json().unwrap();
     let ended = humantime::parse_rfc3339(run["ended_at"].as_str().unwrap()).unwrap();
     assert!(
@@ -109,6 +111,7 @@ async fn fifty_groups_of_three_kinds_leave_a_site_while_the_leader_dies_and_retu
     assert_eq!((at_east(&cli).await, &run["lost"]["bytes"], &run["passed"]), (0, &0.into(), &true.into()));
 
     d.cluster.node_mut(leader).unwrap().restart(PATIENCE).await.unwrap();
+    harness::let_lead(&d, 3).await;
     plan(&cli, "return east", 50).await;
     harness::ok(&d, "return east --at-once 8").await;
     assert_eq!(at_east(&cli).await, 50);
@@ -126,6 +129,7 @@ async fn an_evacuation_that_fails_rolls_back_and_an_ungraceful_one_leaves_a_dead
     let (mut options, mut endpoints) = (harness::options(), Endpoints::default());
     options.group_settings = vec!["failover = \"manual\"".to_owned()];
     let d = Deployment::start_serving(options).await.unwrap();
+    harness::place_leader(&d).await;
     let model = endpoints.group("model", "after = [\"features\"]", &["east", "north", "west"]).await;
     let misspelt = d.cluster.dir().join("misspelt.toml");
     std::fs::write(&misspelt, model.replace("features", "feature")).unwrap();
@@ -148,8 +152,11 @@ async fn an_evacuation_that_fails_rolls_back_and_an_ungraceful_one_leaves_a_dead
     assert!(
         harness::refused(&d, "evacuate east --on-failure continue", 1).await.contains("1 of 2 steps done")
     );
+    // Only west has no primary now, so the leader would move there during the next request.
+    harness::let_lead(&d, 3).await;
     plan(&cli, "return east", 1).await;
     harness::ok(&d, "return east").await;
+    harness::place_leader(&d).await;
 
     // The standbys of the last group die while the others move one by one.
     std::fs::write(d.cluster.dir().join("only.toml"), std::fs::read(d.groups_toml().unwrap()).unwrap())

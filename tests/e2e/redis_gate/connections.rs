@@ -17,7 +17,7 @@ const WRITERS: usize = 6;
 const PAUSE: Duration = Duration::from_millis(5);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_thousand_connections_go_through_a_switchover_without_an_error() {
+async fn long_heavy_a_thousand_connections_go_through_a_switchover_without_an_error() {
     const CONNECTIONS: usize = 1_000;
     let d = deployment(|_| {}).await;
     let (stop, mut counters) = (Stop::default(), JoinSet::new());

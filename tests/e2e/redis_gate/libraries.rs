@@ -25,22 +25,22 @@ async fn three_libraries_notice_no_switchover() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_libraries_notice_none_of_twenty_switchovers_on_the_installed_redis() {
+async fn long_heavy_all_libraries_notice_none_of_twenty_switchovers_on_the_installed_redis() {
     notice_no_switchover(None, &LIBRARIES, 20).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_libraries_notice_none_of_twenty_switchovers_on_redis_8() {
+async fn long_heavy_all_libraries_notice_none_of_twenty_switchovers_on_redis_8() {
     match redis_8_server() {
-        None => eprintln!("left out: Redis {REDIS_8_VERSION} could not be installed"),
+        None => primacy_testbed::report_missing(&format!("Redis {REDIS_8_VERSION}"), "run scripts/setup"),
         program => notice_no_switchover(program, &LIBRARIES, 20).await,
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_libraries_notice_none_of_twenty_switchovers_on_valkey() {
+async fn long_heavy_all_libraries_notice_none_of_twenty_switchovers_on_valkey() {
     match valkey_server() {
-        None => eprintln!("left out: Valkey {VALKEY_VERSION} could not be installed"),
+        None => primacy_testbed::report_missing(&format!("Valkey {VALKEY_VERSION}"), "run scripts/setup"),
         program => notice_no_switchover(program, &LIBRARIES, 20).await,
     }
 }
@@ -53,9 +53,7 @@ async fn notice_no_switchover(program: Option<PathBuf>, libraries: &[&'static st
     .await;
     let mut applications = Vec::new();
     for (turn, &library) in libraries.iter().enumerate() {
-        if library == "gate-go-redis" && !programs::is_installed(library) {
-            eprintln!("left out: go-redis needs a newer Go than this machine has");
-        } else {
+        if library != "gate-go-redis" || programs::is_installed_or_report(library) {
             applications.push(Application::start(&d, library, turn).await);
         }
     }

@@ -37,7 +37,7 @@ async fn what_can_lose_data_waits_for_a_second_person_or_an_emergency() {
     ok(&admin, &apply("approvals = 2")).await;
     ok(&admin, &apply("approvals = 2\ndown_after = \"2s\"")).await;
 
-    harness::at_rest(&d).await;
+    harness::place_leader(&d).await;
     let failover = waits(&bob, "failover features --to west-a --allow-data-loss").await;
     refused(&bob, &failover, "a user other than bob").await;
     assert_eq!(d.primary().await.unwrap().member.as_deref(), Some("east-a"));
@@ -47,7 +47,7 @@ async fn what_can_lose_data_waits_for_a_second_person_or_an_emergency() {
     assert_eq!(objects(&admin, "audit --action failover").await.pop().unwrap()["approved_by"], "alice");
     refused(&admin, &failover, "no request").await;
 
-    harness::at_rest(&d).await;
+    harness::place_leader(&d).await;
     let lowering = waits(&admin, &apply("approvals = 2")).await;
     assert!(ok(&bob, "approve").await.contains("down_after"));
     refused(&bob, &lowering, "bob lacks the role admin").await;

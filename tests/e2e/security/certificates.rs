@@ -1,6 +1,6 @@
 //! Certificates that are wrong, renewed or revoked, and the way from plain connections to TLS.
 
-use super::{certificates, channel, closed, distant, now, objects, ok, person, refused, run, term, tls};
+use super::{certificates, channel, closed, now, objects, ok, person, refused, run, term, tls};
 use crate::harness::{self, BINARY, PATIENCE};
 use anyhow::ensure;
 use primacy_client::v1;
@@ -131,6 +131,7 @@ async fn persons_of_a_directory_are_told_apart(d: &Deployment) {
 }
 
 /// Gives each node a new section `[tls]`. The leader hands over before its restart, as the manual says.
+/// It takes over again at once, because it would otherwise do so during a later restart.
 async fn roll(d: &mut Deployment, cli: &Cli, section: impl Fn(u64) -> String) {
     for id in 1..=3 {
         let file = d.cluster.node(id).unwrap().dir().join("node.toml");
@@ -139,10 +140,20 @@ async fn roll(d: &mut Deployment, cli: &Cli, section: impl Fn(u64) -> String) {
         let before = term(cli).await;
         let leads = objects(cli, "cluster status").await[0]["leader"]["id"] == id;
         if leads {
-            ok(cli, "cluster transfer").await;
+            ok(cli, &format!("cluster transfer --to {}", id % 3 + 1)).await;
         }
         d.cluster.node(id).unwrap().process().terminate(PATIENCE).await.unwrap();
         d.cluster.node_mut(id).unwrap().restart(PATIENCE).await.unwrap();
+        if leads {
+            wait_for("the node to catch up and lead again", PATIENCE, async || {
+                if objects(cli, "cluster status").await[0]["leader"]["id"] != id {
+                    run(cli, &format!("cluster transfer --to {id}")).await.success()?;
+                }
+                Ok(())
+            })
+            .await
+            .unwrap();
+        }
         wait_for("the fence to be whole", PATIENCE, async || {
             cli.run(["switchover", "features", "--dry-run"]).await?.success()?;
             let status = objects(cli, "status").await.remove(0);
@@ -151,15 +162,14 @@ async fn roll(d: &mut Deployment, cli: &Cli, section: impl Fn(u64) -> String) {
         })
         .await
         .unwrap();
-        assert_eq!(term(cli).await, before + u64::from(leads), "an election besides the handover");
+        assert_eq!(term(cli).await, before + 2 * u64::from(leads), "an election besides the handovers");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_changes_to_tls_and_renews_its_certificates_without_a_refused_write_or_an_election() {
-    let mut options = harness::options();
-    distant(&mut options);
-    let mut d = Deployment::start_serving(options).await.unwrap();
+async fn alone_a_cluster_changes_to_tls_and_renews_its_certificates_without_a_refused_write_or_an_election() {
+    let mut d = harness::deployment().await;
+    harness::place_leader(&d).await;
     let plain = d.cluster.cli();
     assert!(ok(&plain, "status").await.contains("the cluster is open"));
     let ours = Certificates::create(BINARY.as_ref(), d.cluster.dir().join("certs")).unwrap();

@@ -1,6 +1,6 @@
 //! More connections and requests than a node takes.
 
-use super::{certificates, channel, closed, distant, ok, term, tls};
+use super::{certificates, channel, closed, ok, term, tls};
 use crate::harness::{self, PATIENCE};
 use futures::channel::oneshot;
 use futures::future::join_all;
@@ -14,8 +14,8 @@ use tokio::time::timeout;
 use tonic::{Code, Request};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_load_above_the_limits_is_refused_at_once_and_the_leader_stays() {
-    let d = closed(distant).await;
+async fn alone_a_load_above_the_limits_is_refused_at_once_and_the_leader_stays() {
+    let d = closed(|_| {}).await;
     let (admin, load) = (d.cluster.cli(), harness::load(&d));
     harness::writes_go_on(&load, 100).await;
     let (before, leader) = (term(&admin).await, d.cluster.node(d.cluster.leader().await.unwrap()).unwrap());

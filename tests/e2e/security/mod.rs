@@ -21,12 +21,10 @@ async fn closed(change: impl FnOnce(&mut DeploymentOptions)) -> Deployment {
     let mut options = harness::options();
     options.cluster.tls = true;
     change(&mut options);
-    Deployment::start_serving(options).await.unwrap()
-}
-
-/// For tests that allow no election. With the timings of a LAN, the load of other tests can cause one.
-fn distant(options: &mut DeploymentOptions) {
-    "wan".clone_into(&mut options.cluster.profile);
+    let d = Deployment::start_serving(options).await.unwrap();
+    // The tests count terms, and ask the leader because it has each new grant first.
+    harness::place_leader(&d).await;
+    d
 }
 
 fn certificates(d: &Deployment) -> &Certificates {

@@ -33,7 +33,8 @@ async fn clients_of_sentinel_follow_a_switchover_a_kill_a_freeze_and_the_loss_of
         |library| RedisApplication::start(library, &d.cluster.sentinels(), GROUP, d.cluster.dir()).unwrap();
     let mut applications = Vec::from(["redis-py", "redis-node-redis", "redis-jedis", "redis-rs"].map(start));
     // It switches client-side caching on at a Sentinel too. Not every machine has Go.
-    applications.extend(Some("redis-valkey-go").filter(|name| programs::is_installed(name)).map(start));
+    applications
+        .extend(Some("redis-valkey-go").filter(|name| programs::is_installed_or_report(name)).map(start));
     go_on(&applications).await;
     harness::ok(&d, "switchover features").await;
     nothing_is_lost(&d, &applications).await;
@@ -55,7 +56,7 @@ async fn clients_of_sentinel_follow_a_switchover_a_kill_a_freeze_and_the_loss_of
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_with_a_list_of_gates_lose_nothing_with_a_primary_and_move_with_a_gate() {
+async fn long_clients_with_a_list_of_gates_lose_nothing_with_a_primary_and_move_with_a_gate() {
     let mut d = deployment(|options| options.cluster.gates = vec![GROUP.to_owned()]).await;
     let gates: Vec<String> =
         d.cluster.nodes().iter().rev().map(|node| node.gate(GROUP).unwrap().to_owned()).collect();
@@ -85,7 +86,7 @@ async fn clients_with_a_list_of_gates_lose_nothing_with_a_primary_and_move_with_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn haproxy_and_the_grpc_examples_follow_a_failover() {
+async fn long_haproxy_and_the_grpc_examples_follow_a_failover() {
     let d = deployment(|_| {}).await;
     let configuration = |listen: &str| {
         let relay = ports::free().unwrap().to_string();
@@ -105,8 +106,10 @@ async fn haproxy_and_the_grpc_examples_follow_a_failover() {
             .unwrap()
     };
     let names = ["grpc-python", "grpc-java", "grpc-go"].into_iter();
-    let examples: Vec<Process> =
-        names.filter(|name| *name != "grpc-go" || programs::is_installed(name)).map(start).collect();
+    let examples: Vec<Process> = names
+        .filter(|name| *name != "grpc-go" || programs::is_installed_or_report(name))
+        .map(start)
+        .collect();
     let all_follow = async || {
         let address = primary(&d).await.1;
         wait_for("all to follow", PATIENCE, async || {

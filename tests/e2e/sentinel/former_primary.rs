@@ -71,7 +71,7 @@ async fn until_closed(stream: &mut TcpStream, requests: &str) -> Result<String> 
 async fn no_gate_passes_on_a_redirect_of_valkey() {
     const CAPA: &str = "CLIENT CAPA redirect\r\n";
     let Some(program) = valkey_server() else {
-        eprintln!("left out: Valkey {VALKEY_VERSION} could not be installed");
+        primacy_testbed::report_missing(&format!("Valkey {VALKEY_VERSION}"), "run scripts/setup");
         return;
     };
     let mut d = deployment(|options| {

@@ -27,7 +27,7 @@ async fn writes_go_on_for(load: &Load, time: Duration) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_node_serves_while_all_standbys_confirm() {
+async fn alone_the_last_node_serves_while_all_standbys_confirm() {
     let mut d = deployment(|options| options.cluster.gates = vec![GROUP.to_owned()]).await;
     let (gate, port) =
         (d.cluster.node(2).unwrap().gate(GROUP).unwrap().to_owned(), d.cluster.sentinels()[1].clone());

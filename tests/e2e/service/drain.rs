@@ -2,7 +2,7 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_stops_finishes_its_requests_and_hands_over_its_witness_and_its_leadership() {
-    let d = Deployment::start_serving(with_gates()).await.unwrap();
+    let d = Deployment::start_serving(harness::manual_placement(with_gates())).await.unwrap();
     harness::at_rest(&d).await;
     harness::let_lead(&d, 1).await;
     let (node, other) = (d.cluster.node(1).unwrap(), d.cluster.node(2).unwrap());

@@ -56,6 +56,7 @@ async fn the_first_client_of_a_relay_of_bytes_waits_for_a_primary_but_not_for_ev
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_stops_records_how_far_it_has_watched() {
     let mut d = Deployment::start_serving(with_gates()).await.unwrap();
+    harness::place_leader(&d).await;
     let watched = |report: &serde_json::Value| report["groups"][0]["availability"]["up_ms"].as_f64();
     let before =
         report_when(&d.cluster.cli(), "some watched time", |report| watched(report) > Some(8_000.0)).await;

@@ -56,7 +56,7 @@ const FOUND_BY: &[(Defect, u64)] = &[
 ];
 
 #[test]
-fn every_defect_violates_an_invariant() {
+fn long_every_defect_violates_an_invariant() {
     let mut missed = Vec::new();
     for (defect, seed) in FOUND_BY {
         let found = |defect| RulesSimulator { defect }.run(*seed, &Options::default()).violation.is_some();

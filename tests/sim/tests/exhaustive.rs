@@ -14,7 +14,7 @@ fn small_worlds_violate_no_invariant() {
 }
 
 #[test]
-fn the_search_finds_deliberate_defects() {
+fn long_the_search_finds_deliberate_defects() {
     for (defect, faults, steps) in
         [(Defect::LostFence, 1, 6), (Defect::NoDrain, 2, 6), (Defect::NoWaiting, 1, 10)]
     {

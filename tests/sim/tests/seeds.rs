@@ -16,7 +16,7 @@ fn seeds_that_once_failed_pass() {
 }
 
 #[test]
-fn thousands_of_seeds_pass_and_cover_every_situation() {
+fn long_thousands_of_seeds_pass_and_cover_every_situation() {
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
     let span = Span { from: 0, seeds: 5_000, jobs, violations_max: 1, within: None };
     let summary = many(&span, &RulesSimulator::default(), &Options::default());

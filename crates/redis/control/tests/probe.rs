@@ -541,7 +541,7 @@ async fn a_repeat_has_the_offset_of_a_sighting_that_still_counts() {
 }
 
 #[tokio::test]
-async fn long_pauses_that_end_again_and_again_add_no_probes() {
+async fn lengthy_pauses_that_end_again_and_again_add_no_probes() {
     let dir = Workdir::create().unwrap();
     let a = server(&dir, "a", &[]).await;
     let mut watch = Watch::new(&open_access(), &a);

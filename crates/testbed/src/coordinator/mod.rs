@@ -9,7 +9,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use futures::future::try_join_all;
 use serde::Deserialize;
 
@@ -43,8 +43,8 @@ pub struct ClusterOptions {
     pub profile: String,
     /// Timings that differ from the profile: `("heartbeat", "100ms")`.
     pub timings: Vec<(String, String)>,
-    /// Whether the leader moves away from the site of a primary by itself. Tests that ask for the leader want
-    /// it to stay.
+    /// Whether the leader moves away from the site of a primary by itself, as it does by default. Only a test
+    /// whose subject is a leader at a particular place turns this off.
     pub leader_moves: bool,
     /// Whether the nodes require TLS, with certificates of their own authority.
     pub tls: bool,
@@ -83,7 +83,7 @@ impl ClusterOptions {
             sites: ["east", "north", "west"].map(str::to_owned).to_vec(),
             profile: "lan".to_owned(),
             timings: Vec::new(),
-            leader_moves: false,
+            leader_moves: true,
             tls: false,
             redis: None,
             node_toml: String::new(),
@@ -236,6 +236,19 @@ impl Cluster {
         let status: StatusAnswer =
             self.cli().run(["cluster", "status", "-o", "json"]).await?.success()?.json()?;
         status.leader.map(|leader| leader.id).ok_or_else(|| anyhow!("no node leads at the moment"))
+    }
+
+    /// Makes a node the leader.
+    pub async fn let_lead(&self, id: u64, deadline: Duration) -> Result<()> {
+        wait_for(&format!("n{id} to lead"), deadline, async || {
+            if self.leader().await? != id {
+                let output =
+                    self.cli().run(["cluster", "transfer", "--to", &id.to_string()]).await?.success()?;
+                ensure!(output.stdout.contains(&format!("leader n{id}")), "{}", output.stdout);
+            }
+            Ok(())
+        })
+        .await
     }
 
     /// The directory with the nodes' files.

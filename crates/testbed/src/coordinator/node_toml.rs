@@ -143,7 +143,6 @@ witness = "127.0.0.1:5"
 [cluster]
 name = "testbed"
 profile = "lan"
-leader_placement = "manual"
 heartbeat = "50ms"
 
 [[cluster.peer]]
@@ -165,5 +164,9 @@ group = "features"
 listen = "127.0.0.1:4"
 "#;
         assert_eq!(text.render().unwrap(), expected);
+
+        let manual = ClusterOptions { leader_moves: false, ..options.clone() };
+        let text = NodeText { options: &manual, ..text }.render().unwrap();
+        assert!(text.contains("leader_placement = \"manual\""), "{text}");
     }
 }

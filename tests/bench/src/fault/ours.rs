@@ -47,8 +47,10 @@ impl PrimacyDeployment {
     }
 
     /// Starts nodes at three sites. The first `members` sites have a member. `profile` selects the timings.
+    /// The leader stays where the caller puts it, because these figures are by the site of the leader.
     pub(crate) async fn start_over(binary: &Path, wan: &Wan, members: usize, profile: &str) -> Result<Self> {
         let mut options = options_over(binary, wan, &[]);
+        options.cluster.leader_moves = false;
         profile.clone_into(&mut options.cluster.profile);
         options.member_sites = options.cluster.sites.iter().take(members).cloned().collect();
         Self::start_with(options).await

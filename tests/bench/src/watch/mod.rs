@@ -7,7 +7,6 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::Result;
-use primacy_testbed::ClusterOptions;
 use tokio::time::sleep;
 
 use crate::figure::{Figure, Goal};
@@ -72,7 +71,7 @@ pub(crate) async fn many(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
 async fn start(binary: &Path, watch: WatchPlan, is_light: bool) -> Result<Fleet> {
     progress!("watch: starting {} servers", watch.groups * watch.members);
     let fleet = Fleet::start(FleetOptions {
-        cluster: ClusterOptions { leader_moves: true, ..cluster_options(binary) },
+        cluster: cluster_options(binary),
         groups: watch.groups,
         members: watch.members,
         group_settings: Vec::new(),

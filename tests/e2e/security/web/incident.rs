@@ -2,14 +2,13 @@
 
 use super::{confirm, dry_run_passes, script};
 use crate::harness::{self, GROUP, PATIENCE};
-use crate::security::{certificates, closed, distant, objects, person};
+use crate::security::{certificates, closed, objects, person};
 use primacy_testbed::{Browser, Haproxy, ports, wait_for};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn persons_watch_a_failover_switch_over_approve_and_lose_their_node() {
+async fn heavy_persons_watch_a_failover_switch_over_approve_and_lose_their_node() {
     let front = format!("127.0.0.1:{}", ports::free().unwrap());
     let mut d = closed(|options| {
-        distant(options);
         options.cluster.gates = vec![GROUP.to_owned()];
         options.cluster.node_toml = format!("\n[web]\norigins = [\"http://{front}\"]\n");
     })
@@ -71,7 +70,7 @@ async fn persons_watch_a_failover_switch_over_approve_and_lose_their_node() {
     );
     assert_eq!(operator.run("evaluate", &["document.activeElement.value"]).unwrap(), "half typed");
     d.group.member_mut("east-a").unwrap().restart().await.unwrap();
-    harness::at_rest(&d).await;
+    harness::place_leader(&d).await;
     script(
         operator,
         "click #group-features a
@@ -106,7 +105,7 @@ async fn persons_watch_a_failover_switch_over_approve_and_lose_their_node() {
         ),
     );
 
-    harness::at_rest(&d).await;
+    harness::place_leader(&d).await;
     script(
         operator,
         "click text=Fail over…

@@ -5,9 +5,8 @@ use crate::harness::{self, PATIENCE};
 use primacy_testbed::{Browser, Deployment, EndpointGroups};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_page_follows_a_cluster_from_empty_through_runs_and_a_block_to_no_leader() {
-    let mut options = harness::options();
-    crate::security::distant(&mut options);
+async fn long_heavy_the_page_follows_a_cluster_from_empty_through_runs_and_a_block_to_no_leader() {
+    let mut options = harness::manual_placement(harness::options());
     options.cluster.node_toml = "\n[web]\nanonymous_actions = true\n".to_owned();
     options.cluster.gates = vec!["search".to_owned()];
     options.group_settings = vec!["rto = \"5m\"".to_owned()];

@@ -1,7 +1,7 @@
 //! What a browser with the page's own forms would not send.
 
 use crate::harness::{self, GROUP, PATIENCE};
-use crate::security::{certificates, closed, distant, exchange, objects, person, tls};
+use crate::security::{certificates, closed, exchange, objects, person, tls};
 use anyhow::ensure;
 use primacy_testbed::{Deployment, RedisAddress, http, wait_for};
 use primacy_tls::Tls;
@@ -25,7 +25,7 @@ async fn expect(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn foreign_stale_and_unconfirmed_requests_change_nothing() {
-    let d = closed(distant).await;
+    let d = closed(|_| {}).await;
     person(&d, "viewer", "viewer").await;
     person(&d, "shop", "operator --groups shop-*").await;
     let node = d.cluster.node(d.cluster.leader().await.unwrap()).unwrap().http();
@@ -116,9 +116,9 @@ async fn foreign_stale_and_unconfirmed_requests_change_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_open_cluster_is_read_only_pages_its_trail_and_charts_its_gates() {
     let mut options = harness::options();
-    distant(&mut options);
     options.cluster.gates = vec![GROUP.to_owned()];
     let d = Deployment::start_serving(options).await.unwrap();
+    harness::place_leader(&d).await;
     let leader = d.cluster.leader().await.unwrap();
     let node = d.cluster.node(leader).unwrap().http();
     let get = async |path: &str| http::get(node, path, PATIENCE).await.unwrap().body;

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn long_reasons_are_wrapped_between_words() {
+    fn a_long_reason_is_wrapped_between_words() {
         assert_eq!(
             wrapped("west unreachable for 12s: failover", 12),
             "west\nunreachable\nfor 12s:\nfailover"
