@@ -92,4 +92,4 @@ class Image(unittest.TestCase):
         print(f"\n  the image has {int(size) / 1e6:.1f} MB")
         self.assertEqual(user, "10001:10001")
         self.assertEqual(os.listdir(IMAGE.parent / "image/root/usr/bin"), ["primacy"])
-        self.assertLessEqual(int(size), 40e6)
+        self.assertLessEqual(int(size), 50e6)

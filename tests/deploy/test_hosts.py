@@ -125,12 +125,12 @@ class Hosts(unittest.TestCase):
 
     def test_upgrade_from_the_released_version_by_deb_and_rpm(self):
         for host in HOSTS:
-            sh(f"podman cp {IMAGES}/released {host}:/root/")
+            sh(f"podman cp {IMAGES}/released-0.4.0 {host}:/root/released")
             on(
                 host,
                 f"""install released/primacy /usr/local/bin; cp released/primacy.service /etc/systemd/system
                 useradd --system -G redis primacy; cp -r {host} /etc/primacy; chown -R primacy /etc/primacy
-                cd /etc/primacy; sed -i /groups_file/d node.toml
+                cd /etc/primacy; sed -i -e /groups_file/d -e /on_missed_messages/d node.toml
                 primacy redis-conf --group features --member {host}-a -f groups.toml -c node.toml >lines
                 cat redis.conf lines >>/etc/redis/redis.conf
                 systemctl restart redis-server; systemctl enable --now primacy""",
@@ -146,7 +146,7 @@ class Hosts(unittest.TestCase):
             wait_for("a switchover", lambda: primacy("switchover features"))
             writer.goes_on()
         whole(primacy)
-        self.assertNotIn("0.3.0", primacy("cluster status").stdout)
-        writer.finish("the upgrade from 0.3.0, with a switchover after each host")
+        self.assertNotIn("0.4.0", primacy("cluster status").stdout)
+        writer.finish("the upgrade from 0.4.0, with a switchover after each host")
         on("north", "rpm -e primacy; test ! -e /usr/bin/primacy -a -f /etc/primacy/node.toml")
         self.assertEqual(on("north", "pgrep -x primacy", check=False).stdout, "")
