@@ -8,6 +8,7 @@
 //! detached, and the replicas that are not members.
 
 use super::busy;
+use crate::ActionVerb;
 use crate::view::{AttachedReplica, MemberStatus, SafetyTimes, View, of_group};
 use crate::{
     ActionKey, Evidence, FencePolicy, Finding, Group, GroupSpec, MemberName, MemberSpec, Moment, Primary,
@@ -202,7 +203,7 @@ fn beside_members<'a>(
 fn in_force(group: &Group, view: &View) -> bool {
     let Some(primary) = &group.primary else { return true };
     let (group_name, member) = (group.spec.name.clone(), primary.member.clone());
-    let set = ActionKey { group: group_name, epoch: primary.epoch, member, word: "set_fence" };
+    let set = ActionKey { group: group_name, epoch: primary.epoch, member, verb: ActionVerb::SetFence };
     // An answer from before the number was set and read back does not count.
     let last = view.last_of_primary(group).filter(|(at, _)| view.done.get(&set).is_none_or(|set| at > set));
     last.is_none_or(|(_, status)| status.min_replicas >= primary.fence.min_replicas && status.notices_silence)
@@ -214,6 +215,6 @@ fn answers(group: &Group, member: &MemberName, view: &View, now: Moment) -> bool
 
 /// Since when this leader knows that the member is detached in this transition.
 fn taken_away(t: &Transition, member: &MemberName, view: &View) -> Option<Moment> {
-    let of = |word| ActionKey { group: t.group.clone(), epoch: t.epoch, member: member.clone(), word };
-    view.done.get(&of("detach")).copied()
+    let of = |verb| ActionKey { group: t.group.clone(), epoch: t.epoch, member: member.clone(), verb };
+    view.done.get(&of(ActionVerb::Detach)).copied()
 }

@@ -137,18 +137,72 @@ pub struct PromotionResult {
 impl ActionKind {
     /// One word for logs and counters.
     pub fn word(&self) -> &'static str {
+        self.verb().word()
+    }
+
+    /// The kind without its arguments.
+    pub fn verb(&self) -> ActionVerb {
         match self {
-            ActionKind::Fence { .. } => "fence",
-            ActionKind::Lift { .. } => "lift",
-            ActionKind::Detach { .. } => "detach",
-            ActionKind::Kill { .. } => "kill",
-            ActionKind::RecoverTail { .. } => "rescue",
-            ActionKind::SetFence { .. } => "set_fence",
-            ActionKind::Promote(_) => "promote",
-            ActionKind::Open { .. } => "open",
-            ActionKind::Mark { .. } => "mark",
-            ActionKind::Tune { .. } => "tune",
-            ActionKind::Follow { .. } => "follow",
+            ActionKind::Fence { .. } => ActionVerb::Fence,
+            ActionKind::Lift { .. } => ActionVerb::Lift,
+            ActionKind::Detach { .. } => ActionVerb::Detach,
+            ActionKind::Kill { .. } => ActionVerb::Kill,
+            ActionKind::RecoverTail { .. } => ActionVerb::Rescue,
+            ActionKind::SetFence { .. } => ActionVerb::SetFence,
+            ActionKind::Promote(_) => ActionVerb::Promote,
+            ActionKind::Open { .. } => ActionVerb::Open,
+            ActionKind::Mark { .. } => ActionVerb::Mark,
+            ActionKind::Tune { .. } => ActionVerb::Tune,
+            ActionKind::Follow { .. } => ActionVerb::Follow,
+        }
+    }
+}
+
+/// An [`ActionKind`] without its arguments. The variants are in the order of their words, and keys sort by it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ActionVerb {
+    /// [`ActionKind::Detach`].
+    Detach,
+    /// [`ActionKind::Fence`].
+    Fence,
+    /// [`ActionKind::Follow`].
+    Follow,
+    /// [`ActionKind::Kill`].
+    Kill,
+    /// [`ActionKind::Lift`].
+    Lift,
+    /// [`ActionKind::Mark`].
+    Mark,
+    /// [`ActionKind::Open`].
+    Open,
+    /// [`ActionKind::Promote`].
+    Promote,
+    /// [`ActionKind::RecoverTail`].
+    Rescue,
+    /// [`ActionKind::SetFence`].
+    SetFence,
+    /// [`ActionKind::Tune`].
+    Tune,
+}
+
+impl ActionVerb {
+    /// The lowest in the order.
+    pub(crate) const FIRST: Self = Self::Detach;
+
+    /// One word for logs and counters.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Detach => "detach",
+            Self::Fence => "fence",
+            Self::Follow => "follow",
+            Self::Kill => "kill",
+            Self::Lift => "lift",
+            Self::Mark => "mark",
+            Self::Open => "open",
+            Self::Promote => "promote",
+            Self::Rescue => "rescue",
+            Self::SetFence => "set_fence",
+            Self::Tune => "tune",
         }
     }
 }
@@ -162,8 +216,8 @@ pub struct ActionKey {
     pub epoch: Epoch,
     /// The member.
     pub member: MemberName,
-    /// [`ActionKind::word`].
-    pub word: &'static str,
+    /// What is attempted.
+    pub verb: ActionVerb,
 }
 
 impl Action {
@@ -173,7 +227,7 @@ impl Action {
             group: self.group.clone(),
             epoch: self.epoch,
             member: self.member.clone(),
-            word: self.kind.word(),
+            verb: self.kind.verb(),
         }
     }
 }

@@ -20,7 +20,7 @@ mod sync_standby;
 mod timings;
 mod transition;
 
-pub use action::{Action, ActionKey, ActionKind, Outcome, Promotion, PromotionResult};
+pub use action::{Action, ActionKey, ActionKind, ActionVerb, Outcome, Promotion, PromotionResult};
 pub use archive::{ArchiveCommand, ArchiveHead, ArchiveSeries, ArchiveState, Seal};
 pub use audit::{Act, ActOutcome, Approval, AuditEntry, AuditTrail, Retention};
 pub use canary::{CanaryMode, CanaryResult};

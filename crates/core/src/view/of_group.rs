@@ -1,5 +1,6 @@
 //! The entries of one group in the maps of the view, found without reading those of the other groups.
 
+use crate::ActionVerb;
 use crate::{ActionKey, Epoch, GroupName, MemberName, NodeId};
 use std::collections::BTreeMap;
 
@@ -58,7 +59,12 @@ impl GroupKey for ActionKey {
     }
 
     fn first(group: &GroupName) -> Self {
-        ActionKey { group: group.clone(), epoch: Epoch(0), member: MemberName::first(), word: "" }
+        ActionKey {
+            group: group.clone(),
+            epoch: Epoch(0),
+            member: MemberName::first(),
+            verb: ActionVerb::FIRST,
+        }
     }
 }
 

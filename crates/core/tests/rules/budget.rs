@@ -2,6 +2,7 @@
 
 use crate::common::RedisKeys;
 use crate::rules::scene::{NOW, Scene, ago, member, reads_to, redis, replica_of};
+use primacy_core::ActionVerb;
 use primacy_core::check::{blocks_under_load, lost_host};
 use primacy_core::view::{Observation, Reach};
 use primacy_core::{Block, Cause, Command, Loss, LossTime, MaxLoss, Moment, NodeId, Phase};
@@ -142,7 +143,7 @@ fn a_late_proof_does_not_widen_the_window() {
     scene.view.witnesses.clear();
     scene.in_phase(Phase::Fence, Cause::Silence);
     for name in ["north", "west"] {
-        scene.view.done.insert(scene.key(name, "detach"), ago(19_000));
+        scene.view.done.insert(scene.key(name, ActionVerb::Detach), ago(19_000));
     }
     let Command::ConfirmFence { lost_time, .. } = scene.proposed() else { panic!("{:?}", scene.steps()) };
     assert_eq!(

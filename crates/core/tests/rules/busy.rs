@@ -3,6 +3,7 @@
 
 use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, member, redis, without};
+use primacy_core::ActionVerb;
 use primacy_core::check::{Request, failover};
 use primacy_core::detect::{Health, expired, verdict};
 use primacy_core::view::{BusyReport, LinkEnd, Observation, Reach};
@@ -89,7 +90,7 @@ fn the_passive_bound_starts_at_the_last_busy_report() {
         scene.busy(9_000, until_ms);
         let t = scene.in_phase(Phase::Fence, Cause::Silence).clone();
         for standby in ["north", "west"] {
-            scene.view.done.insert(scene.key(standby, "detach"), ago(8_000));
+            scene.view.done.insert(scene.key(standby, ActionVerb::Detach), ago(8_000));
         }
         expired(&scene.group, &t, &scene.view, NOW).is_some()
     };

@@ -3,6 +3,7 @@
 use crate::rules::scene::{
     EPOCH, NEXT, NOW, Scene, WALL, ago, gate_report, member, reads_to, redis, replica_of,
 };
+use primacy_core::ActionVerb;
 use primacy_core::confirmation::{self, PROBES_COUNT_FOR, Unconfirmed};
 use primacy_core::plan::StepKind;
 use primacy_core::view::{
@@ -184,7 +185,7 @@ fn a_primary_stays_fenced_while_a_gate_with_a_lease_may_read_from_the_old_one() 
     assert!(!opens(|_| {}));
     assert!(opens(|scene| scene.reports_gates(3, NEXT, false)));
     assert!(opens(|scene| scene.answers("east", NOW, |_| {})), "it follows");
-    assert!(opens(|scene| _ = scene.view.done.insert(scene.key("east", "follow"), NOW)));
+    assert!(opens(|scene| _ = scene.view.done.insert(scene.key("east", ActionVerb::Follow), NOW)));
     assert!(opens(|scene| _ = scene.view.granted.insert((scene.name(), NodeId(3)), ago(4_000))));
     assert!(
         opens(|scene| _ = scene.view.phase_since.insert(scene.name(), ago(4_000))),

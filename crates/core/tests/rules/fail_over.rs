@@ -4,6 +4,7 @@ mod hindered;
 
 use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, member, reads_to, redis};
+use primacy_core::ActionVerb;
 use primacy_core::check::switchover;
 use primacy_core::plan::StepKind;
 use primacy_core::view::{MemberRole, MemberStatus, Observation, Reach};
@@ -171,7 +172,7 @@ fn a_primary_that_answers_every_node_but_the_leader_cannot_be_fenced() {
 fn a_primary_that_has_just_performed_an_action_is_not_silent() {
     let mut scene = redis();
     scene.silent("east", ago(1_500));
-    let set = scene.key("east", "set_fence");
+    let set = scene.key("east", ActionVerb::SetFence);
     scene.view.done.insert(set.clone(), ago(1_000));
     assert!(scene.steps().is_empty(), "{:?}", scene.steps());
     scene.view.done.insert(set, ago(1_001));

@@ -2,6 +2,7 @@
 
 use crate::common;
 use crate::rules::scene::{NOW, Scene, WALL, ago, of, redis};
+use primacy_core::ActionVerb;
 use primacy_core::plan::failover_pause;
 use primacy_core::{Block, BlockReason, Cause, Command, GroupKind, Phase, TransitionOutcome};
 use std::time::Duration;
@@ -74,7 +75,7 @@ fn a_silent_primary_is_fenced_during_the_pause() {
     assert_eq!(scene.steps(), ["start east -> north (silence)"]);
     scene.in_phase(Phase::Fence, Cause::Silence);
     for name in ["north", "west"] {
-        scene.view.done.insert(scene.key(name, "detach"), ago(8_000));
+        scene.view.done.insert(scene.key(name, ActionVerb::Detach), ago(8_000));
     }
     assert!(scene.steps().is_empty());
     scene.view.primary_since.insert(scene.name(), ago(30_000));

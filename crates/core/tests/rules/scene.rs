@@ -2,6 +2,7 @@
 
 use crate::common;
 use crate::rules::words;
+use primacy_core::ActionVerb;
 use primacy_core::apply::Leadership;
 use primacy_core::plan::{Plan, StepKind, plan_group};
 use primacy_core::view::{
@@ -361,8 +362,8 @@ impl Scene {
     }
 
     /// An action of that transition.
-    pub(crate) fn key(&self, name: &str, word: &'static str) -> ActionKey {
-        ActionKey { group: self.name(), epoch: NEXT, member: member(name), word }
+    pub(crate) fn key(&self, name: &str, verb: ActionVerb) -> ActionKey {
+        ActionKey { group: self.name(), epoch: NEXT, member: member(name), verb }
     }
 }
 

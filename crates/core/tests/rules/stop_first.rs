@@ -1,6 +1,7 @@
 //! In a switchover from `east` to `north`, the gate of node 3 stops before the fence.
 
 use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, redis};
+use primacy_core::ActionVerb;
 use primacy_core::plan::{StepKind, conclude};
 use primacy_core::view::GateRequests::{self, Stopped, UnderWay, Untracked};
 use primacy_core::view::{FENCED_MIN_REPLICAS, Failure, GateReport};
@@ -84,7 +85,7 @@ fn the_wait_ends_with_the_first_fence_and_leaves_it_time() {
     assert!(switching(NEXT, Stopped).fences_after(1_600));
     let mut scene = switching(NEXT, UnderWay);
     let failure = Failure { count: 1, at: ago(50), message: "reset".to_owned(), permanent: false };
-    scene.view.failures.insert(scene.key("east", "fence"), failure);
+    scene.view.failures.insert(scene.key("east", ActionVerb::Fence), failure);
     assert!(scene.fences_after(500) && scene.fences_after(1_200));
     scene.view.failures.clear();
     scene.answers("east", NOW, |status| status.min_replicas = FENCED_MIN_REPLICAS);

@@ -2,6 +2,7 @@
 
 use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, member, reads_to, redis, replica_of, witness};
+use primacy_core::ActionVerb;
 use primacy_core::plan::{Step, StepKind};
 use primacy_core::view::{AttachedReplica, FENCED_MIN_REPLICAS, Failure, LinkEnd, MemberRole, MemberStatus};
 use primacy_core::{
@@ -30,7 +31,7 @@ impl Scene {
 
     fn rescue_failed(&mut self, ms: u64) {
         let failure = Failure { count: 5, at: ago(ms), message: "refused".to_owned(), permanent: false };
-        self.view.failures.insert(self.key("north", "rescue"), failure);
+        self.view.failures.insert(self.key("north", ActionVerb::Rescue), failure);
     }
 }
 
@@ -351,7 +352,7 @@ fn a_tail_is_read_from_another_node_before_it_is_given_up() {
     let mut failed = |count, ms: u64| {
         let message = "no answer in time".to_owned();
         let failure = Failure { count, at: ago(ms), message, permanent: false };
-        scene.view.failures.insert(scene.key("north", "rescue"), failure);
+        scene.view.failures.insert(scene.key("north", ActionVerb::Rescue), failure);
         scene.steps()
     };
     let from = |node: u64| {
@@ -376,7 +377,7 @@ fn a_tail_is_read_from_another_node_if_the_first_one_is_gone() {
     scene.view.heard.insert(NodeId(1), ago(4_000));
     let message = "no answer in time".to_owned();
     let failure = Failure { count: 2, at: ago(100), message, permanent: false };
-    scene.view.failures.insert(scene.key("north", "rescue"), failure);
+    scene.view.failures.insert(scene.key("north", ActionVerb::Rescue), failure);
     scene.answers("north", ago(200), reads_to(3_000));
     let from_other = "rescue north from n3: at most 100 bytes lost, or else at most 100 bytes lost";
     assert_eq!(scene.steps(), [from_other]);

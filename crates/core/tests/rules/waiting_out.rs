@@ -3,6 +3,7 @@
 
 use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, WEST, ago, member, reads_to, redis, without, witness};
+use primacy_core::ActionVerb;
 use primacy_core::detect::{
     Until, can_be_waited_out, candidates, expected_loss, expired, expires_at, present_block, to_take_away,
 };
@@ -137,7 +138,7 @@ fn standbys_that_answer_and_may_be_attached_are_detached() {
         to_take_away(&scene.group, &t, &scene.view, NOW).map(|m| m.name.to_string()).collect::<Vec<_>>()
     };
     assert_eq!(take(&scene), ["north", "west"]);
-    scene.view.done.insert(scene.key("north", "detach"), NOW);
+    scene.view.done.insert(scene.key("north", ActionVerb::Detach), NOW);
     assert_eq!(take(&scene), ["west"], "north is gone already");
     scene.silent("west", ago(1_000));
     assert!(take(&scene).is_empty());
@@ -155,7 +156,7 @@ fn standbys_that_answer_and_may_be_attached_are_detached() {
 fn proof(taken_ms: u64, granted_ms: u64) -> Option<Proof> {
     let mut scene = silent_primary();
     let t = scene.in_phase(Phase::Fence, Cause::Silence).clone();
-    scene.view.done.insert(scene.key("north", "detach"), ago(taken_ms));
+    scene.view.done.insert(scene.key("north", ActionVerb::Detach), ago(taken_ms));
     scene.view.granted.insert((scene.name(), NodeId(1)), ago(granted_ms));
     expired(&scene.group, &t, &scene.view, NOW)
 }
@@ -180,7 +181,7 @@ fn the_fence_expires_with_the_lease_or_the_passive_bound() {
     let after = |at: Moment, ms: u64| Moment(at.0 + ms * 1_000);
     scene.view.granted.insert((scene.name(), NodeId(1)), ago(1_000));
     assert_eq!(expires_at(&scene.group, &t, &scene.view), after(ago(1_000), LEASE_MS));
-    scene.view.done.insert(scene.key("north", "detach"), ago(900));
+    scene.view.done.insert(scene.key("north", ActionVerb::Detach), ago(900));
     assert_eq!(expires_at(&scene.group, &t, &scene.view), after(ago(900), NOTICED_MS));
 }
 

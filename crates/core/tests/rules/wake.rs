@@ -1,6 +1,7 @@
 //! When a leader plans again although no node reports anything. Some conditions change by time alone.
 
 use crate::rules::scene::{EPOCH, NOW, Scene, ago, member, redis};
+use primacy_core::ActionVerb;
 use primacy_core::view::{Failure, LinkEnd, Observation, Reach};
 use primacy_core::{ActionKey, Cause, GroupName, NodeId, Phase};
 
@@ -11,9 +12,9 @@ impl Scene {
     }
 
     /// An action failed for the first time this many milliseconds ago. It is tried again after 20 ms.
-    fn failed(&mut self, group: &str, word: &'static str, ms: u64) {
+    fn failed(&mut self, group: &str, verb: ActionVerb, ms: u64) {
         let key =
-            ActionKey { group: GroupName::new(group).unwrap(), epoch: EPOCH, member: member("east"), word };
+            ActionKey { group: GroupName::new(group).unwrap(), epoch: EPOCH, member: member("east"), verb };
         let failure = Failure { count: 1, at: ago(ms), message: String::new(), permanent: false };
         self.view.failures.insert(key, failure);
     }
@@ -48,12 +49,12 @@ fn the_leader_plans_twice_a_second_and_more_often_in_trouble() {
 #[test]
 fn the_leader_plans_when_a_failed_action_may_be_tried_again() {
     let mut scene = redis();
-    scene.failed("another", "open", 15);
+    scene.failed("another", ActionVerb::Open, 15);
     assert_eq!(scene.wakes_in(), 500);
-    scene.failed("features", "open", 10);
+    scene.failed("features", ActionVerb::Open, 10);
     assert_eq!(scene.wakes_in(), 10);
-    scene.failed("features", "fence", 20);
-    scene.failed("features", "follow", 30);
+    scene.failed("features", ActionVerb::Fence, 20);
+    scene.failed("features", ActionVerb::Follow, 30);
     assert_eq!(scene.wakes_in(), 10, "the others may be tried now");
 }
 

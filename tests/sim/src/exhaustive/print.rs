@@ -63,7 +63,7 @@ impl Print {
     fn key(&mut self, key: &ActionKey) {
         self.epoch(key.epoch);
         key.member.as_str().hash(self);
-        key.word.hash(self);
+        key.verb.word().hash(self);
     }
 }
 

@@ -6,6 +6,7 @@
 //! step, planned from scratch each time.
 
 use super::remote_copy;
+use crate::ActionVerb;
 use crate::detect::{self, Health};
 use crate::plan::{Context, Step, StepKind};
 use crate::view::{FENCED_MIN_REPLICAS, MemberStatus, Reach};
@@ -41,7 +42,7 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     let Some((_, status)) = c.view.answer(&c.group.spec.name, &member.name, c.now) else { return vec![] };
     let shut = status.min_replicas == FENCED_MIN_REPLICAS;
     // An `open` action that runs sets the number that was committed when it started.
-    let shut = shut || is_under_way(c, primary, "open");
+    let shut = shut || is_under_way(c, primary, ActionVerb::Open);
     if shut || !status.is_primary() {
         return vec![];
     }
@@ -75,9 +76,9 @@ pub(super) fn admitted(group: &Group, member: &MemberName) -> bool {
 }
 
 /// Whether that action is running on the primary.
-pub(super) fn is_under_way(c: &Context<'_>, primary: &Primary, word: &'static str) -> bool {
+pub(super) fn is_under_way(c: &Context<'_>, primary: &Primary, verb: ActionVerb) -> bool {
     let (group, member) = (c.group.spec.name.clone(), primary.member.clone());
-    c.view.running.contains(&ActionKey { group, epoch: primary.epoch, member, word })
+    c.view.running.contains(&ActionKey { group, epoch: primary.epoch, member, verb })
 }
 
 /// The node that should be the witness of a primary: one at its site that reports, preferably the present
@@ -167,7 +168,7 @@ fn misses_one(c: &Context<'_>, primary: &Primary) -> bool {
             && missing_for(c, m).is_some_and(|d| d >= ADMIT_AGAIN_AFTER)
     });
     let (group, member) = (c.group.spec.name.clone(), primary.member.clone());
-    let key = ActionKey { group, epoch: primary.epoch, member, word: "set_fence" };
+    let key = ActionKey { group, epoch: primary.epoch, member, verb: ActionVerb::SetFence };
     missing && c.view.done.get(&key).is_none_or(|at| c.now.since(*at) >= ADMIT_EVERY)
 }
 
@@ -197,7 +198,7 @@ fn quorum(c: &Context<'_>, primary: &Primary, member: &MemberSpec, status: &Memb
     let differs = status.min_replicas != fence.min_replicas || !status.notices_silence;
     if !refuse.is_empty() {
         let (group, member) = (c.group.spec.name.clone(), member.name.clone());
-        let key = ActionKey { group, epoch: primary.epoch, member, word: "set_fence" };
+        let key = ActionKey { group, epoch: primary.epoch, member, verb: ActionVerb::SetFence };
         // A member without a user of its own cannot be refused. That must not keep `min_replicas` from being
         // corrected.
         let cannot = c.view.failures.get(&key).is_some_and(|failure| failure.permanent);

@@ -7,6 +7,7 @@ mod leave;
 
 use super::write_access::{may_reopen, others};
 use super::{fence_quorum, mark, tune};
+use crate::ActionVerb;
 use crate::detect::{self, Health};
 use crate::plan::{Context, Step, StepKind};
 use crate::view::{FENCED_MIN_REPLICAS, MemberStatus};
@@ -114,7 +115,9 @@ fn reopen(c: &Context<'_>) -> Option<Step> {
     let (_, status) = c.view.freshest(&c.group.spec.name, &member.name)?;
     // A running action may have opened it since that observation, with a higher number than the committed
     // one.
-    if status.min_replicas != FENCED_MIN_REPLICAS || fence_quorum::is_under_way(c, primary, "set_fence") {
+    if status.min_replicas != FENCED_MIN_REPLICAS
+        || fence_quorum::is_under_way(c, primary, ActionVerb::SetFence)
+    {
         return None;
     }
     if !may_reopen(c) {

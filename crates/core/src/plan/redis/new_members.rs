@@ -1,5 +1,6 @@
 //! Makes a new member a candidate, once no gate can acknowledge a write that it lacks.
 
+use crate::ActionVerb;
 use crate::detect::{self, Health};
 use crate::plan::{Context, Step};
 use crate::view::of_group;
@@ -11,7 +12,7 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     let Some(primary) = c.group.primary.as_ref().filter(|p| !p.new_members.is_empty()) else { return vec![] };
     let name = &c.group.spec.name;
     // The command repeats the fence quorum, so it must not cross the outcome of an action that changes it.
-    let changes_fence = |key: &ActionKey| key.group == *name && key.word == "set_fence";
+    let changes_fence = |key: &ActionKey| key.group == *name && key.verb == ActionVerb::SetFence;
     if c.view.running.iter().any(changes_fence)
         || detect::verdict(c.group, &primary.member, c.view, c.now).health != Health::Up
     {

@@ -10,6 +10,7 @@ use super::fail_over::{self, busy};
 use super::fence_quorum;
 use super::maintain::followers;
 use super::write_access::{answers, may_open, may_reopen};
+use crate::ActionVerb;
 use crate::detect::{self, Health, Tail, Until, Verdict};
 use crate::plan::block::block;
 use crate::plan::{Context, Step, repeated};
@@ -93,7 +94,7 @@ fn fence(c: &Context<'_>, t: &Transition) -> Vec<Step> {
     }
     // However long the gates took to stop, the fence gets one attempt with all of its time.
     let tries = u32::from(gates::stop_first(c, t))..TRIES_MAX;
-    if let Some(why) = hopeless_after(c, t, &from.name, "fence", FENCE_WITHIN, tries) {
+    if let Some(why) = hopeless_after(c, t, &from.name, ActionVerb::Fence, FENCE_WITHIN, tries) {
         return give_up(c, t, RULE, why);
     }
     let to = c.group.spec.member(&t.to);
@@ -310,7 +311,7 @@ fn promote(c: &Context<'_>, t: &Transition) -> Vec<Step> {
             None => over_budget(c, t, RULE, estimate),
         };
     }
-    if let Some(why) = hopeless(c, t, &to.name, "promote", PROMOTE_WITHIN) {
+    if let Some(why) = hopeless(c, t, &to.name, ActionVerb::Promote, PROMOTE_WITHIN) {
         return give_up(c, t, RULE, why);
     }
     c.perform(RULE, t.epoch, to, ActionKind::Promote(promotion(c, t, to))).into_iter().collect()
@@ -434,10 +435,10 @@ fn hopeless(
     c: &Context<'_>,
     t: &Transition,
     member: &MemberName,
-    word: &'static str,
+    verb: ActionVerb,
     within: Duration,
 ) -> Option<String> {
-    hopeless_after(c, t, member, word, within, 0..TRIES_MAX)
+    hopeless_after(c, t, member, verb, within, 0..TRIES_MAX)
 }
 
 /// The same with other bounds. The time limit counts only after `tries.start` failures; `tries.end` failures
@@ -446,11 +447,11 @@ pub(super) fn hopeless_after(
     c: &Context<'_>,
     t: &Transition,
     member: &MemberName,
-    word: &'static str,
+    verb: ActionVerb,
     within: Duration,
     tries: Range<u32>,
 ) -> Option<String> {
-    let key = ActionKey { group: t.group.clone(), epoch: t.epoch, member: member.clone(), word };
+    let key = ActionKey { group: t.group.clone(), epoch: t.epoch, member: member.clone(), verb };
     if c.view.running.contains(&key) {
         return None;
     }
@@ -462,7 +463,7 @@ pub(super) fn hopeless_after(
     let late = c.now.since(phase_since(c)) >= within && tried >= tries.start;
     late.then(|| {
         let why = failure.map_or_else(|| "no answer".to_owned(), |f| f.message.clone());
-        format!("{word} of {member} took longer than {} ms: {why}", within.as_millis())
+        format!("{} of {member} took longer than {} ms: {why}", verb.word(), within.as_millis())
     })
 }
 

@@ -3,6 +3,7 @@
 //! The leader waits for the command to end. If that takes too long, a node on the primary's host ends the
 //! process, if the group allows that. Time alone never replaces such a primary.
 
+use crate::ActionVerb;
 use crate::plan::redis::proceed::{give_up, hopeless_after, kill};
 use crate::plan::{Context, Step};
 use crate::{
@@ -55,7 +56,7 @@ pub(in crate::plan) fn steps(c: &Context<'_>, t: &Transition, from: &MemberSpec,
     if !c.group.spec.may_kill() {
         return give_up(c, t, RULE, format!("{} works on one command", from.name));
     }
-    match hopeless_after(c, t, &from.name, "kill", END_WITHIN, 1..TRIES_MAX) {
+    match hopeless_after(c, t, &from.name, ActionVerb::Kill, END_WITHIN, 1..TRIES_MAX) {
         Some(why) => give_up(c, t, RULE, why),
         None => kill(c, t, from).into_iter().collect(),
     }

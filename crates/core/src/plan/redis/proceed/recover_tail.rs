@@ -9,6 +9,7 @@ use super::{
     RESCUE_WITHIN, TRIES_MAX, better, give_up, hopeless_after, is_back, is_open_after_all, over_budget,
     promotion, restarted, silent_for, without_candidate,
 };
+use crate::ActionVerb;
 use crate::detect::{self, Health, Tail};
 use crate::plan::{Context, Step};
 use crate::{ActionKey, ActionKind, Command, Loss, MemberSpec, NodeId, Primary, Proof, Transition};
@@ -41,7 +42,12 @@ pub(super) fn steps(c: &Context<'_>, t: &Transition) -> Vec<Step> {
         return give_up(c, t, RULE, why);
     }
     let away = c.now.since(c.view.heard_at(committed)) > detect::CURRENT_WITHIN;
-    let key = ActionKey { group: t.group.clone(), epoch: t.epoch, member: to.name.clone(), word: "rescue" };
+    let key = ActionKey {
+        group: t.group.clone(),
+        epoch: t.epoch,
+        member: to.name.clone(),
+        verb: ActionVerb::Rescue,
+    };
     let tried = c.view.failures.get(&key).map_or(0, |f| f.count);
     let instead = detect::copy(c.group, c.view, &to.name, c.now).map(|(node, _)| node);
     let instead = instead.filter(|node| *node != committed && (away || tried >= RESCUES_BEFORE_ANOTHER));
@@ -53,7 +59,14 @@ pub(super) fn steps(c: &Context<'_>, t: &Transition) -> Vec<Step> {
         None if away => 0,
         None => RESCUES_MIN,
     };
-    let why = hopeless_after(c, t, &to.name, "rescue", RESCUE_WITHIN * times, tries_min..TRIES_MAX * times);
+    let why = hopeless_after(
+        c,
+        t,
+        &to.name,
+        ActionVerb::Rescue,
+        RESCUE_WITHIN * times,
+        tries_min..TRIES_MAX * times,
+    );
     let tail_node = instead.unwrap_or(committed);
     let read = || -> Vec<Step> {
         c.perform(RULE, t.epoch, to, read_from(c, t, primary, to, tail_node, tried)).into_iter().collect()
