@@ -1,7 +1,8 @@
 use super::Ask;
 use super::adoption::{self, GroupArgs, Journal};
+use crate::command::apply::ApplyOptions;
 use crate::exit::{Exit, Failure};
-use crate::show::adoption::AdoptionReport;
+use crate::show::adoption::{AdoptionOutcome, AdoptionReport};
 use crate::show::apply::ProblemReport;
 use clap::Args;
 use primacy_config::Secret;
@@ -48,7 +49,9 @@ pub(crate) async fn run(args: AdoptArgs, ask: &Ask) -> Result<(), Failure> {
         ))
         .remedy("set username = \"primacy\" and password_file under [redis.default], on every node"));
     }
-    let checked = adoption::apply(ask, vec![(&servers.spec).into()], false, true).await?;
+    let checked =
+        adoption::apply(ask, vec![(&servers.spec).into()], ApplyOptions { prune: false, dry_run: true })
+            .await?;
     let known = of.spec_in_cluster(ask).await?;
     let whole =
         |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string();
@@ -88,7 +91,7 @@ pub(crate) async fn run(args: AdoptArgs, ask: &Ask) -> Result<(), Failure> {
             ));
         }
         result = carry_out(&servers, &plan, known.is_none(), &mut journal, &mut report, ask).await;
-        if report.outcome == "undone" {
+        if report.outcome == AdoptionOutcome::Undone {
             // A record that stays is replaced by the next adoption.
             let _ = of.write_record(&before);
         }
@@ -117,7 +120,9 @@ async fn carry_out<'a>(
     let mut may_exist = false;
     let tried = async {
         journal.perform(&plan.steps).await?;
-        let applied = adoption::apply(ask, vec![(&servers.spec).into()], false, false).await;
+        let applied =
+            adoption::apply(ask, vec![(&servers.spec).into()], ApplyOptions { prune: false, dry_run: false })
+                .await;
         may_exist =
             applied.as_ref().map_or_else(|failure| failure.exit == Exit::Unknown, |a| a.problems.is_empty());
         let lines = adoption::accepted(applied?)?.changes.into_iter().flat_map(|change| change.lines);
@@ -127,7 +132,7 @@ async fn carry_out<'a>(
         if plan.primary.is_some() { until(serves, group, journal, ask).await } else { Ok(()) }
     };
     let Err(cause) = tried.await else {
-        report.outcome = "done";
+        report.outcome = AdoptionOutcome::Done;
         // Servers that had no primary would have none after an undo either.
         let is_ready = if is_new { serves } else { has_primary };
         until(is_ready, group, journal, ask).await.map_err(|mut failure| {

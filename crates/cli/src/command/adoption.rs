@@ -1,8 +1,9 @@
 //! What `adopt` and `release` share: their files and logins, and steps that are undone after a failure.
 
 use super::{Ask, failure_of, invalid_file, requested_by, understood};
+use crate::command::apply::ApplyOptions;
 use crate::exit::Failure;
-use crate::show::adoption::AdoptionReport;
+use crate::show::adoption::{AdoptionOutcome, AdoptionReport};
 use crate::show::apply::{ApplyReport, problems_text};
 use clap::Args;
 use futures::FutureExt;
@@ -11,6 +12,7 @@ use primacy_config::{GroupsFile, NodeConfig, Secret};
 use primacy_core::{GroupName, GroupSpec};
 use primacy_redis::Access;
 use primacy_redis::adoption::{Record, Servers, Step};
+use primacy_show::vocabulary::ChangeKind;
 use primacy_wire::v1;
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -147,8 +149,7 @@ pub(super) async fn status(ask: &Ask, group: &GroupName) -> Result<Option<v1::Gr
 pub(super) async fn apply(
     ask: &Ask,
     groups: Vec<v1::GroupSpec>,
-    prune: bool,
-    dry_run: bool,
+    ApplyOptions { prune, dry_run }: ApplyOptions,
 ) -> Result<ApplyReport, Failure> {
     let request = v1::ApplyGroupsRequest { groups, prune, dry_run, requested_by: requested_by() };
     let answer = ask.client.admin().apply_groups(request).await.map_err(|error| failure_of(&error))?;
@@ -177,14 +178,15 @@ pub(super) async fn remove_group(ask: &Ask, group: &GroupName, dry_run: bool) ->
     let others =
         all.groups.into_iter().filter_map(|status| status.spec).filter(|spec| spec.name != group.as_str());
     let others: Vec<v1::GroupSpec> = others.collect();
-    let changes = accepted(apply(ask, others.clone(), true, true).await?)?.changes;
+    let changes =
+        accepted(apply(ask, others.clone(), ApplyOptions { prune: true, dry_run: true }).await?)?.changes;
     let (own, foreign): (Vec<_>, Vec<_>) = changes.iter().partition(|change| change.group == group.as_str());
-    if let Some(other) = foreign.iter().find(|change| change.kind != "unchanged") {
+    if let Some(other) = foreign.iter().find(|change| change.kind != ChangeKind::Unchanged) {
         return Err(Failure::failed(format!("removing {group} would change the group {} too", other.group))
             .remedy("try again, with the version of the nodes and the role admin for all groups"));
     }
     if !own.is_empty() && !dry_run {
-        accepted(apply(ask, others, true, false).await?)?;
+        accepted(apply(ask, others, ApplyOptions { prune: true, dry_run: false }).await?)?;
     }
     Ok(!own.is_empty())
 }
@@ -238,12 +240,12 @@ pub(super) fn after_undo(
 ) -> Failure {
     let why = cause.message.trim_end();
     if errors.is_empty() {
-        report.outcome = "undone";
+        report.outcome = AdoptionOutcome::Undone;
         let remedy =
             cause.remedy.unwrap_or_else(|| format!("remove the cause, and run `primacy {command}` again"));
         return Failure::failed(format!("{command} failed, and has undone its work: {why}")).remedy(remedy);
     }
-    report.outcome = "failed";
+    report.outcome = AdoptionOutcome::Failed;
     let (group, errors) = (&report.group, errors.join("\n  "));
     Failure::failed(format!("{command} failed: {why}\nits work is not undone in full:\n  {errors}")).remedy(format!(
         "when all servers and the nodes answer, run `primacy adopt {group}` or `primacy release {group}`: either goes on from here"
@@ -252,7 +254,7 @@ pub(super) fn after_undo(
 
 /// The refusal of a plan that has problems, or files that must change first.
 pub(super) fn refusal(report: &mut AdoptionReport, done: &str) -> Failure {
-    report.outcome = "refused";
+    report.outcome = AdoptionOutcome::Refused;
     let head = format!("{} cannot be {done} yet; nothing was changed", report.group);
     if report.problems.is_empty() {
         return Failure::refused("files", head)

@@ -40,8 +40,8 @@ pub(crate) struct ApplyArgs {
 }
 
 pub(crate) async fn run(args: ApplyArgs, ask: &Ask) -> Result<(), Failure> {
-    let (answer, lines) =
-        apply(&args.file, args.prune, args.dry_run, &ask.client_in(&args.emergency)?).await?;
+    let options = ApplyOptions { prune: args.prune, dry_run: args.dry_run };
+    let (answer, lines) = apply(&args.file, options, &ask.client_in(&args.emergency)?).await?;
     let report = ApplyReport { settings: lines, ..ApplyReport::new(answer, args.dry_run) };
     if ask.screen.json() {
         ask.screen.object(&report)?;
@@ -51,11 +51,17 @@ pub(crate) async fn run(args: ApplyArgs, ask: &Ask) -> Result<(), Failure> {
     refuse_problems(&args.file, &report)
 }
 
+/// The flags of `apply`, also for the commands that apply groups themselves.
+#[derive(Clone, Copy)]
+pub(super) struct ApplyOptions {
+    pub(super) prune: bool,
+    pub(super) dry_run: bool,
+}
+
 /// Returns the changes of the groups, and those of the settings.
 pub(super) async fn apply(
     file: &Path,
-    prune: bool,
-    dry_run: bool,
+    ApplyOptions { prune, dry_run }: ApplyOptions,
     client: &Client,
 ) -> Result<(v1::ApplyGroupsResponse, Vec<String>), Failure> {
     let (groups, settings) = GroupsFile::load_all(file).map_err(|problems| invalid_file(file, &problems))?;

@@ -1,7 +1,8 @@
 use super::Ask;
 use super::adoption::{self, GroupArgs, Journal};
+use crate::command::apply::ApplyOptions;
 use crate::exit::Failure;
-use crate::show::adoption::AdoptionReport;
+use crate::show::adoption::{AdoptionOutcome, AdoptionReport};
 use clap::Args;
 use primacy_core::MemberName;
 use primacy_redis::adoption::{Plan, Record, Servers};
@@ -77,7 +78,7 @@ async fn carry_out(
 ) -> Result<(), Failure> {
     let mut journal = Journal::start(servers)?;
     if is_known {
-        report.outcome = "failed";
+        report.outcome = AdoptionOutcome::Failed;
         adoption::remove_group(ask, &servers.spec.name, false).await.map_err(|failure| {
             failure.remedy(
                 "when the group is removed, its primary may refuse writes until you run this command again",
@@ -92,13 +93,18 @@ async fn carry_out(
     if let Err(cause) = tried.await {
         let mut errors = journal.undo().await;
         if is_known {
-            let applied = adoption::apply(ask, vec![(&servers.spec).into()], false, false).await;
+            let applied = adoption::apply(
+                ask,
+                vec![(&servers.spec).into()],
+                ApplyOptions { prune: false, dry_run: false },
+            )
+            .await;
             errors.extend(applied.and_then(adoption::accepted).err().map(|failure| failure.message));
         }
         return Err(adoption::after_undo(report, "release", cause, &errors));
     }
     for step in &plan.last_steps {
-        report.outcome = "failed";
+        report.outcome = AdoptionOutcome::Failed;
         servers.perform(step).await.map_err(|why| {
             Failure::failed(format!(
                 "the servers serve without Primacy, but some still have its users: {why}"
@@ -106,6 +112,6 @@ async fn carry_out(
             .remedy("run this command again")
         })?;
     }
-    report.outcome = "done";
+    report.outcome = AdoptionOutcome::Done;
     Ok(())
 }

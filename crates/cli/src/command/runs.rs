@@ -5,6 +5,7 @@ use crate::exit::{Exit, Failure};
 use crate::show::run::RunReport;
 use clap::{Args, ValueEnum};
 use primacy_client::{Client, ClientError};
+use primacy_show::vocabulary::StepState;
 use primacy_wire::v1::{self, RunKind};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -157,7 +158,7 @@ async fn follow(request: v1::StartRunRequest, client: &Client, ask: &Ask) -> Res
         };
         run = admin.get_run(v1::GetRunRequest { id }).await.map_err(unknown)?.into();
         for (n, step) in run.steps.iter().enumerate() {
-            if !["waiting", "moving"].contains(&step.state.as_str()) && told.insert(n) {
+            if !matches!(step.state, StepState::Waiting | StepState::Moving) && told.insert(n) {
                 say(&step.line())?;
             }
         }

@@ -6,6 +6,7 @@ use crate::show::transition::{CheckReport, PhaseReport, ProgressReport, Transiti
 use futures::{Stream, StreamExt};
 use primacy_client::ClientError;
 use primacy_core::{Phase, PhaseRecord, Transition};
+use primacy_show::vocabulary::TransitionState;
 use primacy_wire::v1::{TransitionProgress, transition_progress::News};
 use std::pin::pin;
 use tokio::time::{Instant, timeout_at};
@@ -102,7 +103,7 @@ async fn ended(
     transition: TransitionReport,
     ask: &Ask,
 ) -> Result<(), Failure> {
-    let rolled_back = transition.outcome == "rolled_back";
+    let rolled_back = transition.outcome == TransitionState::RolledBack;
     let failure = transition.failure.clone().unwrap_or_else(|| "no reason was recorded".to_owned());
     if ask.screen.json() {
         ask.screen.object(&ProgressReport::Ended { transition: Box::new(transition) })?;

@@ -8,9 +8,23 @@ use crate::screen::units::plural;
 use primacy_redis::adoption::{FileCheck, FileState, Plan};
 use serde::Serialize;
 
-const RIGHT: &str = "right";
-const WRONG: &str = "wrong";
-const UNSEEN: &str = "unseen";
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum AdoptionOutcome {
+    Planned,
+    Done,
+    Refused,
+    Undone,
+    Failed,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum FileVerdict {
+    Right,
+    Wrong,
+    Unseen,
+}
 
 /// `adopt -o json` and `release -o json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -18,7 +32,7 @@ pub(crate) struct AdoptionReport {
     pub(crate) group: String,
     pub(crate) dry_run: bool,
     /// `planned`, `done`, `refused`, `undone` or `failed`.
-    pub(crate) outcome: &'static str,
+    pub(crate) outcome: AdoptionOutcome,
     pub(crate) steps: Vec<String>,
     pub(crate) files: Vec<FileEditReport>,
     pub(crate) problems: Vec<ProblemReport>,
@@ -31,7 +45,7 @@ pub(crate) struct FileEditReport {
     pub(crate) member: String,
     pub(crate) file: String,
     /// `right`, `wrong` or `unseen`.
-    pub(crate) state: &'static str,
+    pub(crate) state: FileVerdict,
     pub(crate) remark: Option<String>,
     pub(crate) run: Vec<String>,
     pub(crate) remove: Vec<FileLineReport>,
@@ -52,7 +66,7 @@ impl AdoptionReport {
         AdoptionReport {
             group: group.to_owned(),
             dry_run,
-            outcome: "planned",
+            outcome: AdoptionOutcome::Planned,
             steps: Vec::new(),
             files: plan.files.iter().cloned().map(FileEditReport::from).collect(),
             problems: problems
@@ -64,22 +78,26 @@ impl AdoptionReport {
 
     /// How many files are known to need a change.
     pub(crate) fn files_wrong(&self) -> u64 {
-        self.files.iter().filter(|file| file.state == WRONG).count() as u64
+        self.files.iter().filter(|file| file.state == FileVerdict::Wrong).count() as u64
     }
 
     /// How many files cannot be read here.
     pub(crate) fn files_unseen(&self) -> u64 {
-        self.files.iter().filter(|file| file.state == UNSEEN).count() as u64
+        self.files.iter().filter(|file| file.state == FileVerdict::Unseen).count() as u64
     }
 
     /// Takes what a node found in the files of a member that cannot be read here. `fault` is none if they are
     /// right.
     pub(crate) fn seen_by_node(&mut self, member: &str, fault: Option<&str>) {
-        for file in self.files.iter_mut().filter(|file| file.member == member && file.state == UNSEEN) {
+        for file in
+            self.files.iter_mut().filter(|file| file.member == member && file.state == FileVerdict::Unseen)
+        {
             if let Some(why) = fault {
-                (file.state, file.remark) = (WRONG, Some(format!("the node on its host finds: {why}")));
+                (file.state, file.remark) =
+                    (FileVerdict::Wrong, Some(format!("the node on its host finds: {why}")));
             } else {
-                (file.state, file.remark) = (RIGHT, Some("the node on its host finds no fault".to_owned()));
+                (file.state, file.remark) =
+                    (FileVerdict::Right, Some("the node on its host finds no fault".to_owned()));
                 (file.run, file.remove, file.add) = Default::default();
             }
         }
@@ -88,7 +106,8 @@ impl AdoptionReport {
     /// `done` is the word for a group that the command is done with.
     pub(crate) fn text(&self, screen: Screen, done: &str) -> String {
         let mut lines = Vec::new();
-        if !self.steps.is_empty() && matches!(self.outcome, "planned" | "done") {
+        if !self.steps.is_empty() && matches!(self.outcome, AdoptionOutcome::Planned | AdoptionOutcome::Done)
+        {
             lines.push(if self.dry_run { "would do:" } else { "done:" }.to_owned());
             lines.extend(self.steps.iter().map(|step| format!("  {}", printable(step))));
         }
@@ -104,9 +123,9 @@ impl AdoptionReport {
             .map(|(n, what)| format!("; {} {what}", plural(*n, "file")));
         let left = left.collect::<Vec<_>>().concat();
         match self.outcome {
-            "planned" => lines.push(format!("nothing was changed (dry run){left}")),
-            "done" => lines.push(format!("{} is {done}{left}", self.group)),
-            _ => {}
+            AdoptionOutcome::Planned => lines.push(format!("nothing was changed (dry run){left}")),
+            AdoptionOutcome::Done => lines.push(format!("{} is {done}{left}", self.group)),
+            AdoptionOutcome::Refused | AdoptionOutcome::Undone | AdoptionOutcome::Failed => {}
         }
         lines.iter().flat_map(|line| [line, "\n"]).collect()
     }
@@ -115,9 +134,9 @@ impl AdoptionReport {
 impl FileEditReport {
     fn lines(&self, screen: Screen) -> Vec<String> {
         let (tone, state) = match self.state {
-            RIGHT => (Tone::Good, "is right"),
-            WRONG => (Tone::Bad, "must change"),
-            _ => (Tone::Busy, "cannot be checked here"),
+            FileVerdict::Right => (Tone::Good, "is right"),
+            FileVerdict::Wrong => (Tone::Bad, "must change"),
+            FileVerdict::Unseen => (Tone::Busy, "cannot be checked here"),
         };
         let head = screen.tone(tone, &printable(&format!("{}: {} {state}", self.member, self.file)));
         let remove = self.remove.iter().map(|line| format!("remove line {}: {}", line.number, line.text));
@@ -134,9 +153,9 @@ impl From<FileCheck> for FileEditReport {
             member: check.member.to_string(),
             file: check.file.display().to_string(),
             state: match check.state {
-                FileState::Right => RIGHT,
-                FileState::Wrong => WRONG,
-                FileState::Unseen => UNSEEN,
+                FileState::Right => FileVerdict::Right,
+                FileState::Wrong => FileVerdict::Wrong,
+                FileState::Unseen => FileVerdict::Unseen,
             },
             remark: check.remark,
             run: check.run,

@@ -4,6 +4,7 @@ use super::word;
 use crate::screen::Screen;
 use crate::screen::table::Tone;
 use crate::screen::units::plural;
+use primacy_show::vocabulary::ChangeKind;
 use primacy_wire::v1;
 use serde::Serialize;
 
@@ -12,7 +13,7 @@ use serde::Serialize;
 pub(crate) struct ChangeReport {
     pub(crate) group: String,
     /// `created`, `changed`, `removed` or `unchanged`.
-    pub(crate) kind: String,
+    pub(crate) kind: ChangeKind,
     /// The settings that differ, one a line.
     pub(crate) lines: Vec<String>,
 }
@@ -54,11 +55,11 @@ impl ApplyReport {
         let mut text = String::new();
         let mut same = 0;
         for change in &self.changes {
-            let (sign, tone) = match change.kind.as_str() {
-                "created" => ("+", Tone::Good),
-                "changed" => ("~", Tone::Busy),
-                "removed" => ("-", Tone::Bad),
-                _ => {
+            let (sign, tone) = match &change.kind {
+                ChangeKind::Created => ("+", Tone::Good),
+                ChangeKind::Changed => ("~", Tone::Busy),
+                ChangeKind::Removed => ("-", Tone::Bad),
+                ChangeKind::Unchanged | ChangeKind::Other(_) => {
                     same += 1;
                     if change.lines.is_empty() {
                         continue;
@@ -95,7 +96,9 @@ impl ApplyReport {
             kind: word(
                 v1::ChangeKind::try_from(change.kind).ok().map(|kind| kind.as_str_name()),
                 "CHANGE_KIND_",
-            ),
+            )
+            .as_str()
+            .into(),
             group: change.group,
             lines: change.lines,
         });

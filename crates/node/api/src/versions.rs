@@ -42,7 +42,7 @@ impl Versions {
         if self.consensus.read(|state| state.admin.since.is_some()) {
             return Ok(());
         }
-        if let Some(node) = self.old_node(&WITHOUT_AUDIT, true) {
+        if let Some(node) = self.old_node(&WITHOUT_AUDIT, Unreported::IsOld) {
             let message = format!(
                 "n{node} has not reported version 0.3.0 or later; start it, upgrade it or remove it first"
             );
@@ -163,17 +163,19 @@ impl Versions {
     /// A node that has not reported version 0.4.0 or later. It waits for the first reports to a new leader.
     async fn node_before_0_4(&self) -> Option<NodeId> {
         let until = now().after(REPORTED_WITHIN);
-        while self.old_node(&WITHOUT_FAILBACK, true).is_some() && now() < until {
+        while self.old_node(&WITHOUT_FAILBACK, Unreported::IsOld).is_some() && now() < until {
             sleep(REPORTED_WITHIN / 50).await;
         }
-        self.old_node(&WITHOUT_FAILBACK, true)
+        self.old_node(&WITHOUT_FAILBACK, Unreported::IsOld)
     }
 
     /// An older node would store the former default in place of a budget in time. So `auto` becomes that default
     /// while such a node reports, and a duration is refused. Returns the notes and the problems.
     pub(super) fn fit_budgets(&self, groups: &mut [GroupSpec]) -> (Vec<(GroupName, String)>, Vec<Problem>) {
         let (mut notes, mut problems) = (Vec::new(), Vec::new());
-        let Some(node) = self.old_node(&WITHOUT_TIME_BUDGETS, false) else { return (notes, problems) };
+        let Some(node) = self.old_node(&WITHOUT_TIME_BUDGETS, Unreported::IsNew) else {
+            return (notes, problems);
+        };
         for spec in groups {
             let name = spec.name.clone();
             let mut note = |key: &str, former: &dyn std::fmt::Display| {
@@ -213,7 +215,8 @@ impl Versions {
         let name = group.name.clone();
         let Some(mirror) = group.mirror_mut() else { return };
         let kept = self.consensus.read(|state| state.groups.get(&name)?.spec.mirror().cloned());
-        let Some(node) = self.old_node(&WITHOUT_HIDDEN_FILLERS, kept.is_some()) else { return };
+        let unreported = if kept.is_some() { Unreported::IsOld } else { Unreported::IsNew };
+        let Some(node) = self.old_node(&WITHOUT_HIDDEN_FILLERS, unreported) else { return };
         let (gaps, delete_after_ms) = kept
             .map_or((GapPolicy::Translate, MirrorSpec::DELETE_AFTER_MS), |kept| {
                 (kept.gaps, kept.delete_after_ms)
@@ -238,7 +241,8 @@ impl Versions {
     /// Refuses a transition of a Kafka group while a node is known to be too old for it.
     pub(super) fn check_transition(&self, group: &GroupName) -> Result<(), check::Refusal> {
         let is_kafka = self.is_committed_as(group, primacy_core::GroupSpec::is_kafka);
-        let Some(node) = self.old_node(&WITHOUT_KAFKA_TRANSITIONS, false).filter(|_| is_kafka) else {
+        let Some(node) = self.old_node(&WITHOUT_KAFKA_TRANSITIONS, Unreported::IsNew).filter(|_| is_kafka)
+        else {
             return Ok(());
         };
         let message =
@@ -248,7 +252,9 @@ impl Versions {
 
     /// Refuses to make the failover of a Kafka group automatic until every node is known to accept that.
     pub(super) fn check_groups(&self, groups: &[GroupSpec]) -> Vec<Problem> {
-        let Some(node) = self.old_node(&WITHOUT_KAFKA_TRANSITIONS, true) else { return Vec::new() };
+        let Some(node) = self.old_node(&WITHOUT_KAFKA_TRANSITIONS, Unreported::IsOld) else {
+            return Vec::new();
+        };
         let is_automatic = |g: &GroupSpec| g.is_kafka() && g.failover == FailoverMode::Automatic;
         let new = groups
             .iter()
@@ -267,11 +273,19 @@ impl Versions {
         self.consensus.read(|state| state.groups.get(group).is_some_and(|group| is(&group.spec)))
     }
 
-    /// Another node that is too old. `if_unknown` says whether one counts that has not reported.
-    fn old_node(&self, old: &[&str], if_unknown: bool) -> Option<NodeId> {
+    /// Another node that is too old.
+    fn old_node(&self, old: &[&str], unreported: Unreported) -> Option<NodeId> {
+        let if_unknown = unreported == Unreported::IsOld;
         let versions = self.cluster_view.versions();
         let is_old = |version: &String| old.contains(&version.as_str());
         let nodes = self.consensus.membership().nodes;
         nodes.keys().copied().find(|id| *id != self.me && versions.get(id).map_or(if_unknown, is_old))
     }
+}
+
+/// What to assume of a node that has not reported its version.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unreported {
+    IsOld,
+    IsNew,
 }

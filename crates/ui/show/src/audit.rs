@@ -3,6 +3,7 @@
 use super::{Stamp, printable};
 use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right, wrapped};
+use crate::vocabulary::AuditOutcome;
 use primacy_core::AuditEntry;
 use serde::Serialize;
 
@@ -18,7 +19,7 @@ pub struct AuditEntryReport {
     pub action: String,
     pub groups: Vec<String>,
     pub detail: String,
-    pub outcome: &'static str,
+    pub outcome: AuditOutcome,
     pub approved_by: Option<String>,
     pub emergency: Option<String>,
     pub hash: String,
@@ -37,7 +38,7 @@ impl From<&AuditEntry> for AuditEntryReport {
             action: act.action,
             groups: act.groups.iter().map(ToString::to_string).collect(),
             detail: act.detail,
-            outcome: act.outcome.word(),
+            outcome: act.outcome.word().into(),
             approved_by: act.approved_by,
             emergency: act.emergency,
             hash,
@@ -59,14 +60,15 @@ pub fn entries_text(entries: &[AuditEntryReport], screen: Screen) -> String {
             .into_iter()
             .chain(approved)
             .chain(emergency);
-        let tone = if e.outcome == "refused" || e.emergency.is_some() { Tone::Bad } else { Tone::Plain };
+        let tone =
+            if e.outcome == AuditOutcome::Refused || e.emergency.is_some() { Tone::Bad } else { Tone::Plain };
         table.row([
             (e.number.to_string(), Tone::Plain),
             (e.at.to_string(), Tone::Plain),
             (printable(&e.by) + if e.proven { "" } else { " (unproven)" }, Tone::Plain),
             (printable(&e.action), Tone::Plain),
             (wrapped(&e.groups.join(" "), 30), Tone::Plain),
-            (e.outcome.to_owned(), tone),
+            (e.outcome.to_string(), tone),
             (detail.map(|line| wrapped(&printable(&line), 60)).collect::<Vec<_>>().join("\n"), Tone::Plain),
         ]);
     }

@@ -4,6 +4,7 @@ use super::primary::{PrimaryReport, kind_word, state_tone, state_word};
 use super::transition::TransitionReport;
 use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right, wrapped};
+use crate::vocabulary::{GroupKind, GroupState};
 use primacy_core::Transition;
 use primacy_wire::{WireError, v1};
 use serde::Serialize;
@@ -15,10 +16,10 @@ pub(super) const REASON_WIDTH: usize = 58;
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct GroupReport {
     pub group: String,
-    pub kind: String,
+    pub kind: GroupKind,
     /// None while the group is unassigned.
     pub primary: Option<PrimaryReport>,
-    pub state: String,
+    pub state: GroupState,
     /// Why it is not serving, and what to do.
     pub reason: Option<String>,
     pub remedy: Option<String>,
@@ -67,7 +68,7 @@ impl GroupReport {
     }
 
     pub fn state_cell(&self) -> (String, Tone) {
-        (self.state.clone(), state_tone(&self.state))
+        (self.state.to_string(), state_tone(&self.state))
     }
 }
 
@@ -94,7 +95,7 @@ impl GroupsReport {
             };
             table.row([
                 (group.group.clone(), Tone::Plain),
-                (group.kind.clone(), Tone::Plain),
+                (group.kind.to_string(), Tone::Plain),
                 of_primary(|primary| &primary.member),
                 of_primary(|primary| &primary.site),
                 (group.epoch_words(), Tone::Plain),
@@ -112,8 +113,8 @@ impl TryFrom<v1::GroupSummary> for GroupReport {
     fn try_from(summary: v1::GroupSummary) -> Result<Self, WireError> {
         let last = summary.last_transition.map(Transition::try_from).transpose()?;
         Ok(GroupReport {
-            kind: kind_word(summary.kind),
-            state: state_word(summary.state),
+            kind: kind_word(summary.kind).as_str().into(),
+            state: state_word(summary.state).as_str().into(),
             primary: summary.primary.map(PrimaryReport::from),
             last_transition: last.as_ref().map(TransitionReport::from),
             group: summary.group,

@@ -4,6 +4,7 @@ use super::Stamp;
 use super::group::REASON_WIDTH;
 use crate::screen::table::wrapped;
 use crate::screen::units::{ago, plural};
+use crate::vocabulary::HookState;
 use primacy_wire::v1;
 use serde::Serialize;
 
@@ -15,7 +16,7 @@ pub struct HookReport {
     pub member: String,
     pub epoch: u64,
     /// `running`, `retrying`, `failed` or `succeeded`.
-    pub state: String,
+    pub state: HookState,
     pub attempts: u32,
     pub since: Stamp,
     /// Why the last attempt failed.
@@ -27,6 +28,7 @@ impl HookReport {
     pub fn all(runs: Vec<v1::HookStatus>) -> Vec<HookReport> {
         let report = |run| {
             let v1::HookStatus { name, node, member, epoch, state, attempts, since_us, error, .. } = run;
+            let state = state.as_str().into();
             HookReport { name, node, member, epoch, state, attempts, since: Stamp(since_us), error }
         };
         let mut all: Vec<HookReport> = runs.into_iter().map(report).collect();
@@ -43,8 +45,11 @@ impl HookReport {
     pub fn line(&self, now_us: u64) -> String {
         let HookReport { name, node, member, epoch, state, .. } = self;
         let (attempts, since) = (plural(u64::from(self.attempts), "attempt"), ago(now_us, self.since.0));
-        let remedy =
-            if state == "failed" { format!("; correct it, and restart n{node}") } else { String::new() };
+        let remedy = if *state == HookState::Failed {
+            format!("; correct it, and restart n{node}")
+        } else {
+            String::new()
+        };
         format!("hook {name} on n{node}: {state} for {member} (epoch {epoch}), {attempts}, {since}{remedy}")
     }
 }

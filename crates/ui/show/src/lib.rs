@@ -29,6 +29,7 @@ pub mod run;
 pub mod screen;
 pub mod status;
 pub mod transition;
+pub mod vocabulary;
 
 use primacy_core::WallTime;
 use serde::{Serialize, Serializer};

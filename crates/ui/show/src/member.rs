@@ -4,6 +4,7 @@ use super::mirror::{self, KafkaReport, MirrorLinkReport};
 use super::{gathered, ms, word};
 use crate::screen::table::{Tone, wrapped};
 use crate::screen::units::{bytes, count, millis, plural};
+use crate::vocabulary::{Health, Role};
 use primacy_core::Evidence;
 use primacy_wire::{WireError, v1};
 use serde::Serialize;
@@ -15,11 +16,11 @@ pub struct MemberReport {
     pub site: String,
     pub address: String,
     /// `primary` or `standby`.
-    pub role: String,
+    pub role: Role,
     /// Higher is preferred; 0 is never promoted.
     pub priority: u32,
     /// `up`, `suspected`, `silent`, `dead`, ...
-    pub health: String,
+    pub health: Health,
     /// The sites whose nodes get an answer from it.
     pub reachable_from: Vec<String>,
     pub offset_bytes: Option<u64>,
@@ -50,7 +51,7 @@ pub struct MemberReport {
 impl MemberReport {
     /// Whether the member must be replaced.
     pub fn is_lost(&self) -> bool {
-        ["dead", "silent"].contains(&&*self.health)
+        matches!(self.health, Health::Dead | Health::Silent)
     }
 
     /// Its line in the table of members.
@@ -62,8 +63,8 @@ impl MemberReport {
             (self.member.clone(), Tone::Plain),
             (self.site.clone(), Tone::Plain),
             (self.address.clone(), Tone::Plain),
-            (self.role.clone(), Tone::Plain),
-            (self.health.clone(), health_tone(&self.health)),
+            (self.role.to_string(), Tone::Plain),
+            (self.health.to_string(), health_tone(&self.health)),
             (seen, Tone::Plain),
             plain(self.offset_bytes.or(self.cluster.as_ref().map(|c| c.end_records)).map(count)),
             plain(self.lag_words()),
@@ -81,7 +82,7 @@ impl MemberReport {
             let age = age.map(|ms| format!(", {} ago", millis(ms as f64))).unwrap_or_default();
             plural(mirror.lag.records, "record") + &age
         });
-        records.or(self.lag_bytes.map(bytes)).filter(|_| self.role == "standby")
+        records.or(self.lag_bytes.map(bytes)).filter(|_| self.role == Role::Standby)
     }
 
     /// Its problems. Empty if there are none.
@@ -89,13 +90,13 @@ impl MemberReport {
         let mut remarks: Vec<String> = Vec::new();
         if self.syncing {
             remarks.push("takes a full copy".to_owned());
-        } else if self.role == "standby" && self.link_up == Some(false) {
+        } else if self.role == Role::Standby && self.link_up == Some(false) {
             remarks.push("replication link down".to_owned());
         }
-        if !self.eligible && self.role == "standby" {
+        if !self.eligible && self.role == Role::Standby {
             remarks.extend(self.why_not.clone());
         }
-        if self.health != "up" {
+        if self.health != Health::Up {
             remarks.extend(gathered(&self.evidence));
         }
         remarks.dedup();
@@ -111,13 +112,15 @@ impl TryFrom<v1::MemberStatus> for MemberReport {
         let evidence =
             status.evidence.into_iter().map(|evidence| Ok(Evidence::try_from(evidence)?.to_string()));
         Ok(MemberReport {
-            role: word(v1::Role::try_from(status.role).ok().map(|role| role.as_str_name()), "ROLE_"),
+            role: word(v1::Role::try_from(status.role).ok().map(|role| role.as_str_name()), "ROLE_")
+                .as_str()
+                .into(),
             evidence: evidence.collect::<Result<_, WireError>>()?,
             member: status.name,
             site: status.site,
             address: status.address,
             priority: status.priority,
-            health: status.health,
+            health: status.health.as_str().into(),
             reachable_from: status.reachable_from,
             offset_bytes: status.offset_bytes,
             lag_bytes: status.lag_bytes,
@@ -135,10 +138,10 @@ impl TryFrom<v1::MemberStatus> for MemberReport {
     }
 }
 
-pub fn health_tone(health: &str) -> Tone {
+pub fn health_tone(health: &Health) -> Tone {
     match health {
-        "up" => Tone::Good,
-        "unseen" | "suspected" => Tone::Busy,
+        Health::Up => Tone::Good,
+        Health::Unseen | Health::Suspected => Tone::Busy,
         _ => Tone::Bad,
     }
 }

@@ -3,6 +3,7 @@
 use super::{Stamp, ms};
 use crate::screen::table::wrapped;
 use crate::screen::units::{bytes, millis, plural};
+use crate::vocabulary::Fault;
 use primacy_wire::v1;
 use serde::Serialize;
 
@@ -72,7 +73,7 @@ impl PresentOutageReport {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ForecastReport {
     /// `process killed`, `process frozen` or `site lost`.
-    pub fault: String,
+    pub fault: Fault,
     /// The estimated time without writes. `null`: the group waits for an operator.
     pub ms: Option<u64>,
     /// What shortens it most.
@@ -199,7 +200,11 @@ impl From<v1::Outlook> for OutlookReport {
             forecasts: outlook
                 .forecasts
                 .into_iter()
-                .map(|v1::Forecast { fault, ms, remedy }| ForecastReport { fault, ms, remedy })
+                .map(|v1::Forecast { fault, ms, remedy }| ForecastReport {
+                    fault: fault.as_str().into(),
+                    ms,
+                    remedy,
+                })
                 .collect(),
             at_risk: outlook.at_risk.map(risk),
             links: outlook.links.into_iter().map(link).collect(),

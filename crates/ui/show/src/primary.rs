@@ -3,16 +3,17 @@
 use super::word;
 use crate::screen::Screen;
 use crate::screen::table::Tone;
+use crate::vocabulary::{Consistency, GroupKind, GroupState};
 use primacy_wire::v1;
 use serde::Serialize;
 
 /// The colour of a group's state.
-pub fn state_tone(state: &str) -> Tone {
+pub fn state_tone(state: &GroupState) -> Tone {
     match state {
-        "serving" => Tone::Good,
-        "switching" | "paused" => Tone::Busy,
-        "blocked" => Tone::Bad,
-        _ => Tone::Faint,
+        GroupState::Serving => Tone::Good,
+        GroupState::Switching | GroupState::Paused => Tone::Busy,
+        GroupState::Blocked => Tone::Bad,
+        GroupState::Unassigned | GroupState::Other(_) => Tone::Faint,
     }
 }
 
@@ -20,32 +21,32 @@ pub fn state_tone(state: &str) -> Tone {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct PrimaryReport {
     pub group: String,
-    pub kind: String,
+    pub kind: GroupKind,
     /// None while the group is unassigned, as are site and address.
     pub member: Option<String>,
     pub site: Option<String>,
     pub address: Option<String>,
     pub epoch: u64,
     pub revision: u64,
-    pub state: String,
+    pub state: GroupState,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    pub consistency: String,
+    pub consistency: Consistency,
     pub age_ms: u64,
 }
 
 impl PrimaryReport {
     /// One line that begins with the address.
     pub fn text(&self, screen: Screen) -> String {
-        let state = screen.tone(state_tone(&self.state), &self.state);
+        let state = screen.tone(state_tone(&self.state), self.state.word());
         let place = match (&self.address, &self.member, &self.site) {
             (Some(address), Some(member), Some(site)) => {
                 format!("{address}  {member} ({site})  epoch {}  ", self.epoch)
             }
             _ => String::new(),
         };
-        let age = match self.consistency.as_str() {
-            "linearizable" => String::new(),
+        let age = match &self.consistency {
+            Consistency::Linearizable => String::new(),
             level => format!("  {level}, {} ms old", self.age_ms),
         };
         let reason = self.reason.as_ref().map(|reason| format!("  {reason}\n")).unwrap_or_default();
@@ -67,9 +68,9 @@ impl From<v1::Primary> for PrimaryReport {
     fn from(primary: v1::Primary) -> Self {
         let consistency = v1::Consistency::try_from(primary.consistency).ok();
         PrimaryReport {
-            kind: kind_word(primary.kind),
-            state: state_word(primary.state),
-            consistency: word(consistency.map(|level| level.as_str_name()), "CONSISTENCY_"),
+            kind: kind_word(primary.kind).as_str().into(),
+            state: state_word(primary.state).as_str().into(),
+            consistency: word(consistency.map(|level| level.as_str_name()), "CONSISTENCY_").as_str().into(),
             group: primary.group,
             member: primary.member,
             site: primary.site,

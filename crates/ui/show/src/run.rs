@@ -6,6 +6,7 @@ use super::{Stamp, ms, printable, word};
 use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right, wrapped};
 use crate::screen::units::{millis, plural};
+use crate::vocabulary::{RunKind, RunOutcome, StepState};
 use primacy_core::Loss;
 use primacy_wire::v1;
 use serde::Serialize;
@@ -15,7 +16,7 @@ pub struct RunReport {
     /// 0 for a plan that was not started.
     pub id: u64,
     /// `drill`, `evacuation` or `return`.
-    pub kind: String,
+    pub kind: RunKind,
     /// The group of a drill, or the site.
     pub subject: String,
     /// Who started it, or `schedule`.
@@ -29,7 +30,7 @@ pub struct RunReport {
     /// Whether it had steps, and every one is done. A drill must also keep `rto`.
     pub passed: bool,
     /// `planned`, `under_way`, `passed`, `failed` or `nothing_to_move`.
-    pub outcome: &'static str,
+    pub outcome: RunOutcome,
     /// What was checked before. If one fails, nothing moves.
     pub checks: Vec<CheckReport>,
     /// In the order in which they start.
@@ -49,7 +50,7 @@ pub struct StepReport {
     /// The primary afterwards. Empty if there is none to go to.
     pub to: String,
     /// `waiting`, `moving`, `done`, `failed` or `skipped`.
-    pub state: String,
+    pub state: StepState,
     /// Whether it belongs to a roll back.
     pub undoes: bool,
     /// The expected time without writes.
@@ -71,7 +72,7 @@ pub struct StepReport {
 impl From<v1::Run> for RunReport {
     fn from(run: v1::Run) -> Self {
         let step = |step: v1::RunStep| StepReport {
-            state: word(Some(step.state().as_str_name()), "STEP_STATE_"),
+            state: word(Some(step.state().as_str_name()), "STEP_STATE_").as_str().into(),
             lost: step.lost.and_then(|lost| Loss::try_from(lost).ok()).map(Into::into),
             group: step.group,
             from: step.from,
@@ -90,22 +91,22 @@ impl From<v1::Run> for RunReport {
         let bytes = losses().filter(|lost| lost.records.is_none()).map(|lost| lost.bytes).sum();
         let records = losses().filter_map(|lost| lost.records).reduce(|a, b| a + b);
         let outcome = match (run.ended_at_us, run.passed) {
-            (None, _) if run.id == 0 => "planned",
-            (None, _) => "under_way",
-            (Some(_), true) if steps.is_empty() => "nothing_to_move",
-            (Some(_), true) => "passed",
-            (Some(_), false) => "failed",
+            (None, _) if run.id == 0 => RunOutcome::Planned,
+            (None, _) => RunOutcome::UnderWay,
+            (Some(_), true) if steps.is_empty() => RunOutcome::NothingToMove,
+            (Some(_), true) => RunOutcome::Passed,
+            (Some(_), false) => RunOutcome::Failed,
         };
         RunReport {
-            outcome,
             id: run.id,
-            kind: word(Some(request.kind().as_str_name()), "RUN_KIND_"),
+            kind: word(Some(request.kind().as_str_name()), "RUN_KIND_").as_str().into(),
             subject: request.subject,
             requested_by: request.requested_by,
             reason: request.reason,
             started_at: Stamp(run.started_at_us),
             ended_at: run.ended_at_us.map(Stamp),
-            passed: outcome == "passed",
+            passed: outcome == RunOutcome::Passed,
+            outcome,
             checks: run
                 .checks
                 .into_iter()
@@ -147,7 +148,7 @@ impl RunReport {
             .records
             .filter(|records| *records > 0)
             .map(|records| format!(", and {}", plural(records, "record")));
-        let done = self.steps.iter().filter(|step| step.state == "done").count();
+        let done = self.steps.iter().filter(|step| step.state == StepState::Done).count();
         let took = self.ended_at.map_or(0.0, |ended| ms(ended.0.saturating_sub(self.started_at.0)));
         let (all, longest) = (plural(self.steps.len() as u64, "step"), millis(self.outage_ms));
         let undone = if self.steps.iter().any(|step| step.undoes) { ", with a roll back" } else { "" };
@@ -164,7 +165,7 @@ impl RunReport {
 
     /// Its outcome in words, with the reason of a failure.
     pub fn verdict(&self) -> String {
-        let outcome = self.outcome.replace('_', " ");
+        let outcome = self.outcome.word().replace('_', " ");
         self.failure().map(|why| format!("{outcome}: {why}")).unwrap_or(outcome)
     }
 
@@ -174,7 +175,7 @@ impl RunReport {
         let step = || {
             self.steps
                 .iter()
-                .find(|step| step.state == "failed")
+                .find(|step| step.state == StepState::Failed)
                 .map(|step| format!("{}: {}", step.group, step.note))
         };
         let is_late = |step: &&StepReport| {
@@ -187,7 +188,7 @@ impl RunReport {
                 .map(|step| format!("{} was without writes for longer than its rto", step.group))
         };
         let canary = || self.steps.iter().find_map(|step| step.canary.as_ref()?.problem.clone());
-        (self.outcome == "failed").then(|| {
+        (self.outcome == RunOutcome::Failed).then(|| {
             check
                 .or_else(step)
                 .or_else(canary)

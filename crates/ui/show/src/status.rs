@@ -13,6 +13,7 @@ use super::transition::TransitionReport;
 use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right, wrapped};
 use crate::screen::units::{ago, millis};
+use crate::vocabulary::{GroupKind, Health, Role};
 use primacy_core::Transition;
 use primacy_wire::{WireError, v1};
 use serde::Serialize;
@@ -149,7 +150,7 @@ impl StatusReport {
             let GroupStatusReport { group, members, fence, .. } = status;
             table.row([
                 (group.group.clone(), Tone::Plain),
-                (group.kind.clone(), Tone::Plain),
+                (group.kind.to_string(), Tone::Plain),
                 (group.primary_words(), Tone::Plain),
                 (group.epoch_words(), Tone::Plain),
                 group.state_cell(),
@@ -201,18 +202,18 @@ impl GroupStatusReport {
                     member.member, member.health
                 )
             }
-            Some(member) if member.health == "up" => "its primary keeps serving".to_owned(),
+            Some(member) if member.health == Health::Up => "its primary keeps serving".to_owned(),
             Some(member) => format!("its primary {} is {}", member.member, member.health),
         }
     }
 
     pub fn primary(&self) -> Option<&MemberReport> {
-        self.members.iter().find(|member| member.role == "primary")
+        self.members.iter().find(|member| member.role == Role::Primary)
     }
 
     /// The command that replaces the primary. None for a group of Kafka clusters.
     fn replaced_by_hand(&self) -> Option<String> {
-        (self.group.kind != "kafka").then(|| format!("primacy failover {}", self.group.group))
+        (self.group.kind != GroupKind::Kafka).then(|| format!("primacy failover {}", self.group.group))
     }
 
     /// Mirrors that do not reach a cluster, unless the group's reason says it, and topics that are not
@@ -230,7 +231,7 @@ impl GroupStatusReport {
 
 /// The lag of the standby that is furthest behind.
 fn lag_words(members: &[MemberReport]) -> String {
-    let standbys = members.iter().filter(|member| member.role == "standby");
+    let standbys = members.iter().filter(|member| member.role == Role::Standby);
     let by_much = |member: &&MemberReport| match &member.mirror {
         Some(mirror) => Some(mirror.lag.records),
         None => member.lag_bytes,
@@ -522,7 +523,7 @@ mod tests {
     fn a_topic_that_is_not_copied_is_named_in_the_overview() {
         let mut status = report().groups.remove(0);
         let mut mirror = mirror::tests::mirror("live");
-        mirror.topics[1].state = Some("unaligned".into());
+        mirror.topics[1].state = Some(primacy_core::Alignment::Unaligned);
         status.members[1].mirror = Some(mirror);
         let words = status.last_words(NOW_US);
         assert!(words.ends_with("\nmirror to north-a: 1 topic is not copied: clicks"), "{words}");

@@ -4,6 +4,7 @@ use super::{Stamp, gathered, ms, to_the_us};
 use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right, wrapped};
 use crate::screen::units::{ago, bytes, millis, plural};
+use crate::vocabulary::{TransitionCause, TransitionState};
 use primacy_core::{Loss, OrphanedPartition, PhaseRecord, Proof, Transition};
 use primacy_wire::v1;
 use serde::Serialize;
@@ -71,7 +72,7 @@ pub struct TransitionReport {
     pub epoch: u64,
     pub from: Option<String>,
     pub to: String,
-    pub cause: String,
+    pub cause: TransitionCause,
     pub planned: bool,
     pub requested_by: Option<String>,
     pub reason: Option<String>,
@@ -91,7 +92,7 @@ pub struct TransitionReport {
     pub orphaned_partitions: Vec<OrphanedPartitionReport>,
     pub phases: Vec<PhaseReport>,
     /// `settled`, `rolled_back`, or `waiting` while it is under way.
-    pub outcome: String,
+    pub outcome: TransitionState,
     /// Why it was rolled back.
     pub failure: Option<String>,
     pub detected_at: Stamp,
@@ -114,7 +115,7 @@ pub struct TransitionReport {
 impl TransitionReport {
     /// Whether a new primary accepts writes.
     pub fn serves(&self) -> bool {
-        self.opened_at.is_some() && self.outcome != "rolled_back"
+        self.opened_at.is_some() && self.outcome != TransitionState::RolledBack
     }
 
     /// The loss, and what is proven beyond that for clients of gates.
@@ -134,10 +135,10 @@ impl TransitionReport {
     /// `3m ago  death  61 ms  0 lost`, for a table of groups.
     pub fn summary(&self, now_us: u64) -> String {
         let when = ago(now_us, self.opened_at.unwrap_or(self.started_at).0);
-        match (self.outcome.as_str(), self.outage_ms) {
-            ("rolled_back", _) => format!("{when}  {}  rolled back", self.cause),
+        match (&self.outcome, self.outage_ms) {
+            (TransitionState::RolledBack, _) => format!("{when}  {}  rolled back", self.cause),
             // The first primary of a group ended no outage and lost nothing.
-            _ if self.cause == "initial" => format!("{when}  initial"),
+            _ if self.cause == TransitionCause::Initial => format!("{when}  initial"),
             (_, Some(outage)) => {
                 format!("{when}  {}  {}  {}", self.cause, millis(outage), self.losses().join(",\n"))
             }
@@ -228,13 +229,13 @@ pub fn history_text(transitions: &[TransitionReport], now_us: u64, screen: Scree
         left("WHY"),
     ]);
     for transition in transitions {
-        let outage = transition.outage_ms.filter(|_| transition.cause != "initial");
+        let outage = transition.outage_ms.filter(|_| transition.cause != TransitionCause::Initial);
         table.row([
             (transition.epoch.to_string(), Tone::Plain),
             (ago(now_us, transition.started_at.0), Tone::Plain),
             (change(transition), Tone::Plain),
-            (transition.cause.clone(), Tone::Plain),
-            (transition.outcome.replace('_', " "), outcome_tone(&transition.outcome)),
+            (transition.cause.to_string(), Tone::Plain),
+            (transition.outcome.word().replace('_', " "), outcome_tone(&transition.outcome)),
             (millis(transition.detected_ms), Tone::Plain),
             (outage.map_or_else(|| "-".to_owned(), millis), Tone::Plain),
             (transition.losses().join(",\n"), Tone::Plain),
@@ -273,11 +274,11 @@ fn change(transition: &TransitionReport) -> String {
     }
 }
 
-pub fn outcome_tone(outcome: &str) -> Tone {
+pub fn outcome_tone(outcome: &TransitionState) -> Tone {
     match outcome {
-        "settled" => Tone::Good,
-        "rolled_back" => Tone::Bad,
-        _ => Tone::Busy,
+        TransitionState::Settled => Tone::Good,
+        TransitionState::RolledBack => Tone::Bad,
+        TransitionState::Waiting | TransitionState::Other(_) => Tone::Busy,
     }
 }
 
@@ -360,7 +361,7 @@ impl From<&Transition> for TransitionReport {
             epoch: transition.epoch.0,
             from: transition.from.as_ref().map(ToString::to_string),
             to: transition.to.to_string(),
-            cause: transition.cause.word().to_owned(),
+            cause: transition.cause.word().into(),
             planned: transition.planned,
             requested_by: transition.requested_by.clone(),
             reason: transition.reason.clone(),
@@ -372,7 +373,7 @@ impl From<&Transition> for TransitionReport {
             orphaned_bytes: transition.orphaned_bytes,
             orphaned_partitions: transition.orphaned_partitions.iter().map(partition).collect(),
             phases: transition.phases.iter().map(PhaseReport::from).collect(),
-            outcome: transition.outcome.map_or("waiting", |outcome| outcome.word()).to_owned(),
+            outcome: transition.outcome.map_or("waiting", |outcome| outcome.word()).into(),
             failure: transition.failure.clone(),
             detected_at: Stamp(transition.detected_at.0),
             started_at: Stamp(transition.started_at.0),

@@ -12,6 +12,7 @@ use primacy_show::member::MemberReport;
 use primacy_show::screen::table::Tone;
 use primacy_show::screen::units::plural;
 use primacy_show::status::GroupStatusReport;
+use primacy_show::vocabulary::{GroupState, Health, Role};
 
 /// The overview names so many groups, and counts the others.
 const GROUPS_MAX: usize = 4;
@@ -39,7 +40,7 @@ pub(crate) fn of_group(
         && !gates.is_empty()
         && gates.iter().all(|gate| !gate.open);
     let members = status.members.iter().filter_map(|member| match &member.why_not {
-        _ if member.health != "up" => {
+        _ if member.health != Health::Up => {
             Some(format!("{} at {} is {}", member.member, member.address, member.health))
         }
         Some(why) if member.priority > 0 && status.transition.is_none() => {
@@ -71,15 +72,15 @@ pub(crate) fn of_group(
         .chain(status.hooks.iter().filter_map(HookReport::notice))
         .chain(risks)
         .collect();
-    let is_urgent = outage.is_some() || are_closed || is_primary_lost || group.state == "blocked";
-    let summary = match group.state.as_str() {
-        "serving" if findings.is_empty() => return None,
-        "serving" if is_urgent => "has an outage".to_owned(),
-        "serving" => "is at risk".to_owned(),
-        "paused" if is_urgent => "is paused, and has an outage".to_owned(),
+    let is_urgent = outage.is_some() || are_closed || is_primary_lost || group.state == GroupState::Blocked;
+    let summary = match &group.state {
+        GroupState::Serving if findings.is_empty() => return None,
+        GroupState::Serving if is_urgent => "has an outage".to_owned(),
+        GroupState::Serving => "is at risk".to_owned(),
+        GroupState::Paused if is_urgent => "is paused, and has an outage".to_owned(),
         state => format!("is {state}"),
     };
-    let lost = status.members.iter().find(|member| member.is_lost() && member.role == "standby");
+    let lost = status.members.iter().find(|member| member.is_lost() && member.role == Role::Standby);
     let restart = lost.map(|member| format!("start {}, or mend the network to it", member.member));
     let remedy = group.remedy.clone().or_else(|| outage?.remedy.clone()).or(restart);
     let is_stuck = is_primary_lost && (status.blocked.is_some() || status.paused.is_some());

@@ -4,6 +4,7 @@
 //! For the same reason a node without that copy applies its file only to a cluster without groups.
 
 use super::in_one_line;
+use crate::command::apply::ApplyOptions;
 use crate::command::apply::{apply, refuse_problems};
 use crate::command::ask::client_of_node;
 use crate::command::failure_of;
@@ -83,7 +84,7 @@ pub(super) async fn follow(config: &NodeConfig, note_problem: impl Fn(&'static s
 impl Attempts {
     async fn attempt(&mut self, config: &NodeConfig, file: &Path, content: Content) -> Result<(), Failure> {
         let client = client_of_node(config, REQUEST_WITHIN)?;
-        let (answer, settings) = apply(file, false, true, &client).await?;
+        let (answer, settings) = apply(file, ApplyOptions { prune: false, dry_run: true }, &client).await?;
         let is_unchanged = |change: &v1::Change| change.kind() == v1::ChangeKind::Unchanged;
         let is_in_force = settings.is_empty() && answer.changes.iter().all(is_unchanged);
         refuse_problems(file, &ApplyReport::new(answer, true))?;
@@ -100,7 +101,7 @@ impl Attempts {
             }
         }
         self.refusal.clone().map_or(Ok(()), Err)?;
-        let applied = apply(file, false, false, &client).await;
+        let applied = apply(file, ApplyOptions { prune: false, dry_run: false }, &client).await;
         self.refusal = applied.as_ref().err().filter(|failure| failure.exit == Exit::Refused).cloned();
         refuse_problems(file, &ApplyReport::new(applied?.0, false))?;
         tracing::info!(file = %file.display(), "the groups are applied");

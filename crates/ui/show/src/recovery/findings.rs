@@ -6,6 +6,7 @@ use super::words::{date, time};
 use crate::Stamp;
 use crate::outlook::OutlookReport;
 use crate::screen::table::Tone;
+use crate::vocabulary::SpanKind;
 use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]
@@ -139,9 +140,9 @@ fn of_record(group: &GroupRecoveryReport) -> Vec<Finding> {
             let t = &group.incidents.iter().rfind(|one| one.rpo.is_some() && one.rpo_met == met)?.transition;
             Some(kind.because(&format!("At {}: {}", date(t.started_at), t.loss_words())))
         });
-    let above = group.spans.iter().rfind(|span| span.kind == "above_rpo" && span.to.is_some());
+    let above = group.spans.iter().rfind(|span| span.kind == SpanKind::AboveRpo && span.to.is_some());
     let above = above.map(|span| FindingKind::AboveRpo.because(&format!("Last at {}", date(span.from))));
-    let lost = group.spans.iter().rfind(|span| span.kind == "canary" && span.to == Some(span.from));
+    let lost = group.spans.iter().rfind(|span| span.kind == SpanKind::Canary && span.to == Some(span.from));
     let lost = lost.map(|span| FindingKind::CanaryLost.because(&format!("Last at {}", date(span.from))));
     let is_unproven =
         group.rto_ms.is_some() && group.rto_met.is_none() && group.availability.unknown_ms > 0.0;

@@ -23,6 +23,7 @@ use super::outlook::{OutlookReport, clients_word};
 use super::run::RunReport;
 use super::transition::{LostReport, TransitionReport};
 use super::{Stamp, ms};
+use crate::vocabulary::SpanKind;
 use primacy_core::record::{self, Availability, ClientLoss, Incident, Outage, Tier};
 use primacy_core::{GroupName, GroupSpec, Period, PeriodKind, Policy, Transition, WallTime};
 use primacy_wire::WireError;
@@ -173,7 +174,7 @@ pub struct OutageReport {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct SpanReport {
     /// `outage`, `above_rpo`, `drill_overdue` or `unwatched`.
-    pub kind: String,
+    pub kind: SpanKind,
     /// Its begin.
     pub from: Stamp,
     /// `null` while it lasts.
@@ -278,7 +279,7 @@ impl RecoveryReport {
 
 fn span(period: &Period) -> SpanReport {
     SpanReport {
-        kind: period.kind.word().to_owned(),
+        kind: period.kind.word().into(),
         from: Stamp(period.from.0),
         to: period.to.map(|to| Stamp(to.0)),
         detail: period.detail.clone(),

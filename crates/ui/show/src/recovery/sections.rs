@@ -12,6 +12,7 @@ use crate::outlook::{AtRiskReport, ForecastReport, OutlookReport};
 use crate::run::RunReport;
 use crate::screen::table::Tone;
 use crate::screen::units::{bytes, millis};
+use crate::vocabulary::{RunOutcome, SpanKind};
 use crate::{gathered, ms};
 use std::collections::BTreeMap;
 
@@ -45,8 +46,8 @@ pub(super) fn of_evidence(report: &RecoveryReport) -> Vec<Section> {
 
 fn of_record(report: &RecoveryReport) -> [Section; 6] {
     let groups = || report.groups.iter();
-    let risks =
-        groups().flat_map(|g| g.spans.iter().filter(|s| s.kind != "outage").map(|s| risk(&g.group, s)));
+    let risks = groups()
+        .flat_map(|g| g.spans.iter().filter(|s| s.kind != SpanKind::Outage).map(|s| risk(&g.group, s)));
     [
         Section {
             title: AVAILABILITY,
@@ -238,13 +239,13 @@ fn incident(incident: &IncidentReport) -> Vec<Row> {
 
 fn risk(group: &str, span: &SpanReport) -> Row {
     let lasted = span.to.map_or_else(|| "still".to_owned(), |to| time(ms(to.0.saturating_sub(span.from.0))));
-    row![group, date(span.from), lasted, span.kind.replace('_', " "), &*span.detail]
+    row![group, date(span.from), lasted, span.kind.word().replace('_', " "), &*span.detail]
 }
 
 fn run(run: &RunReport) -> Row {
     let tone = match run.outcome {
-        "passed" => Tone::Good,
-        "failed" => Tone::Bad,
+        RunOutcome::Passed => Tone::Good,
+        RunOutcome::Failed => Tone::Bad,
         _ => Tone::Plain,
     };
     let what = format!("{} {} of {}", run.kind, run.id, run.subject);

@@ -6,6 +6,7 @@ use super::{GroupRecoveryReport, RecoveryReport};
 use crate::run::RunReport;
 use crate::screen::table::Tone;
 use crate::screen::units::plural;
+use crate::vocabulary::{RunKind, RunOutcome};
 use crate::{Stamp, ms};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -119,7 +120,9 @@ pub fn verdicts(report: &RecoveryReport) -> Vec<Verdict<'_>> {
     let mut drills: Vec<&RunReport> = report
         .runs
         .iter()
-        .filter(|run| run.kind == "drill" && matches!(run.outcome, "passed" | "failed"))
+        .filter(|run| {
+            run.kind == RunKind::Drill && matches!(run.outcome, RunOutcome::Passed | RunOutcome::Failed)
+        })
         .collect();
     drills.sort_by_key(|run| run.ended_at);
     let last: BTreeMap<&str, &RunReport> =

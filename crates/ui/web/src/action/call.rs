@@ -15,6 +15,12 @@ use tonic::{Code, Status, Streaming};
 /// The name in the audit trail of a visitor without an identity.
 const ANONYMOUS: &str = "web page";
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    DryRun,
+    Real,
+}
+
 /// What an action would do now.
 #[derive(Default)]
 pub(super) struct DryRun {
@@ -63,7 +69,7 @@ pub(super) async fn dry_run(action: &Action<'_>) -> Result<DryRun, Problem> {
 async fn check(action: &Action<'_>, dry: &mut DryRun) -> Result<(), Status> {
     match action.verb {
         Verb::Switchover | Verb::Failover | Verb::Failback => {
-            let mut progress = transition(action, true).await?;
+            let mut progress = transition(action, Mode::DryRun).await?;
             while let Some(next) = progress.message().await? {
                 if let Some(News::Checks(found)) = next.news {
                     dry.to = found.to;
@@ -72,7 +78,7 @@ async fn check(action: &Action<'_>, dry: &mut DryRun) -> Result<(), Status> {
             }
         }
         Verb::Drill | Verb::Evacuate | Verb::Return => {
-            let plan = dry.plan.insert(run(action, true).await?);
+            let plan = dry.plan.insert(run(action, Mode::DryRun).await?);
             dry.checks.clone_from(&plan.checks);
             if action.verb == Verb::Return
                 && plan.steps.is_empty()
@@ -128,11 +134,11 @@ fn is_waiting(status: &Status) -> bool {
 }
 
 async fn send(action: &Action<'_>) -> Result<String, Status> {
-    let (visit, (group, requested_by, reason, seen_epoch)) = (action.visit, fields(action, false));
+    let (visit, (group, requested_by, reason, seen_epoch)) = (action.visit, fields(action, Mode::Real));
     let of_group = link("group", &[("name", action.name)]);
     match action.verb {
         Verb::Switchover | Verb::Failover | Verb::Failback => {
-            let mut progress = transition(action, false).await?;
+            let mut progress = transition(action, Mode::Real).await?;
             while let Some(next) = progress.message().await? {
                 if let Some(News::Started(transition)) = next.news {
                     return Ok(format!("{of_group}&epoch={}", transition.epoch));
@@ -140,7 +146,7 @@ async fn send(action: &Action<'_>) -> Result<String, Status> {
             }
             Err(Status::deadline_exceeded("the history of the group shows whether it has started"))
         }
-        Verb::Drill | Verb::Evacuate | Verb::Return => match run(action, false).await? {
+        Verb::Drill | Verb::Evacuate | Verb::Return => match run(action, Mode::Real).await? {
             RunReport { id: 0, checks, .. } => Err(Status::failed_precondition(
                 failure(&checks).unwrap_or_else(|| "no group has to move".to_owned()),
             )),
@@ -170,19 +176,20 @@ async fn send(action: &Action<'_>) -> Result<String, Status> {
 }
 
 /// The subject, the claimed name, the reason, and the epoch that the visitor saw.
-fn fields(action: &Action<'_>, dry_run: bool) -> (String, String, Option<String>, Option<u64>) {
+fn fields(action: &Action<'_>, mode: Mode) -> (String, String, Option<String>, Option<u64>) {
     (
         action.name.to_owned(),
         ANONYMOUS.to_owned(),
         action.params.optional("reason"),
-        action.params.number("epoch").filter(|_| !dry_run),
+        action.params.number("epoch").filter(|_| mode == Mode::Real),
     )
 }
 
-async fn transition(action: &Action<'_>, dry_run: bool) -> Result<Streaming<v1::TransitionProgress>, Status> {
-    let (group, requested_by, reason, seen_epoch) = fields(action, dry_run);
+async fn transition(action: &Action<'_>, mode: Mode) -> Result<Streaming<v1::TransitionProgress>, Status> {
+    let (group, requested_by, reason, seen_epoch) = fields(action, mode);
     // The API lets a failback name no member.
-    let shown = action.params.optional("shown").filter(|_| !dry_run && action.verb != Verb::Failback);
+    let shown =
+        action.params.optional("shown").filter(|_| mode == Mode::Real && action.verb != Verb::Failback);
     let (to, mut admin) = (action.flag("to").or(shown), action.visit.admin());
     let answer = if action.verb == Verb::Failover {
         let allow_data_loss = action.flag("allow-data-loss").is_some();
@@ -191,7 +198,7 @@ async fn transition(action: &Action<'_>, dry_run: bool) -> Result<Streaming<v1::
                 group,
                 to,
                 allow_data_loss,
-                dry_run,
+                dry_run: mode == Mode::DryRun,
                 reason,
                 requested_by,
                 seen_epoch,
@@ -204,7 +211,7 @@ async fn transition(action: &Action<'_>, dry_run: bool) -> Result<Streaming<v1::
             .switchover(v1::SwitchoverRequest {
                 group,
                 to,
-                dry_run,
+                dry_run: mode == Mode::DryRun,
                 reason,
                 requested_by,
                 failback,
@@ -216,8 +223,8 @@ async fn transition(action: &Action<'_>, dry_run: bool) -> Result<Streaming<v1::
     Ok(answer?.into_inner())
 }
 
-async fn run(action: &Action<'_>, dry_run: bool) -> Result<RunReport, Status> {
-    let (subject, requested_by, reason, seen_epoch) = fields(action, dry_run);
+async fn run(action: &Action<'_>, mode: Mode) -> Result<RunReport, Status> {
+    let (subject, requested_by, reason, seen_epoch) = fields(action, mode);
     let of_site = if action.verb == Verb::Return { RunKind::Return } else { RunKind::Evacuation };
     let on_failure = match action.flag("on-failure").as_deref() {
         Some("continue") => OnFailure::Continue,
@@ -231,7 +238,7 @@ async fn run(action: &Action<'_>, dry_run: bool) -> Result<RunReport, Status> {
         ungraceful: action.flag("ungraceful").is_some(),
         allow_unprotected: action.flag("allow-unprotected").is_some(),
         subject,
-        dry_run,
+        dry_run: mode == Mode::DryRun,
         requested_by,
         reason,
         seen_epoch,

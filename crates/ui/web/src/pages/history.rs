@@ -10,6 +10,7 @@ use primacy_core::{Group, Transition};
 use primacy_show::recovery::date;
 use primacy_show::screen::units::millis;
 use primacy_show::transition::{PhaseReport, TransitionReport, outcome_tone, why};
+use primacy_show::vocabulary::TransitionState;
 use primacy_show::{Stamp, ms};
 
 /// The transition under way, or else the one that the URL names.
@@ -60,7 +61,7 @@ fn transitions(visit: &Visit, group: &GroupView) -> Result<Vec<Transition>, Prob
 fn summary(visit: &Visit, t: &TransitionReport) -> Markup {
     html! {
         strong { @if let Some(from) = &t.from { (from) " " } "→ " (t.to) }
-        (badge(outcome_tone(&t.outcome), if t.outcome == "waiting" { "under way" } else { &t.outcome }))
+        (badge(outcome_tone(&t.outcome), if t.outcome == TransitionState::Waiting { "under way" } else { t.outcome.word() }))
         span {
             @if t.from.is_none() {
                 "first primary"

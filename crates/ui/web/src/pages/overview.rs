@@ -53,9 +53,10 @@ pub(super) fn page(visit: &Visit) -> Page {
 
 fn is_wanted(visit: &Visit, group: &GroupView) -> bool {
     let (summary, state) = (&group.status.group, visit.params.text("state"));
-    let mut names =
-        [&summary.group, &summary.kind].into_iter().chain(group.status.members.iter().map(|m| &m.member));
-    (state.is_empty() || state == summary.state || (state == STATES[0] && group.concern.is_some()))
+    let mut names = [summary.group.as_str(), summary.kind.word()]
+        .into_iter()
+        .chain(group.status.members.iter().map(|m| m.member.as_str()));
+    (state.is_empty() || state == summary.state.word() || (state == STATES[0] && group.concern.is_some()))
         && names.any(|name| is_found(&visit.params, name))
 }
 

@@ -115,7 +115,7 @@ fn runs(visit: &Visit, report: &RecoveryReport) -> Markup {
             tr {
                 td { a.name href={ "run?id=" (one.id) } { (run::title(one)) } }
                 td { (when(visit.now_us, one.started_at)) }
-                td { (one.requested_by) } td { (run::state(one.outcome)) }
+                td { (one.requested_by) } td { (run::outcome(&one.outcome)) }
                 td.text { @if one.ended_at.is_some() { (one.failure().unwrap_or_else(|| one.result())) } }
             }
         }

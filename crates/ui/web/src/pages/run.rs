@@ -9,6 +9,7 @@ use maud::{Markup, html};
 use primacy_show::run::RunReport;
 use primacy_show::screen::table::Tone;
 use primacy_show::screen::units::millis;
+use primacy_show::vocabulary::{RunOutcome, StepState};
 use primacy_wire::v1;
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
@@ -18,7 +19,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         None => visit.recovery().get_run(v1::GetRunRequest { id }).await?.into_inner(),
     });
     let body = html! {
-        div.heading { h1 { (title(&run)) } (state(run.outcome)) }
+        div.heading { h1 { (title(&run)) } (outcome(&run.outcome)) }
         div.card.stack {
             p {
                 "Started " (when(visit.now_us, run.started_at)) " by " (run.requested_by) @if let Some(reason) = &run.reason {
@@ -75,22 +76,32 @@ pub(crate) fn steps(run: &RunReport, params: &Params) -> Markup {
 }
 
 pub(super) fn title(run: &RunReport) -> String {
-    let (first, rest) = run.kind.split_at_checked(1).unwrap_or_default();
+    let (first, rest) = run.kind.word().split_at_checked(1).unwrap_or_default();
     format!("{}{rest} of {}", first.to_uppercase(), run.subject)
 }
 
-/// Of a run or of a step.
-pub(super) fn state(word: &str) -> Markup {
-    let tone = match word {
-        "passed" | "done" => Tone::Good,
-        "failed" => Tone::Bad,
-        "under_way" | "moving" => Tone::Busy,
-        _ => Tone::Plain,
+pub(super) fn outcome(outcome: &RunOutcome) -> Markup {
+    let tone = match outcome {
+        RunOutcome::Passed => Tone::Good,
+        RunOutcome::Failed => Tone::Bad,
+        RunOutcome::UnderWay => Tone::Busy,
+        RunOutcome::Planned | RunOutcome::NothingToMove | RunOutcome::Other(_) => Tone::Plain,
     };
-    badge(tone, word)
+    badge(tone, outcome.word())
+}
+
+fn state(state: &StepState) -> Markup {
+    let tone = match state {
+        StepState::Done => Tone::Good,
+        StepState::Failed => Tone::Bad,
+        StepState::Moving => Tone::Busy,
+        StepState::Waiting | StepState::Skipped | StepState::Other(_) => Tone::Plain,
+    };
+    badge(tone, state.word())
 }
 
 fn progress(run: &RunReport) -> Markup {
-    let (done, all) = (run.steps.iter().filter(|step| step.state == "done").count(), run.steps.len());
+    let (done, all) =
+        (run.steps.iter().filter(|step| step.state == StepState::Done).count(), run.steps.len());
     html! { p { progress aria-label="Steps done" value=(done) max=(all) {} " " (done) " of " (all) " done" } }
 }

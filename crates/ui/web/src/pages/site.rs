@@ -13,6 +13,7 @@ use primacy_core::Scope;
 use primacy_show::outlook::{AtRiskReport, ForecastReport};
 use primacy_show::screen::table::Tone;
 use primacy_show::screen::units::{millis, plural};
+use primacy_show::vocabulary::Fault;
 use std::cmp::Reverse;
 
 /// A card names so many groups.
@@ -162,7 +163,7 @@ fn affected<'a>(visit: &'a Visit, site: &str) -> Vec<&'a GroupView> {
 }
 
 fn forecast(group: &GroupView) -> Option<&ForecastReport> {
-    group.status.outlook.as_ref()?.forecasts.iter().find(|forecast| forecast.fault == "site lost")
+    group.status.outlook.as_ref()?.forecasts.iter().find(|forecast| forecast.fault == Fault::SiteLost)
 }
 
 fn outage_ms(group: &GroupView) -> Option<u64> {

@@ -11,6 +11,7 @@ use primacy_show::member::{MemberReport, health_tone};
 use primacy_show::primary::state_tone;
 use primacy_show::screen::table::Tone;
 use primacy_show::screen::units::{millis, plural};
+use primacy_show::vocabulary::{GroupState, Health, Role};
 
 pub(super) fn picture(visit: &Visit, sites: &[&str], groups: &[&GroupView], empty: &str) -> Markup {
     let rows = html! { @for group in groups { (row(visit, sites, group)) } };
@@ -21,12 +22,12 @@ fn row(visit: &Visit, sites: &[&str], group: &GroupView) -> Markup {
     let (summary, members) = (&group.status.group, &group.status.members);
     let has_member = |site: &&str| members.iter().any(|member| member.site == *site);
     let (first, last) = (sites.iter().position(has_member), sites.iter().rposition(has_member));
-    let state = match summary.state.as_str() {
-        "serving" if group.concern.as_ref().is_some_and(|concern| concern.is_urgent) => {
+    let state = match &summary.state {
+        GroupState::Serving if group.concern.as_ref().is_some_and(|concern| concern.is_urgent) => {
             badge(Tone::Bad, "outage")
         }
-        "serving" if !visit.has_leader() => badge(Tone::Busy, "unknown"),
-        state => badge(state_tone(state), state),
+        GroupState::Serving if !visit.has_leader() => badge(Tone::Busy, "unknown"),
+        state => badge(state_tone(state), state.word()),
     };
     let replicates = group.spec.has_data() && group.status.primary().is_some() && first != last;
     html! {
@@ -61,7 +62,7 @@ fn row(visit: &Visit, sites: &[&str], group: &GroupView) -> Markup {
 
 fn follows(group: &GroupView, member: &MemberReport) -> bool {
     let mut links = group.status.outlook.iter().flat_map(|outlook| &outlook.links);
-    member.health == "up"
+    member.health == Health::Up
         && member
             .link_up
             .unwrap_or_else(|| links.any(|link| link.member == member.member && link.at_risk.is_some()))
@@ -79,13 +80,13 @@ fn member(group: &GroupView, member: &MemberReport) -> Markup {
         div.member.(member.role).(class(tone)) {
             div { span.name { (member.member) } " " span.role { (member.role) } }
             div.small {
-                @if tone != Tone::Good || member.role == "primary" || !group.spec.has_data() {
-                    (badge(tone, &member.health))
+                @if tone != Tone::Good || member.role == Role::Primary || !group.spec.has_data() {
+                    (badge(tone, member.health.word()))
                 }
                 @else if member.syncing { (badge(Tone::Busy, "full copy")) }
                 @else if !follows(group, member) { (badge(Tone::Busy, "link down")) }
                 @else { "lag " (member.lag_words().as_deref().unwrap_or("unknown")) }
-                @if member.role == "primary" { " · epoch " (group.status.group.epoch_words()) }
+                @if member.role == Role::Primary { " · epoch " (group.status.group.epoch_words()) }
                 @if let Some(link) = link { " · round trip " (millis(link.round_trip_ms)) }
             }
         }
