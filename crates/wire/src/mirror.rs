@@ -5,8 +5,8 @@ use crate::convert::{chosen, mirror, parsed};
 use crate::v1::server_status::{self, Cluster, Partitions};
 use crate::{WireError, v1};
 use primacy_core::view::{
-    ClusterStatus, MirrorEnding, MirrorItem, MirrorLag, MirrorMode, MirrorPeriod, MirrorReport, MirrorWork,
-    OrphanExport, PartitionList, Reset, SyncReport,
+    Alignment, ClusterStatus, MirrorEnding, MirrorItem, MirrorLag, MirrorMode, MirrorPeriod, MirrorReport,
+    MirrorWork, OrphanExport, PartitionList, Reset, SyncReport,
 };
 use primacy_core::{Epoch, GroupName, MemberName, Moment, Revision};
 use std::time::Duration;
@@ -85,7 +85,7 @@ impl From<&MirrorItem> for v1::MirrorItem {
             partitions: item.partitions,
             lag: Some(item.lag.into()),
             problem: item.problem.clone(),
-            state: item.state.clone(),
+            state: item.state.as_ref().map_or("", Alignment::word).to_owned(),
         }
     }
 }
@@ -97,7 +97,7 @@ impl From<v1::MirrorItem> for MirrorItem {
             partitions: item.partitions,
             lag: item.lag.map(Into::into).unwrap_or_default(),
             problem: item.problem,
-            state: item.state,
+            state: Alignment::from_word(&item.state),
         }
     }
 }
@@ -268,7 +268,7 @@ mod tests {
             partitions: 6,
             lag,
             problem: Some("why; remedy".to_owned()),
-            state: "unaligned".to_owned(),
+            state: Some(Alignment::Unaligned),
         };
         let report = MirrorReport {
             differences: vec!["a quota differs".to_owned()],
@@ -325,6 +325,14 @@ mod tests {
         assert_eq!(sizes.map(|lag| lag.known_bytes()), [Some(300), None, Some(0)]);
         assert_eq!(from_wire(sent.clone(), now).unwrap(), (group, member, report));
         assert_eq!(from_wire(v1::MirrorReport { mode: 9, ..sent }, now).unwrap_err().field, "mode");
+    }
+
+    #[test]
+    fn the_state_of_a_topic_keeps_its_word_even_if_it_is_unknown() {
+        for word in ["", "verifying", "aligned", "translated", "unaligned", "of_a_newer_node"] {
+            let sent = v1::MirrorItem { state: word.to_owned(), ..v1::MirrorItem::default() };
+            assert_eq!(v1::MirrorItem::from(&MirrorItem::from(sent)).state, word);
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 mod cluster;
 mod orphans;
 mod spec;
+mod status;
 
 pub use cluster::{ClusterStatus, PartitionList, Reset};
 pub use orphans::{OrphanExport, OrphanedPartition};
@@ -10,3 +11,4 @@ pub use spec::{
     Entrance, ForeignPatterns, GapPolicy, LagBudget, LagBudgetError, MirrorEngine, MirrorSpec, Rejoin,
     canary_topic,
 };
+pub use status::{Alignment, MirrorLag, MirrorMode};

@@ -141,7 +141,7 @@ fn live_mirror<'a>(list: &mut Checklist, c: &Context<'a>, to: &MemberName) -> Op
 fn copied(list: &mut Checklist, c: &Context<'_>, to: &MemberName, report: &MirrorReport) {
     let why =
         |kind: &str, item: &MirrorItem| Some(format!("{kind} {}: {}", item.name, item.problem.as_ref()?));
-    let verifying = report.topics.iter().find(|topic| topic.state == "verifying");
+    let verifying = report.topics.iter().find(|topic| topic.is_unverified());
     let verifying = verifying.map(|topic| format!("topic {} is not compared yet; try again", topic.name));
     let left_out = (report.left_out_records > 0).then(|| {
         format!(

@@ -158,7 +158,7 @@ pub(super) fn estimate_until(
     };
     let is_external = group.spec.mirror().is_none_or(|mirror| mirror.engine == MirrorEngine::External);
     // The standby may hold other records of a topic that is not copied.
-    let is_copied = report.topics.iter().all(|topic| topic.problem.is_none() && topic.state != "verifying");
+    let is_copied = report.topics.iter().all(|topic| topic.problem.is_none() && !topic.is_unverified());
     let sample_age = served_until.since(sampled_at);
     if is_external || !is_copied || sample_age > SAMPLE_AGE_MAX {
         return Estimate::UNKNOWN;

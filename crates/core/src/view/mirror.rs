@@ -1,55 +1,8 @@
 //! What a node reports of a mirror that it runs, or would run.
 
 use super::period::follow;
-use super::{MirrorPeriod, OrphanExport};
+use super::{Alignment, MirrorLag, MirrorMode, MirrorPeriod, OrphanExport};
 use crate::{Epoch, GapPolicy, GroupName, Moment, Revision};
-
-/// The kind of synchronisation that a mirror does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MirrorMode {
-    /// It does not reach both clusters.
-    Connecting,
-    /// A first copy.
-    Full,
-    /// Catching up after an interruption.
-    Incremental,
-    /// Each record is copied as it comes.
-    Live,
-}
-
-impl MirrorMode {
-    /// In one word.
-    pub fn word(self) -> &'static str {
-        match self {
-            MirrorMode::Connecting => "connecting",
-            MirrorMode::Full => "full",
-            MirrorMode::Incremental => "incremental",
-            MirrorMode::Live => "live",
-        }
-    }
-}
-
-/// What the active cluster has and the standby lacks.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct MirrorLag {
-    /// Records, exact as of the sample.
-    pub records: u64,
-    /// Bytes, estimated by the size of recently copied records.
-    pub bytes: u64,
-    /// For how many milliseconds the oldest of them has been missing.
-    pub ms: u64,
-}
-
-impl MirrorLag {
-    /// The larger of each figure.
-    pub fn most(self, other: MirrorLag) -> MirrorLag {
-        MirrorLag {
-            records: self.records.max(other.records),
-            bytes: self.bytes.max(other.bytes),
-            ms: self.ms.max(other.ms),
-        }
-    }
-}
 
 /// A topic, or a consumer group, of a mirror.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -62,8 +15,15 @@ pub struct MirrorItem {
     pub lag: MirrorLag,
     /// Why it is not copied, with the remedy.
     pub problem: Option<String>,
-    /// One word for a topic: `aligned`, `translated`, `verifying` or `unaligned`.
-    pub state: String,
+    /// None for a consumer group, and for a topic of an external mirror.
+    pub state: Option<Alignment>,
+}
+
+impl MirrorItem {
+    /// Whether it is a topic of which this node cannot tell if it is copied.
+    pub fn is_unverified(&self) -> bool {
+        self.state.as_ref().is_some_and(Alignment::is_unverified)
+    }
 }
 
 /// How a mirror stopped for a transition to its standby. It writes nothing more.
@@ -225,7 +185,7 @@ impl MirrorReport {
 
     /// The topics whose records have other offsets on the standby, with the remedy. None without any.
     pub fn translated(&self, group: &GroupName, gaps: GapPolicy) -> Option<String> {
-        let topics = self.topics.iter().filter(|topic| topic.state == "translated");
+        let topics = self.topics.iter().filter(|topic| topic.state == Some(Alignment::Translated));
         let names: Vec<&str> = topics.map(|topic| topic.name.as_str()).collect();
         let first = match gaps {
             GapPolicy::Fill => "",

@@ -4,7 +4,7 @@ use crate::common;
 use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, gate_report, member, of};
 use primacy_core::check::{CheckResults, switchover};
 use primacy_core::view::{
-    ConnectFailure, MemberRole, MemberStatus, MirrorEnding, MirrorItem, MirrorMode, MirrorReport,
+    Alignment, ConnectFailure, MemberRole, MemberStatus, MirrorEnding, MirrorItem, MirrorMode, MirrorReport,
     OrphanExport, Reach, Reset,
 };
 use primacy_core::{
@@ -75,7 +75,11 @@ fn cluster(status: &mut MemberStatus) -> &mut primacy_core::view::ClusterStatus 
 }
 
 fn item(state: &str, problem: Option<&str>) -> Vec<MirrorItem> {
-    vec![MirrorItem { state: state.to_owned(), problem: problem.map(Into::into), ..MirrorItem::default() }]
+    vec![MirrorItem {
+        state: Alignment::from_word(state),
+        problem: problem.map(Into::into),
+        ..MirrorItem::default()
+    }]
 }
 
 #[test]
@@ -93,6 +97,7 @@ fn each_check_of_a_switchover_can_refuse_it() {
     assert_eq!(after(|s| s.mirror().engine = MirrorEngine::External), "mirror");
     assert_eq!(after(|s| s.report().topics = item("unaligned", Some("why"))), "topics");
     assert_eq!(after(|s| s.report().topics = item("verifying", None)), "topics");
+    assert_eq!(after(|s| s.report().topics = item("of_a_newer_node", None)), "topics");
     assert_eq!(after(|s| s.report().backlog_ms = 501), "lag");
     assert_eq!(after(|s| s.report().lag.ms = 9_000), "none", "a transaction is open");
     assert_eq!(after(|s| s.report().groups = item("", Some("why"))), "groups");

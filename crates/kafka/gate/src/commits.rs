@@ -16,7 +16,7 @@ use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use parking_lot::Mutex;
 use primacy_base::Moment;
 use primacy_kafka::Cluster;
-use primacy_kafka::mirror::translated_topics;
+use primacy_kafka::progress::translated_topics;
 use primacy_runtime::{now, timeout};
 use std::collections::{BTreeSet, HashSet};
 use std::hash::{BuildHasher, RandomState};

@@ -22,12 +22,12 @@ pub(crate) async fn pass_request<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
 ) -> io::Result<()> {
     // The key, the version and the correlation id; then the client id.
     pipe.pass(LENGTH_BYTES + 8).await?;
-    pipe.string(false).await?;
+    pipe.classic_string().await?;
     // The replica, the limits, the isolation level and the fetch session.
     pipe.pass(25).await?;
-    for _ in 0..pipe.length(false).await? {
-        pipe.string(false).await?;
-        for _ in 0..pipe.length(false).await? {
+    for _ in 0..pipe.classic_length().await? {
+        pipe.classic_string().await?;
+        for _ in 0..pipe.classic_length().await? {
             // The partition, the epoch, two offsets and a limit.
             pipe.peek::<8>().await?[4..].fill(0xff);
             pipe.pass(28).await?;
@@ -66,13 +66,13 @@ pub(crate) async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
 ) -> io::Result<()> {
     let layout = Layout::of(version);
     pipe.pass(LENGTH_BYTES + layout.head).await?;
-    for _ in 0..pipe.length(false).await? {
-        pipe.string(false).await?;
-        for _ in 0..pipe.length(false).await? {
+    for _ in 0..pipe.classic_length().await? {
+        pipe.classic_string().await?;
+        for _ in 0..pipe.classic_length().await? {
             pipe.pass(layout.partition).await?;
-            let aborted = pipe.length(false).await?;
+            let aborted = pipe.classic_length().await?;
             pipe.pass(ABORTED_BYTES * aborted + layout.replica).await?;
-            let records = pipe.length(false).await?;
+            let records = pipe.classic_length().await?;
             let without_epoch = |header: &mut [u8; MARK_BYTES]| {
                 header[LEADER_EPOCH].fill(0xff);
                 if may_have_fillers(header) { Err(io::ErrorKind::ConnectionAborted.into()) } else { Ok(()) }

@@ -10,11 +10,20 @@ impl<'a> Fields<'a> {
 
     /// A null is empty. `compact`: as flexible versions encode it.
     pub(crate) fn string(&mut self, compact: bool) -> Option<&'a str> {
-        let length = if compact {
-            self.varint()?.saturating_sub(1)
-        } else {
-            usize::try_from(i16::from_be_bytes(self.take()?)).unwrap_or(0)
-        };
+        if !compact {
+            return self.classic_string();
+        }
+        let length = self.varint()?.saturating_sub(1);
+        self.text(length)
+    }
+
+    /// A string whose length has 16 bits. A null is empty.
+    pub(crate) fn classic_string(&mut self) -> Option<&'a str> {
+        let length = usize::try_from(i16::from_be_bytes(self.take()?)).unwrap_or(0);
+        self.text(length)
+    }
+
+    fn text(&mut self, length: usize) -> Option<&'a str> {
         std::str::from_utf8(self.0.split_off(..length)?).ok()
     }
 

@@ -151,7 +151,7 @@ fn partitions(frame: &[u8], version: i16) -> Option<Vec<(&str, i32, Range<usize>
         Some(usize::try_from(length).unwrap_or(0))
     };
     for _ in 0..length(&mut at, 0)? {
-        let topic = Fields(frame.get(at..)?).string(false)?;
+        let topic = Fields(frame.get(at..)?).classic_string()?;
         at += 2 + topic.len();
         for _ in 0..length(&mut at, 0)? {
             let partition = i32::from_be_bytes(*frame.get(at..)?.first_chunk()?);

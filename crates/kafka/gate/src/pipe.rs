@@ -98,16 +98,26 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Pipe<R, W> {
         if compact {
             return Ok(self.varint().await?.saturating_sub(1));
         }
+        self.classic_length().await
+    }
+
+    /// The same for a length of 32 bits.
+    pub(crate) async fn classic_length(&mut self) -> io::Result<usize> {
         Ok(usize::try_from(i32::from_be_bytes(self.take().await?)).unwrap_or(0))
     }
 
     /// Passes a string or a null on.
     pub(crate) async fn string(&mut self, compact: bool) -> io::Result<()> {
-        let length = if compact {
-            self.length(true).await?
-        } else {
-            usize::try_from(i16::from_be_bytes(self.take().await?)).unwrap_or(0)
-        };
+        if !compact {
+            return self.classic_string().await;
+        }
+        let length = self.length(compact).await?;
+        self.pass(length).await
+    }
+
+    /// The same for a string whose length has 16 bits.
+    pub(crate) async fn classic_string(&mut self) -> io::Result<()> {
+        let length = usize::try_from(i16::from_be_bytes(self.take().await?)).unwrap_or(0);
         self.pass(length).await
     }
 

@@ -36,7 +36,7 @@ pub(crate) async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     let (flexible, mut is_stale) = (version >= 9, false);
     // The key, the version and the correlation id; then the client id.
     pipe.pass(LENGTH_BYTES + 8).await?;
-    pipe.string(false).await?;
+    pipe.classic_string().await?;
     pipe.tags(flexible).await?;
     if version >= 3 {
         // The transactional id, which may be a null.

@@ -257,7 +257,7 @@ async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
 /// Passes on the handshake of a client before Kafka 1.0. Returns how many frames without a header follow.
 async fn old_handshake<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(pipe: &mut Pipe<R, W>) -> io::Result<u8> {
     pipe.pass(12).await?;
-    pipe.string(false).await?;
+    pipe.classic_string().await?;
     let [_, _, mechanism @ ..] = pipe.take::<7>().await?;
     pipe.pass_rest().await?;
     match &mechanism {

@@ -7,7 +7,7 @@
 
 use crate::calls::{WITHIN, text, transaction_states};
 use crate::link::{Cluster, Connection, CoordinatorKind, LinkError, TopicSelection};
-use futures::future::try_join_all;
+use futures::future::{BoxFuture, try_join_all};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
 use kafka_protocol::messages::{InitProducerIdRequest, ProducerId, TransactionalId};
@@ -26,14 +26,22 @@ const ANY_PRODUCER: ProducerEpoch = (-1, -1);
 ///
 /// # Errors
 /// A failed connection or request; brokers before 3.0.
-pub async fn owners(cluster: &Cluster, ids: &[String]) -> Result<BTreeMap<String, ProducerEpoch>, LinkError> {
-    let brokers = cluster.topology(TopicSelection::None).await?.brokers.into_keys();
-    let asked = brokers.map(|broker| async move {
-        transaction_states(&*cluster.broker(broker).await?, ids.iter().map(|id| text(id).into()).collect())
+pub fn owners<'a>(
+    cluster: &'a Cluster,
+    ids: &'a [String],
+) -> BoxFuture<'a, Result<BTreeMap<String, ProducerEpoch>, LinkError>> {
+    Box::pin(async move {
+        let brokers = cluster.topology(TopicSelection::None).await?.brokers.into_keys();
+        let asked = brokers.map(|broker| async move {
+            transaction_states(
+                &*cluster.broker(broker).await?,
+                ids.iter().map(|id| text(id).into()).collect(),
+            )
             .await
-    });
-    let known = try_join_all(asked).await?.into_iter().flatten().filter(|state| state.error_code == 0);
-    Ok(known.map(|state| (state.transactional_id.to_string(), owner(&state))).collect())
+        });
+        let known = try_join_all(asked).await?.into_iter().flatten().filter(|state| state.error_code == 0);
+        Ok(known.map(|state| (state.transactional_id.to_string(), owner(&state))).collect())
+    })
 }
 
 /// One producer on its way to the present cluster.
@@ -55,27 +63,34 @@ impl Handover<'_> {
     ///
     /// # Errors
     /// A failed connection or request; a missing right; a successor that came at the same moment.
-    pub async fn run(&self, may_write: impl Fn() -> bool) -> Result<Option<ProducerEpoch>, LinkError> {
-        let (former, present) = tokio::try_join!(state(self.former, self.id), state(self.present, self.id))?;
-        let Some(former) = former.filter(|state| is_idle(state) && owner(state) == self.producer) else {
-            return Ok(None);
-        };
-        let is_unused = present
-            .as_ref()
-            .is_none_or(|state| is_idle(state) && Some(owner(state)) == self.owner_on_standby);
-        let coordinator = self.present.coordinator(CoordinatorKind::Transaction, self.id).await?;
-        if !is_unused || !may_write() {
-            return Ok(None);
-        }
-        // The coordinator refuses if the id has got another owner meanwhile (KIP-360).
-        let timeout_ms = former.transaction_timeout_ms;
-        let first = self.init(&coordinator, present.as_ref().map_or(NO_PRODUCER, owner), timeout_ms).await?;
-        if !may_write() {
-            return Ok(None);
-        }
-        // It would take the same request of another gate for a repeated one. Only one gate gets the very next epoch.
-        let next = self.init(&coordinator, ANY_PRODUCER, timeout_ms).await?;
-        Ok((next == (first.0, first.1.wrapping_add(1))).then_some(next))
+    pub fn run<'a>(
+        &'a self,
+        may_write: &'a (dyn Fn() -> bool + Sync),
+    ) -> BoxFuture<'a, Result<Option<ProducerEpoch>, LinkError>> {
+        Box::pin(async move {
+            let (former, present) =
+                tokio::try_join!(state(self.former, self.id), state(self.present, self.id))?;
+            let Some(former) = former.filter(|state| is_idle(state) && owner(state) == self.producer) else {
+                return Ok(None);
+            };
+            let is_unused = present
+                .as_ref()
+                .is_none_or(|state| is_idle(state) && Some(owner(state)) == self.owner_on_standby);
+            let coordinator = self.present.coordinator(CoordinatorKind::Transaction, self.id).await?;
+            if !is_unused || !may_write() {
+                return Ok(None);
+            }
+            // The coordinator refuses if the id has got another owner meanwhile (KIP-360).
+            let timeout_ms = former.transaction_timeout_ms;
+            let first =
+                self.init(&coordinator, present.as_ref().map_or(NO_PRODUCER, owner), timeout_ms).await?;
+            if !may_write() {
+                return Ok(None);
+            }
+            // It would take the same request of another gate for a repeated one. Only one gate gets the very next epoch.
+            let next = self.init(&coordinator, ANY_PRODUCER, timeout_ms).await?;
+            Ok((next == (first.0, first.1.wrapping_add(1))).then_some(next))
+        })
     }
 
     async fn init(

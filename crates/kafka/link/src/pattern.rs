@@ -10,7 +10,7 @@ pub use overlap::common_name;
 use regex::RegexSet;
 
 /// The prefix of all names that the mirror keeps for itself on a standby.
-pub(crate) const OWN_PREFIX: &str = "primacy.mirror.";
+pub const OWN_PREFIX: &str = "primacy.mirror.";
 
 /// Kafka's own topics. Applications have names that begin like these too.
 const INTERNAL: [&str; 5] = [
@@ -77,7 +77,7 @@ impl Patterns {
     }
 
     /// Whether another group is on the same clusters.
-    pub(crate) fn is_shared(&self) -> bool {
+    pub fn is_shared(&self) -> bool {
         !self.foreign.is_empty()
     }
 
@@ -87,7 +87,7 @@ impl Patterns {
     }
 
     /// Whether these patterns and those of another group match this name, so that neither group selects it.
-    pub(crate) fn is_ambiguous(&self, name: &str) -> bool {
+    pub fn is_ambiguous(&self, name: &str) -> bool {
         self.is_foreign(name) && self.set.is_match(name)
     }
 
@@ -97,7 +97,7 @@ impl Patterns {
     }
 
     /// Whether the patterns certainly select every name that begins like this, but for internal ones.
-    pub(crate) fn match_all_with(&self, beginning: &str) -> bool {
+    pub fn match_all_with(&self, beginning: &str) -> bool {
         self.beginnings.iter().any(|known| beginning.starts_with(known))
     }
 

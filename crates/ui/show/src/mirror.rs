@@ -1,10 +1,10 @@
 //! Kafka clusters and the mirrors between them: the kind of synchronisation, its progress, and the lag.
 
 use crate::screen::units::{bytes, count, millis, plural};
-use primacy_core::view::MirrorReport;
+use primacy_core::view::{Alignment, MirrorReport};
 use primacy_wire::v1;
 use primacy_wire::v1::server_status::{Cluster, Partitions};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 /// The width of the progress bar in characters.
 const BAR_WIDTH: u64 = 24;
@@ -49,8 +49,8 @@ pub struct LagReport {
 pub struct MirrorItemReport {
     pub name: String,
     /// `aligned`, `translated`, `verifying` or `unaligned`; none for a group.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub state: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "alignment_word")]
+    pub state: Option<Alignment>,
     pub partitions: u64,
     pub lag: LagReport,
     pub problem: Option<String>,
@@ -62,8 +62,9 @@ pub struct MirrorLinkReport {
     /// The node that runs it, or ran it last.
     pub node: u64,
     pub running: bool,
-    /// `connecting`, `full`, `incremental` or `live`.
-    pub mode: String,
+    /// `connecting`, `full`, `incremental` or `live`. None, printed as `unknown`, for a mode of a newer node.
+    #[serde(serialize_with = "serialize_mode")]
+    pub mode: Option<v1::MirrorMode>,
     pub done_records: u64,
     pub total_records: u64,
     pub eta_ms: Option<u64>,
@@ -149,9 +150,12 @@ impl MirrorLinkReport {
         if let Some(silent) = self.silent() {
             return format!("{silent}; {age}; {of}");
         }
-        match self.mode.as_str() {
-            "full" | "incremental" => format!("{} copy {at}, {}; {age}; {of}", self.mode, self.progress(bar)),
-            mode => {
+        let mode = mode_word(self.mode);
+        match self.mode {
+            Some(v1::MirrorMode::Full | v1::MirrorMode::Incremental) => {
+                format!("{mode} copy {at}, {}; {age}; {of}", self.progress(bar))
+            }
+            Some(v1::MirrorMode::Connecting | v1::MirrorMode::Live | v1::MirrorMode::Unspecified) | None => {
                 let speed = match self.records_per_second {
                     0 => String::new(),
                     n => format!(", {} records/s", count(n)),
@@ -196,11 +200,13 @@ impl MirrorLinkReport {
     }
 
     fn alignment(&self) -> String {
-        let of = |state: &str| self.topics.iter().filter(|t| t.state.as_deref() == Some(state)).count();
+        let of = |is: fn(&Alignment) -> bool| {
+            self.topics.iter().filter(|t| t.state.as_ref().is_some_and(is)).count()
+        };
         if self.is_of_others() {
             return "watched".to_owned();
         }
-        match (self.not_copied(), of("verifying"), of("translated")) {
+        match (self.not_copied(), of(Alignment::is_unverified), of(|state| *state == Alignment::Translated)) {
             (None, 0, 0) => "aligned".to_owned(),
             (None, 0, translated) => format!("({translated} translated)"),
             (None, verifying, _) => format!("({verifying} being verified)"),
@@ -210,7 +216,7 @@ impl MirrorLinkReport {
 
     /// The topics that are not copied.
     pub fn not_copied(&self) -> Option<String> {
-        let left = self.topics.iter().filter(|topic| topic.state.as_deref() == Some("unaligned"));
+        let left = self.topics.iter().filter(|topic| topic.state == Some(Alignment::Unaligned));
         let names: Vec<&str> = left.map(|topic| topic.name.as_str()).collect();
         let shown = names.iter().take(ITEMS_SHOWN).copied().collect::<Vec<_>>().join(", ");
         // The answer lists only the first ones of many.
@@ -268,7 +274,7 @@ impl From<v1::MirrorItem> for MirrorItemReport {
     fn from(item: v1::MirrorItem) -> Self {
         MirrorItemReport {
             name: item.name,
-            state: Some(item.state).filter(|state| !state.is_empty()),
+            state: Alignment::from_word(&item.state),
             partitions: item.partitions,
             lag: item.lag.map(LagReport::from).unwrap_or_default(),
             problem: item.problem,
@@ -279,13 +285,12 @@ impl From<v1::MirrorItem> for MirrorItemReport {
 /// The report of a mirror. None if the answer has no report.
 pub fn link(status: v1::MirrorStatus) -> Option<MirrorLinkReport> {
     let report = status.report?;
-    let mode = v1::MirrorMode::try_from(report.mode).ok().map(|mode| mode.as_str_name());
     let source_unreachable_ms = report.lasting_ms(v1::MirrorWork::SourceUnreachable);
     let target_unreachable_ms = report.lasting_ms(v1::MirrorWork::TargetUnreachable);
     Some(MirrorLinkReport {
         node: status.node_id,
         running: report.running,
-        mode: super::word(mode, "MIRROR_MODE_"),
+        mode: v1::MirrorMode::try_from(report.mode).ok(),
         done_records: report.done_records,
         total_records: report.total_records,
         eta_ms: report.eta_ms,
@@ -304,6 +309,20 @@ pub fn link(status: v1::MirrorStatus) -> Option<MirrorLinkReport> {
     })
 }
 
+fn mode_word(mode: Option<v1::MirrorMode>) -> String {
+    super::word(mode.map(|mode| mode.as_str_name()), "MIRROR_MODE_")
+}
+
+#[allow(clippy::ref_option, clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn serialize_mode<S: Serializer>(mode: &Option<v1::MirrorMode>, to: S) -> Result<S::Ok, S::Error> {
+    mode_word(*mode).serialize(to)
+}
+
+#[allow(clippy::ref_option, reason = "serde passes a reference")]
+fn alignment_word<S: Serializer>(state: &Option<Alignment>, to: S) -> Result<S::Ok, S::Error> {
+    state.as_ref().map(Alignment::word).serialize(to)
+}
+
 #[cfg(test)]
 pub(crate) mod tests {
     #![allow(clippy::unwrap_used)]
@@ -313,7 +332,7 @@ pub(crate) mod tests {
     pub(crate) fn mirror(mode: &str) -> MirrorLinkReport {
         let item = |name: &str, records| MirrorItemReport {
             name: name.into(),
-            state: Some("aligned".into()),
+            state: Some(Alignment::Aligned),
             partitions: 6,
             lag: LagReport { records, bytes: Some(records * 100), ms: 40 },
             problem: None,
@@ -321,7 +340,7 @@ pub(crate) mod tests {
         MirrorLinkReport {
             node: 3,
             running: true,
-            mode: mode.into(),
+            mode: v1::MirrorMode::from_str_name(&format!("MIRROR_MODE_{}", mode.to_uppercase())),
             done_records: 1_200_000,
             total_records: 2_400_000,
             eta_ms: Some(31_400),
@@ -343,7 +362,7 @@ pub(crate) mod tests {
     #[test]
     fn topics_that_are_not_copied_are_named() {
         let mut mirror = mirror("live");
-        let left_alone = |topic: &mut MirrorItemReport| topic.state = Some("unaligned".into());
+        let left_alone = |topic: &mut MirrorItemReport| topic.state = Some(Alignment::Unaligned);
         left_alone(&mut mirror.topics[0]);
         expect![[r"
             mirror to west: live by n3, 340 records behind (33 KiB, 40 ms), sample 12 ms old, 2,013 records/s; 2 topics in all, 1 topic is not copied: orders; earlier owners are detected

@@ -5,8 +5,8 @@ use super::mirror::LagReport;
 use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right};
 use crate::screen::units::{ago, millis};
-use primacy_wire::v1;
-use serde::Serialize;
+use primacy_wire::v1::{self, MirrorWork};
+use serde::{Serialize, Serializer};
 
 /// `history G --mirrors -o json`, one object a period.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -17,7 +17,9 @@ pub struct PeriodReport {
     /// The node that ran the mirror.
     pub node: u64,
     /// `full`, `incremental`, `live`, `source_unreachable` or `target_unreachable`.
-    pub work: String,
+    /// None, printed as `unknown`, for work of a newer node.
+    #[serde(serialize_with = "serialize_work")]
+    pub work: Option<MirrorWork>,
     pub started_at: Stamp,
     /// None while it lasts.
     pub ended_at: Option<Stamp>,
@@ -32,13 +34,12 @@ pub fn periods(group: &str, mirrors: Vec<v1::MirrorHistory>, last: usize, now_us
     for mirror in mirrors {
         let (member, node) = (mirror.member, mirror.node_id);
         all.extend(mirror.periods.into_iter().map(|period| {
-            let work = v1::MirrorWork::try_from(period.work).ok().map(|work| work.as_str_name());
             let ended_age_us = period.ended_age_us.unwrap_or(0);
             PeriodReport {
                 group: group.to_owned(),
                 member: member.clone(),
                 node,
-                work: super::word(work, "MIRROR_WORK_"),
+                work: MirrorWork::try_from(period.work).ok(),
                 started_at: Stamp(now_us.saturating_sub(period.started_age_us)),
                 ended_at: period.ended_age_us.map(|age| Stamp(now_us.saturating_sub(age))),
                 ms: period.started_age_us.saturating_sub(ended_age_us) / 1_000,
@@ -66,31 +67,36 @@ pub fn periods_text(periods: &[PeriodReport], now_us: u64, screen: Screen) -> St
         left("WORST LAG"),
     ]);
     for period in periods {
-        let tone = match period.work.as_str() {
-            "live" => Tone::Good,
-            "full" | "incremental" => Tone::Busy,
-            _ => Tone::Bad,
-        };
         table.row([
             (period.member.clone(), Tone::Plain),
             (format!("n{}", period.node), Tone::Plain),
             (ago(now_us, period.started_at.0), Tone::Plain),
             (millis(period.ms as f64), Tone::Plain),
-            (words(&period.work).to_owned(), tone),
+            cell(period.work),
             (period.lag_max.words(), Tone::Plain),
         ]);
     }
     screen.text(&table)
 }
 
-fn words(work: &str) -> &str {
+fn cell(work: Option<MirrorWork>) -> (String, Tone) {
     match work {
-        "full" => "initial copy",
-        "incremental" => "catch-up",
-        "source_unreachable" => "source unreachable",
-        "target_unreachable" => "standby unreachable",
-        other => other,
+        Some(MirrorWork::Live) => (word(work), Tone::Good),
+        Some(MirrorWork::Full) => ("initial copy".into(), Tone::Busy),
+        Some(MirrorWork::Incremental) => ("catch-up".into(), Tone::Busy),
+        Some(MirrorWork::SourceUnreachable) => ("source unreachable".into(), Tone::Bad),
+        Some(MirrorWork::TargetUnreachable) => ("standby unreachable".into(), Tone::Bad),
+        Some(MirrorWork::Unspecified) | None => (word(work), Tone::Bad),
     }
+}
+
+fn word(work: Option<MirrorWork>) -> String {
+    super::word(work.map(|work| work.as_str_name()), "MIRROR_WORK_")
+}
+
+#[allow(clippy::ref_option, clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+fn serialize_work<S: Serializer>(work: &Option<MirrorWork>, to: S) -> Result<S::Ok, S::Error> {
+    word(*work).serialize(to)
 }
 
 #[cfg(test)]

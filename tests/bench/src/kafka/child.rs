@@ -1,7 +1,8 @@
 //! The mirror of Primacy in a process of its own.
 
 use anyhow::Result;
-use primacy_kafka::{Authority, ClusterAccess, Gaps, Mirror, MirrorPlan, Patterns};
+use primacy_kafka::{ClusterAccess, Patterns};
+use primacy_kafka_mirror::{Authority, Gaps, Mirror, MirrorPlan};
 
 /// Mirrors a topic until the process is killed.
 pub(crate) async fn run(source: &str, target: &str, topic: &str) -> Result<()> {

@@ -12,7 +12,7 @@ use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
 use primacy_base::Epoch;
 use primacy_kafka::handover::{Handover, ProducerEpoch};
-use primacy_kafka::mirror::translated_topics;
+use primacy_kafka::progress::translated_topics;
 use primacy_kafka::{Cluster, ClusterAccess, LinkError};
 use primacy_runtime::{sleep, timeout};
 use std::collections::{BTreeMap, HashMap};
@@ -112,5 +112,5 @@ async fn attempt(handover: &Handover<'_>, session: &Session) -> Result<Option<Pr
     if !translated_topics(&session.options.group, handover.present).await?.is_empty() {
         return Ok(None);
     }
-    handover.run(|| session.serves()).await
+    handover.run(&|| session.serves()).await
 }

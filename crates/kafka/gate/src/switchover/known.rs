@@ -29,6 +29,13 @@ pub(super) type FormerAliases = HashMap<(String, ProducerEpoch), ProducerEpoch>;
 #[derive(Default)]
 pub(super) struct KnownProducers(HashMap<KnownProducer, Sighting>);
 
+/// The gate that a producer has used.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SeenBy {
+    ThisGate,
+    OtherGate,
+}
+
 struct Sighting {
     /// None if only other gates have seen the producer.
     here_since: Option<Moment>,
@@ -36,13 +43,14 @@ struct Sighting {
 }
 
 impl KnownProducers {
-    pub(super) fn note(&mut self, producer: KnownProducer, is_here: bool, at: Moment) {
+    pub(super) fn note(&mut self, producer: KnownProducer, by: SeenBy, at: Moment) {
         // Each id may be there with and without an alias.
         if self.0.len() > 2 * IDS_MAX {
             self.0.clear();
         }
         let seen = self.0.entry(producer).or_insert(Sighting { here_since: None, last_at: at });
-        *seen = Sighting { here_since: seen.here_since.or(is_here.then_some(at)), last_at: at };
+        *seen =
+            Sighting { here_since: seen.here_since.or((by == SeenBy::ThisGate).then_some(at)), last_at: at };
     }
 
     /// What the other gates are told now.
@@ -77,13 +85,13 @@ mod tests {
         for epoch in [7, 9] {
             own.note(
                 KnownProducer { id: "billing".to_owned(), alias: Some(((3, 0), alias_in(epoch))) },
-                true,
+                SeenBy::ThisGate,
                 Moment(0),
             );
         }
         assert_eq!([0, 1, 30].map(|second| own.news(Moment(second * 1_000_000)).len()), [2, 0, 2]);
         for producer in own.news(Moment(0)) {
-            other.note(producer, false, Moment(0));
+            other.note(producer, SeenBy::OtherGate, Moment(0));
         }
         assert_eq!(other.news(Moment(0)), []);
         assert_eq!(other.take_aliases(Epoch(9)), [(("billing".to_owned(), (3, 0)), alias_in(9))].into());

@@ -20,7 +20,7 @@ use crate::pipe::Pipe;
 use crate::session::Session;
 use aliases::Aliases;
 use kafka_protocol::messages::ApiKey;
-use known::KnownProducers;
+use known::{KnownProducers, SeenBy};
 use parking_lot::Mutex;
 use primacy_base::{Epoch, Moment};
 use primacy_kafka::handover::{ProducerEpoch, owners};
@@ -160,13 +160,17 @@ impl Producers {
                 request.rename(pipe.peek_some(START_BYTES).await?, found.to);
             }
         }
-        self.known.lock().note(KnownProducer { id: request.id.clone(), alias: renamed }, true, now());
+        self.known.lock().note(
+            KnownProducer { id: request.id.clone(), alias: renamed },
+            SeenBy::ThisGate,
+            now(),
+        );
         if request.ends_transaction() {
             return Ok(Admission { alias, ends: Some(request.id) });
         }
         loop {
             let ended = self.switchover_ended.notified();
-            if self.state.lock().note(&request.id, true) {
+            if self.state.lock().note(&request.id, Transaction::Open) {
                 return Ok(Admission { alias, ends: None });
             }
             ended.await;
@@ -178,13 +182,13 @@ impl Producers {
     }
 
     pub(crate) fn learn(&self, producer: KnownProducer) {
-        self.known.lock().note(producer, false, now());
+        self.known.lock().note(producer, SeenBy::OtherGate, now());
     }
 
     /// Call it once the request counts as in flight, so that the gate does not pause before it.
     pub(crate) fn note_begun(&self, admission: &Admission) {
         if let Some(id) = &admission.ends {
-            self.state.lock().note(id, false);
+            self.state.lock().note(id, Transaction::Ended);
         }
     }
 
@@ -194,9 +198,17 @@ impl Producers {
     }
 }
 
+/// The transaction of a producer after a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Transaction {
+    Open,
+    Ended,
+}
+
 impl ProducersState {
     /// Notes a request. Returns false instead if it would begin a transaction during a switchover.
-    fn note(&mut self, id: &str, is_in_transaction: bool) -> bool {
+    fn note(&mut self, id: &str, after: Transaction) -> bool {
+        let is_in_transaction = after == Transaction::Open;
         let known = self.by_id.get_mut(id);
         if self.switchover.is_some()
             && is_in_transaction
@@ -251,14 +263,21 @@ mod tests {
     fn open_transactions_go_on_and_new_ones_wait_until_the_switchover_ends() {
         let (producers, session) = (Producers::default(), session());
         let plan = Switchover { from: session.epoch, epoch: Epoch(9), to: ClusterAccess::default() };
-        let passes = |id, is_in_transaction| producers.state.lock().note(id, is_in_transaction);
+        let passes = |id, after| producers.state.lock().note(id, after);
         let start = now();
         let pauses_after = |waited| producers.prepare(plan.clone(), &session, start.after(waited));
-        assert!(passes("open", true) && !pauses_after(Duration::ZERO));
-        assert!(passes("open", true) && !passes("new", true));
+        assert!(passes("open", Transaction::Open) && !pauses_after(Duration::ZERO));
+        assert!(passes("open", Transaction::Open) && !passes("new", Transaction::Open));
         assert!(pauses_after(END_WITHIN) && !pauses_after(Duration::ZERO));
-        assert!(passes("open", false) && !passes("open", true) && pauses_after(Duration::ZERO));
+        assert!(
+            passes("open", Transaction::Ended)
+                && !passes("open", Transaction::Open)
+                && pauses_after(Duration::ZERO)
+        );
         producers.follow(&route());
-        assert!(passes("new", true) && producers.state.lock().aliases.is_none(), "it was rolled back");
+        assert!(
+            passes("new", Transaction::Open) && producers.state.lock().aliases.is_none(),
+            "it was rolled back"
+        );
     }
 }

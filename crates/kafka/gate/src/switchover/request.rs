@@ -26,7 +26,7 @@ impl TransactionalRequest {
     pub(super) fn read(start: &[u8]) -> Option<TransactionalRequest> {
         let ((key, version), mut fields) = (kind(start)?, Fields(start.get(LENGTH_BYTES + 4..)?));
         let flexible = key.request_header_version(version) >= 2;
-        let (_correlation_id, _client_id) = (fields.take::<4>()?, fields.string(false)?);
+        let (_correlation_id, _client_id) = (fields.take::<4>()?, fields.classic_string()?);
         fields.skip_tags(flexible)?;
         let id = fields.string(flexible).filter(|id| !id.is_empty())?.to_owned();
         skip_to_producer(&mut fields, key, flexible)?;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 /// The aborted transactions that one fetch response named.
 #[derive(Debug, Default)]
-pub(crate) struct AbortedTransactions {
+pub struct AbortedTransactions {
     /// First offset and producer of each transaction that is still to come, the next one last.
     coming: Vec<(i64, i64)>,
     open: BTreeSet<i64>,
@@ -13,7 +13,7 @@ pub(crate) struct AbortedTransactions {
 
 impl AbortedTransactions {
     /// Takes pairs of a producer and the first offset of its transaction.
-    pub(crate) fn new(transactions: Vec<(i64, i64)>) -> AbortedTransactions {
+    pub fn new(transactions: Vec<(i64, i64)>) -> AbortedTransactions {
         let mut coming: Vec<_> =
             transactions.into_iter().map(|(producer, first)| (first, producer)).collect();
         coming.sort_unstable_by(|a, b| b.cmp(a));
@@ -21,7 +21,7 @@ impl AbortedTransactions {
     }
 
     /// Whether a consumer must skip this batch. Call it for each batch in order.
-    pub(crate) fn covers(&mut self, batch: &Header) -> bool {
+    pub fn covers(&mut self, batch: &Header) -> bool {
         while let Some((_, producer)) = self.coming.pop_if(|(first, _)| *first < batch.end()) {
             self.open.insert(producer);
         }

@@ -24,7 +24,7 @@ const NO_TIMESTAMP: i64 = -1;
 
 /// The kind of fillers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FillerKind {
+pub enum FillerKind {
     /// Consumers see them. They have the timestamp of the records beside them.
     Visible,
     /// Gates hide them. They have no timestamp.
@@ -33,10 +33,10 @@ pub(crate) enum FillerKind {
 
 impl FillerKind {
     /// The most fillers in one batch: a third of what a topic accepts by default.
-    pub(crate) const BATCH_MAX: i32 = 10_000;
+    pub const BATCH_MAX: i32 = 10_000;
 
     /// A batch of `count` fillers beside records with this timestamp.
-    pub(crate) fn batch(self, count: i32, timestamp_ms: i64) -> BytesMut {
+    pub fn batch(self, count: i32, timestamp_ms: i64) -> BytesMut {
         // A long gap needs thousands of these.
         static FULL: LazyLock<BytesMut> = LazyLock::new(|| hidden(FillerKind::BATCH_MAX));
         match self {
@@ -65,7 +65,7 @@ fn hidden(count: i32) -> BytesMut {
 }
 
 /// A batch of `count` records without a value. All have the same timestamp and the same key, or none.
-pub(crate) fn filler(base_offset: i64, count: i32, key: Option<&[u8]>, timestamp_ms: i64) -> BytesMut {
+pub fn filler(base_offset: i64, count: i32, key: Option<&[u8]>, timestamp_ms: i64) -> BytesMut {
     repeated(base_offset, count, (key, None), timestamp_ms)
 }
 

@@ -13,12 +13,12 @@ use super::{
 use bytes::{Bytes, BytesMut};
 
 /// Whether a batch has no compression and no transaction.
-pub(crate) fn is_plain(batch: &[u8]) -> bool {
+pub fn is_plain(batch: &[u8]) -> bool {
     attributes(batch) & !LOG_APPEND_TIME == 0
 }
 
 /// The size of a whole batch without its compression. None if that is above `max`.
-pub(crate) fn plain_bytes(batch: &Bytes, max: usize) -> Option<usize> {
+pub fn plain_bytes(batch: &Bytes, max: usize) -> Option<usize> {
     let records = batch.slice(HEADER_BYTES.min(batch.len())..);
     let plain = (batch.len() <= max).then(|| up_to(max, attributes(batch), records).ok())??;
     Some(HEADER_BYTES + plain.len()).filter(|bytes| *bytes <= max)
@@ -31,7 +31,7 @@ fn attributes(batch: &[u8]) -> i16 {
 /// Joins the records of all `batches` into one batch. They must be whole and without gaps. The first one
 /// gives the producer. The result is compressed if one of them was. If records and fillers have different
 /// codecs, that of the records is used.
-pub(crate) fn join<'a>(batches: impl Iterator<Item = &'a Bytes> + Clone) -> Result<BytesMut, BadBatch> {
+pub fn join<'a>(batches: impl Iterator<Item = &'a Bytes> + Clone) -> Result<BytesMut, BadBatch> {
     let first = batches.clone().next().ok_or(BadBatch::Malformed)?;
     let base_of = |batch: &Bytes| i64::from_be_bytes(field(batch, BASE_TIMESTAMP));
     let base = batches.clone().map(base_of).find(|base| *base >= 0).unwrap_or(base_of(first));

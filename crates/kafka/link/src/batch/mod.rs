@@ -14,17 +14,16 @@ mod records;
 mod retain;
 mod varint;
 
-pub(crate) use aborted::AbortedTransactions;
-#[cfg(test)]
-pub(crate) use filler::filler;
-pub(crate) use filler::{FILLER_KEY, FillerKind};
+pub use aborted::AbortedTransactions;
+pub(crate) use filler::FILLER_KEY;
+pub use filler::{FillerKind, filler};
 pub use hide::hide_fillers;
-pub(crate) use join::{is_plain, join, plain_bytes};
+pub use join::{is_plain, join, plain_bytes};
 pub use producer::{MARK_BYTES, may_have_fillers};
-pub(crate) use producer::{Producer, coordinator_id, is_of_mirror};
-pub(crate) use rebuild::{condense, cut, pack, rebuild};
-pub(crate) use records::{PositionedRecord, positioned, records};
-pub(crate) use retain::{drop_before, drop_fillers, drop_keyless};
+pub use producer::{Producer, coordinator_id, is_of_mirror};
+pub use rebuild::{condense, cut, pack, rebuild};
+pub use records::{KeyValue, PositionedRecord, positioned, records};
+pub use retain::{drop_before, drop_fillers, drop_keyless};
 
 use std::fmt;
 
@@ -49,47 +48,53 @@ const CONTROL: i16 = 0x20;
 
 /// The header of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Header {
-    pub(crate) base_offset: i64,
+pub struct Header {
+    /// The first offset that the batch covers.
+    pub base_offset: i64,
     /// The size of the whole batch in bytes.
-    pub(crate) size: usize,
-    pub(crate) attributes: i16,
-    pub(crate) last_offset_delta: i32,
-    pub(crate) max_timestamp: i64,
-    pub(crate) producer_id: i64,
-    pub(crate) count: i32,
+    pub size: usize,
+    /// The codec, the kind of timestamp, and the flags of transactions.
+    pub attributes: i16,
+    /// The last offset that the batch covers, counted from the first.
+    pub last_offset_delta: i32,
+    /// The latest timestamp, in milliseconds.
+    pub max_timestamp: i64,
+    /// The id of its producer; -1 for none.
+    pub producer_id: i64,
+    /// How many records it has.
+    pub count: i32,
 }
 
 impl Header {
     /// The offset after the last one of the batch.
-    pub(crate) fn end(&self) -> i64 {
+    pub fn end(&self) -> i64 {
         self.base_offset + i64::from(self.last_offset_delta) + 1
     }
 
     /// Whether it is the marker that ends a transaction, which has no records of producers.
-    pub(crate) fn is_control(&self) -> bool {
+    pub fn is_control(&self) -> bool {
         self.attributes & CONTROL != 0
     }
 
     /// Whether it belongs to a transaction.
-    pub(crate) fn is_transactional(&self) -> bool {
+    pub fn is_transactional(&self) -> bool {
         self.attributes & TRANSACTIONAL != 0
     }
 
     /// Whether a broker set the timestamps.
-    pub(crate) fn is_stamped_by_broker(&self) -> bool {
+    pub fn is_stamped_by_broker(&self) -> bool {
         self.attributes & LOG_APPEND_TIME != 0
     }
 
     /// Whether each of its offsets has a record.
-    pub(crate) fn is_dense(&self) -> bool {
+    pub fn is_dense(&self) -> bool {
         self.count == self.last_offset_delta.saturating_add(1)
     }
 }
 
 /// Why bytes are not a batch that can be copied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BadBatch {
+pub enum BadBatch {
     /// Message format 0 or 1, from before Kafka 0.11.
     OldFormat(i8),
     /// A field has an impossible value.
@@ -113,7 +118,7 @@ impl fmt::Display for BadBatch {
 
 /// Reads the header of the first batch in `bytes`. None if the batch is incomplete, as the last one of a
 /// fetch response may be.
-pub(crate) fn first(bytes: &[u8]) -> Result<Option<Header>, BadBatch> {
+pub fn first(bytes: &[u8]) -> Result<Option<Header>, BadBatch> {
     let Some(length) = get::<4>(bytes, 8).map(i32::from_be_bytes) else { return Ok(None) };
     let size = usize::try_from(length).map_err(|_| BadBatch::Malformed)? + PREFIX_BYTES;
     let Some(magic) = get::<1>(bytes, 16).map(i8::from_be_bytes) else { return Ok(None) };
@@ -141,7 +146,7 @@ pub(crate) fn first(bytes: &[u8]) -> Result<Option<Header>, BadBatch> {
 }
 
 /// Verifies the checksum of one whole batch.
-pub(crate) fn verify(batch: &[u8]) -> Result<(), BadBatch> {
+pub fn verify(batch: &[u8]) -> Result<(), BadBatch> {
     let written = get::<4>(batch, 17).map(u32::from_be_bytes);
     let actual = batch.get(ATTRIBUTES..).map(crc32c::crc32c);
     if written.is_some() && written == actual { Ok(()) } else { Err(BadBatch::Corrupt) }
@@ -149,7 +154,7 @@ pub(crate) fn verify(batch: &[u8]) -> Result<(), BadBatch> {
 
 /// Turns a whole batch into one of the mirror's own: with the mirror's producer, without a transaction, and
 /// with timestamps as if a producer had set them.
-pub(crate) fn stamp(batch: &mut [u8], producer: Producer, sequence: i32) {
+pub fn stamp(batch: &mut [u8], producer: Producer, sequence: i32) {
     let attributes = i16::from_be_bytes(field(batch, ATTRIBUTES)) & !(TRANSACTIONAL | LOG_APPEND_TIME);
     put(batch, ATTRIBUTES, attributes.to_be_bytes());
     put(batch, PRODUCER_ID, producer.id.to_be_bytes());
@@ -162,14 +167,14 @@ pub(crate) fn stamp(batch: &mut [u8], producer: Producer, sequence: i32) {
 }
 
 /// The sequence number after a batch. After `i32::MAX` it continues at 0.
-pub(crate) fn next_sequence(sequence: i32, count: i32) -> i32 {
+pub fn next_sequence(sequence: i32, count: i32) -> i32 {
     let next = i64::from(sequence) + i64::from(count);
     i32::try_from(next % (i64::from(i32::MAX) + 1)).unwrap_or(0)
 }
 
 /// A checksum that is equal for a batch and its copy. It covers the records, their number, the codec and, if
 /// `timestamps` is set, the timestamps. It leaves out the producer.
-pub(crate) fn digest(batch: &[u8], timestamps: bool) -> u32 {
+pub fn digest(batch: &[u8], timestamps: bool) -> u32 {
     let attributes = i16::from_be_bytes(field(batch, ATTRIBUTES)) & !(TRANSACTIONAL | LOG_APPEND_TIME);
     let sum = crc32c::crc32c(&attributes.to_be_bytes());
     let sum = crc32c::crc32c_append(sum, &field::<4>(batch, LAST_OFFSET_DELTA));

@@ -18,35 +18,38 @@ const EPOCH_BITS: u32 = 13;
 
 /// The producer that batches are written as.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Producer {
-    pub(crate) id: i64,
-    pub(crate) epoch: i16,
+pub struct Producer {
+    /// The producer id.
+    pub id: i64,
+    /// Brokers refuse batches of lower epochs.
+    pub epoch: i16,
 }
 
 impl Producer {
     /// Maps the producer that a transaction coordinator gave to one in the mirror's range.
-    pub(crate) fn of_mirror(self) -> Producer {
+    pub fn of_mirror(self) -> Producer {
         let id = (self.id << 2 | i64::from(self.epoch >> EPOCH_BITS)) & ((1 << RANGE_BIT) - 1);
         Producer { id: 1 << RANGE_BIT | id, epoch: (self.epoch & ((1 << EPOCH_BITS) - 1)) << 1 }
     }
 
     /// The same producer of the mirror's range, for batches that may have fillers.
-    pub(crate) fn marked(self) -> Producer {
+    pub fn marked(self) -> Producer {
         Producer { epoch: self.epoch | 1, ..self }
     }
 
-    pub(crate) fn is_marked(self) -> bool {
+    /// Whether its batches tell gates that they may have fillers.
+    pub fn is_marked(self) -> bool {
         is_of_mirror(self.id) && self.epoch & 1 == 1
     }
 }
 
 /// Whether a mirror that hides its fillers wrote with this id.
-pub(crate) fn is_of_mirror(id: i64) -> bool {
+pub fn is_of_mirror(id: i64) -> bool {
     id >> RANGE_BIT == 1
 }
 
 /// The id that a coordinator gave the producer of a batch.
-pub(crate) fn coordinator_id(id: i64) -> i64 {
+pub fn coordinator_id(id: i64) -> i64 {
     if is_of_mirror(id) { (id ^ 1 << RANGE_BIT) >> 2 } else { id }
 }
 

@@ -13,7 +13,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 const FILLER_BYTES_MIN: usize = 7 + FILLER_KEY.len();
 
 /// A copy of the batch with a record for each of its offsets, not compressed.
-pub(crate) fn rebuild(header: &Header, batch: &Bytes, fillers: FillerKind) -> Result<BytesMut, BadBatch> {
+pub fn rebuild(header: &Header, batch: &Bytes, fillers: FillerKind) -> Result<BytesMut, BadBatch> {
     let missing = i64::from(header.last_offset_delta) + 1 - i64::from(header.count);
     if usize::try_from(missing).is_ok_and(|missing| missing > BATCH_BYTES_MAX / FILLER_BYTES_MIN) {
         return Err(BadBatch::Malformed);
@@ -46,12 +46,12 @@ pub(crate) fn rebuild(header: &Header, batch: &Bytes, fillers: FillerKind) -> Re
 }
 
 /// A copy of the batch with the same records at consecutive offsets, not compressed.
-pub(crate) fn condense(header: &Header, batch: &Bytes) -> Result<BytesMut, BadBatch> {
+pub fn condense(header: &Header, batch: &Bytes) -> Result<BytesMut, BadBatch> {
     cut(header, batch, 0)
 }
 
 /// Like [`condense`], without the first `skipped` records.
-pub(crate) fn cut(header: &Header, batch: &Bytes, skipped: i32) -> Result<BytesMut, BadBatch> {
+pub fn cut(header: &Header, batch: &Bytes, skipped: i32) -> Result<BytesMut, BadBatch> {
     let mut out = BytesMut::from(batch.get(..HEADER_BYTES).ok_or(BadBatch::Malformed)?);
     let mut records = decompress(header.attributes, batch.slice(HEADER_BYTES..))?;
     for index in 0..header.count {
@@ -81,7 +81,7 @@ pub(crate) fn cut(header: &Header, batch: &Bytes, skipped: i32) -> Result<BytesM
 
 /// Compresses a rewritten batch in the codec of the original: a topic that accepted the original accepts this
 /// one.
-pub(crate) fn pack(header: &Header, plain: BytesMut) -> Result<BytesMut, BadBatch> {
+pub fn pack(header: &Header, plain: BytesMut) -> Result<BytesMut, BadBatch> {
     pack_as(header.attributes & COMPRESSION, plain)
 }
 

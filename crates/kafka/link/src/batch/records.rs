@@ -6,10 +6,10 @@ use super::{BASE_TIMESTAMP, BadBatch, FILLER_KEY, HEADER_BYTES, Header};
 use bytes::{Buf, Bytes};
 
 /// Key and value of a record.
-pub(crate) type KeyValue = (Option<Bytes>, Option<Bytes>);
+pub type KeyValue = (Option<Bytes>, Option<Bytes>);
 
 /// Keys and values of a whole batch.
-pub(crate) fn records(header: &Header, batch: &Bytes) -> Result<Vec<KeyValue>, BadBatch> {
+pub fn records(header: &Header, batch: &Bytes) -> Result<Vec<KeyValue>, BadBatch> {
     if batch.len() < HEADER_BYTES {
         return Err(BadBatch::Malformed);
     }
@@ -31,23 +31,25 @@ fn record(rest: &mut Bytes) -> Result<KeyValue, BadBatch> {
 
 /// A record with its absolute offset and timestamp.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct PositionedRecord {
-    pub(crate) offset: i64,
-    pub(crate) timestamp: i64,
+pub struct PositionedRecord {
+    /// Its offset in the log.
+    pub offset: i64,
+    /// Its timestamp in milliseconds.
+    pub timestamp: i64,
     /// Key, value and headers, still encoded.
-    pub(crate) body: Bytes,
+    pub body: Bytes,
 }
 
 impl PositionedRecord {
     /// Whether it is one of the fillers that consumers see.
-    pub(crate) fn is_visible_filler(&self) -> bool {
+    pub fn is_visible_filler(&self) -> bool {
         let mut body = self.body.clone();
         field(&mut body).is_ok_and(|key| key.as_deref() == Some(FILLER_KEY)) && field(&mut body) == Ok(None)
     }
 }
 
 /// The records of a whole batch, with their offsets and timestamps.
-pub(crate) fn positioned(header: &Header, batch: &Bytes) -> Result<Vec<PositionedRecord>, BadBatch> {
+pub fn positioned(header: &Header, batch: &Bytes) -> Result<Vec<PositionedRecord>, BadBatch> {
     let base_timestamp = i64::from_be_bytes(super::get(batch, BASE_TIMESTAMP).ok_or(BadBatch::Malformed)?);
     let mut rest = decompress(header.attributes, batch.slice(HEADER_BYTES..))?;
     let positioned = |_| {

@@ -10,21 +10,17 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 /// Removes the records without a key. A topic may hold them from before it was compacted. The source keeps them until
 /// its cleaner gets there, and a standby that compacts the topic refuses the whole batch.
-pub(crate) fn drop_keyless(header: Header, batch: BytesMut) -> Result<(Header, BytesMut), BadBatch> {
+pub fn drop_keyless(header: Header, batch: BytesMut) -> Result<(Header, BytesMut), BadBatch> {
     packed(header, batch, |_, key| key.is_some())
 }
 
 /// Removes the fillers that gates hide. Their offsets are gaps again.
-pub(crate) fn drop_fillers(header: Header, batch: BytesMut) -> Result<(Header, BytesMut), BadBatch> {
+pub fn drop_fillers(header: Header, batch: BytesMut) -> Result<(Header, BytesMut), BadBatch> {
     if may_have_fillers(&batch) { packed(header, batch, is_no_filler) } else { Ok((header, batch)) }
 }
 
 /// Removes the records before an offset.
-pub(crate) fn drop_before(
-    header: Header,
-    batch: BytesMut,
-    offset: i64,
-) -> Result<(Header, BytesMut), BadBatch> {
+pub fn drop_before(header: Header, batch: BytesMut, offset: i64) -> Result<(Header, BytesMut), BadBatch> {
     packed(header, batch, |delta, _| header.base_offset.saturating_add(delta) >= offset)
 }
 

@@ -2,7 +2,7 @@
 
 use super::{WITHIN, topic_name};
 use crate::link::{Cluster, Connection, LinkError, Topology};
-use futures::future::try_join_all;
+use futures::future::{BoxFuture, try_join_all};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{ApiKey, MetadataRequest};
@@ -16,15 +16,17 @@ const BY_ID_FROM: i16 = 12;
 ///
 /// # Errors
 /// A failed connection or request to any broker.
-pub(crate) async fn is_known_absent(
-    cluster: &Cluster,
-    topology: &Topology,
-    name: &str,
+pub fn is_known_absent<'a>(
+    cluster: &'a Cluster,
+    topology: &'a Topology,
+    name: &'a str,
     id: Uuid,
-) -> Result<bool, LinkError> {
-    let ask = |broker: i32| async move { denies(&*cluster.broker(broker).await?, name, id).await };
-    let answers = try_join_all(topology.brokers.keys().copied().map(ask)).await?;
-    Ok(!answers.is_empty() && answers.into_iter().all(|denies| denies))
+) -> BoxFuture<'a, Result<bool, LinkError>> {
+    Box::pin(async move {
+        let ask = |broker: i32| async move { denies(&*cluster.broker(broker).await?, name, id).await };
+        let answers = try_join_all(topology.brokers.keys().copied().map(ask)).await?;
+        Ok(!answers.is_empty() && answers.into_iter().all(|denies| denies))
+    })
 }
 
 async fn denies(broker: &Connection, name: &str, id: Uuid) -> Result<bool, LinkError> {

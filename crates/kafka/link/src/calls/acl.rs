@@ -3,6 +3,7 @@
 use super::acls::{ALL_OPERATIONS, ALL_USERS, ALLOW, AclPattern, DENY, EVERYWHERE, LITERAL, TOPIC, all_of};
 use super::{WITHIN, fingerprint, text};
 use crate::link::{Cluster, LinkError};
+use futures::future::BoxFuture;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -35,17 +36,22 @@ const OPERATIONS: [(i8, &str); 10] = [
 
 /// What an ACL is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Resource {
+pub enum Resource {
+    /// A topic.
     Topic,
+    /// A consumer group.
     Group,
+    /// A transactional id.
     TransactionalId,
 }
 
 /// An ACL of a topic, a group or a transactional id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Acl {
-    pub(crate) principal: String,
-    pub(crate) pattern: AclPattern,
+pub struct Acl {
+    /// The user, as in `User:app`.
+    pub principal: String,
+    /// The names that it holds for.
+    pub pattern: AclPattern,
     resource: i8,
     operation: i8,
     permission: i8,
@@ -54,19 +60,20 @@ pub(crate) struct Acl {
 
 impl Acl {
     /// An ACL that only stores the text of `principal`: it lets a user that does not exist describe `group`.
-    pub(crate) fn note(group: &str, principal: String) -> Acl {
+    pub fn note(group: &str, principal: String) -> Acl {
         let (pattern, host) = (AclPattern { name: group.to_owned(), kind: LITERAL }, EVERYWHERE.to_owned());
         Acl { principal, pattern, resource: GROUP, operation: DESCRIBE, permission: ALLOW, host }
     }
 
     /// 16 hexadecimal digits that identify the ACL. They are stored, so they must not change.
-    pub(crate) fn fingerprint(&self) -> String {
+    pub fn fingerprint(&self) -> String {
         let Acl { principal, pattern: AclPattern { name, kind }, resource, operation, permission, host } =
             self;
         fingerprint(&format!("{resource} {kind} {operation} {permission} {host} {principal}\n{name}"))
     }
 
-    pub(crate) fn resource(&self) -> Resource {
+    /// What it is about.
+    pub fn resource(&self) -> Resource {
         match self.resource {
             TOPIC => Resource::Topic,
             GROUP => Resource::Group,
@@ -75,12 +82,12 @@ impl Acl {
     }
 
     /// Whether it is about a topic.
-    pub(crate) fn is_of_topic(&self) -> bool {
+    pub fn is_of_topic(&self) -> bool {
         self.resource == TOPIC
     }
 
     /// Whether it takes a right away.
-    pub(crate) fn denies(&self) -> bool {
+    pub fn denies(&self) -> bool {
         self.permission == DENY
     }
 
@@ -97,7 +104,7 @@ impl Acl {
     }
 
     /// Whether the other ACL adds nothing to this one.
-    pub(crate) fn includes(&self, other: &Acl) -> bool {
+    pub fn includes(&self, other: &Acl) -> bool {
         (self.resource, self.permission) == (other.resource, other.permission)
             && (self.principal == other.principal || self.is_for_all_users())
             && (self.host == other.host || self.host == EVERYWHERE)
@@ -106,7 +113,7 @@ impl Acl {
     }
 
     /// Whether it is about every topic or group that the other one is about.
-    pub(crate) fn covers(&self, other: &Acl) -> bool {
+    pub fn covers(&self, other: &Acl) -> bool {
         self.resource == other.resource && self.pattern.covers(&other.pattern)
     }
 
@@ -140,53 +147,62 @@ impl fmt::Display for Acl {
 ///
 /// # Errors
 /// A failed connection or request; a missing right, which the error names.
-pub(crate) async fn acls(cluster: &Cluster, side: &str) -> Result<Option<BTreeSet<Acl>>, LinkError> {
-    let answer = cluster.any().await?.call(&all_of(ANY_RESOURCE, ANY_OPERATION), WITHIN).await?;
-    if ResponseError::try_from_code(answer.error_code) == Some(ResponseError::SecurityDisabled) {
-        return Ok(None);
-    }
-    let doing = format!("reading ACLs {side}");
-    LinkError::check_right(answer.error_code, doing, "Describe on cluster kafka-cluster")?;
-    let mut found = BTreeSet::new();
-    for of in
-        answer.resources.into_iter().filter(|of| [TOPIC, GROUP, TRANSACTIONAL_ID].contains(&of.resource_type))
-    {
-        let pattern = AclPattern { name: of.resource_name.to_string(), kind: of.pattern_type };
-        found.extend(of.acls.into_iter().map(|acl| Acl {
-            principal: acl.principal.to_string(),
-            pattern: pattern.clone(),
-            resource: of.resource_type,
-            operation: acl.operation,
-            permission: acl.permission_type,
-            host: acl.host.to_string(),
-        }));
-    }
-    Ok(Some(found))
+pub fn acls<'a>(
+    cluster: &'a Cluster,
+    side: &'a str,
+) -> BoxFuture<'a, Result<Option<BTreeSet<Acl>>, LinkError>> {
+    Box::pin(async move {
+        let answer = cluster.any().await?.call(&all_of(ANY_RESOURCE, ANY_OPERATION), WITHIN).await?;
+        if ResponseError::try_from_code(answer.error_code) == Some(ResponseError::SecurityDisabled) {
+            return Ok(None);
+        }
+        let doing = format!("reading ACLs {side}");
+        LinkError::check_right(answer.error_code, doing, "Describe on cluster kafka-cluster")?;
+        let mut found = BTreeSet::new();
+        for of in answer
+            .resources
+            .into_iter()
+            .filter(|of| [TOPIC, GROUP, TRANSACTIONAL_ID].contains(&of.resource_type))
+        {
+            let pattern = AclPattern { name: of.resource_name.to_string(), kind: of.pattern_type };
+            found.extend(of.acls.into_iter().map(|acl| Acl {
+                principal: acl.principal.to_string(),
+                pattern: pattern.clone(),
+                resource: of.resource_type,
+                operation: acl.operation,
+                permission: acl.permission_type,
+                host: acl.host.to_string(),
+            }));
+        }
+        Ok(Some(found))
+    })
 }
 
 /// Deletes exactly these ACLs.
 ///
 /// # Errors
 /// A failed connection or request; a missing right, which the error names.
-pub(crate) async fn delete_acls(cluster: &Cluster, acls: &[&Acl]) -> Result<(), LinkError> {
-    if acls.is_empty() {
-        return Ok(());
-    }
-    let filters = acls.iter().map(|acl| {
-        DeleteAclsFilter::default()
-            .with_resource_type_filter(acl.resource)
-            .with_resource_name_filter(Some(text(&acl.pattern.name)))
-            .with_pattern_type_filter(acl.pattern.kind)
-            .with_principal_filter(Some(text(&acl.principal)))
-            .with_host_filter(Some(text(&acl.host)))
-            .with_operation(acl.operation)
-            .with_permission_type(acl.permission)
-    });
-    let request = DeleteAclsRequest::default().with_filters(filters.collect());
-    let answer = cluster.controller().await?.call(&request, WITHIN).await?;
-    answer.filter_results.iter().zip(acls).try_for_each(|(result, acl)| {
-        let doing = format!("deleting the ACL \"{acl}\" on the standby");
-        LinkError::check_right(result.error_code, doing, "Alter on cluster kafka-cluster")
+pub fn delete_acls<'a>(cluster: &'a Cluster, acls: &'a [&'a Acl]) -> BoxFuture<'a, Result<(), LinkError>> {
+    Box::pin(async move {
+        if acls.is_empty() {
+            return Ok(());
+        }
+        let filters = acls.iter().map(|acl| {
+            DeleteAclsFilter::default()
+                .with_resource_type_filter(acl.resource)
+                .with_resource_name_filter(Some(text(&acl.pattern.name)))
+                .with_pattern_type_filter(acl.pattern.kind)
+                .with_principal_filter(Some(text(&acl.principal)))
+                .with_host_filter(Some(text(&acl.host)))
+                .with_operation(acl.operation)
+                .with_permission_type(acl.permission)
+        });
+        let request = DeleteAclsRequest::default().with_filters(filters.collect());
+        let answer = cluster.controller().await?.call(&request, WITHIN).await?;
+        answer.filter_results.iter().zip(acls).try_for_each(|(result, acl)| {
+            let doing = format!("deleting the ACL \"{acl}\" on the standby");
+            LinkError::check_right(result.error_code, doing, "Alter on cluster kafka-cluster")
+        })
     })
 }
 
@@ -194,25 +210,27 @@ pub(crate) async fn delete_acls(cluster: &Cluster, acls: &[&Acl]) -> Result<(), 
 ///
 /// # Errors
 /// A failed connection or request; a missing right, which the error names.
-pub(crate) async fn create_acls(cluster: &Cluster, acls: &[&Acl]) -> Result<(), LinkError> {
-    if acls.is_empty() {
-        return Ok(());
-    }
-    let creations = acls.iter().map(|acl| {
-        AclCreation::default()
-            .with_resource_type(acl.resource)
-            .with_resource_name(text(&acl.pattern.name))
-            .with_resource_pattern_type(acl.pattern.kind)
-            .with_principal(text(&acl.principal))
-            .with_host(text(&acl.host))
-            .with_operation(acl.operation)
-            .with_permission_type(acl.permission)
-    });
-    let request = CreateAclsRequest::default().with_creations(creations.collect());
-    let answer = cluster.controller().await?.call(&request, WITHIN).await?;
-    answer.results.iter().zip(acls).try_for_each(|(result, acl)| {
-        let doing = format!("creating the ACL \"{acl}\" on the standby");
-        LinkError::check_right(result.error_code, doing, "Alter on cluster kafka-cluster")
+pub fn create_acls<'a>(cluster: &'a Cluster, acls: &'a [&'a Acl]) -> BoxFuture<'a, Result<(), LinkError>> {
+    Box::pin(async move {
+        if acls.is_empty() {
+            return Ok(());
+        }
+        let creations = acls.iter().map(|acl| {
+            AclCreation::default()
+                .with_resource_type(acl.resource)
+                .with_resource_name(text(&acl.pattern.name))
+                .with_resource_pattern_type(acl.pattern.kind)
+                .with_principal(text(&acl.principal))
+                .with_host(text(&acl.host))
+                .with_operation(acl.operation)
+                .with_permission_type(acl.permission)
+        });
+        let request = CreateAclsRequest::default().with_creations(creations.collect());
+        let answer = cluster.controller().await?.call(&request, WITHIN).await?;
+        answer.results.iter().zip(acls).try_for_each(|(result, acl)| {
+            let doing = format!("creating the ACL \"{acl}\" on the standby");
+            LinkError::check_right(result.error_code, doing, "Alter on cluster kafka-cluster")
+        })
     })
 }
 

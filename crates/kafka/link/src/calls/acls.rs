@@ -2,6 +2,7 @@
 
 use super::{WITHIN, text};
 use crate::link::{Cluster, LinkError};
+use futures::future::BoxFuture;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -25,19 +26,19 @@ pub(super) const EVERYWHERE: &str = "*";
 
 /// The topics of an ACL: a name, and whether it is literal or a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct AclPattern {
+pub struct AclPattern {
     pub(super) name: String,
     pub(super) kind: i8,
 }
 
 impl AclPattern {
     /// The name, if the pattern is for this name alone.
-    pub(crate) fn literal(&self) -> Option<&str> {
+    pub fn literal(&self) -> Option<&str> {
         (self.kind == LITERAL && self.name != "*").then_some(&self.name)
     }
 
     /// Whether the pattern holds for a name.
-    pub(crate) fn matches(&self, name: &str) -> bool {
+    pub fn matches(&self, name: &str) -> bool {
         match self.literal() {
             Some(literal) => name == literal,
             None => name.starts_with(self.prefix()),
@@ -58,14 +59,14 @@ impl AclPattern {
     }
 
     /// How all names begin for which a wide pattern holds.
-    pub(crate) fn prefix(&self) -> &str {
+    pub fn prefix(&self) -> &str {
         if self.kind == LITERAL { "" } else { &self.name }
     }
 }
 
 /// The ACLs for writing to topics, by principal.
 #[derive(Debug, Default)]
-pub(crate) struct WriteAcls {
+pub struct WriteAcls {
     allowed: BTreeMap<String, BTreeSet<AclPattern>>,
     denied: BTreeMap<String, BTreeSet<AclPattern>>,
 }
@@ -75,15 +76,17 @@ impl WriteAcls {
     ///
     /// # Errors
     /// A failed connection or request; a cluster without an authorizer; a missing right, which the error names.
-    pub(crate) async fn read(cluster: &Cluster) -> Result<WriteAcls, LinkError> {
-        let mut acls = WriteAcls::default();
-        let connection = cluster.any().await?;
-        for operation in [WRITE, ALL_OPERATIONS] {
-            let answer = connection.call(&all_of(TOPIC, operation), WITHIN).await?;
-            check(answer.error_code, "reading ACLs on the standby", "Describe")?;
-            acls.add_response(answer);
-        }
-        Ok(acls)
+    pub fn read(cluster: &Cluster) -> BoxFuture<'_, Result<WriteAcls, LinkError>> {
+        Box::pin(async move {
+            let mut acls = WriteAcls::default();
+            let connection = cluster.any().await?;
+            for operation in [WRITE, ALL_OPERATIONS] {
+                let answer = connection.call(&all_of(TOPIC, operation), WITHIN).await?;
+                check(answer.error_code, "reading ACLs on the standby", "Describe")?;
+                acls.add_response(answer);
+            }
+            Ok(acls)
+        })
     }
 
     fn add_response(&mut self, answer: DescribeAclsResponse) {
@@ -103,14 +106,14 @@ impl WriteAcls {
 
     /// The patterns under which ACLs allow a principal to write. Each of them has an ACL already, so a
     /// further ACL there does not change the rights of other users. (The first ACL of a topic may.)
-    pub(crate) fn open_to<'a>(&'a self, principal: &'a str) -> impl Iterator<Item = &'a AclPattern> {
+    pub fn open_to<'a>(&'a self, principal: &'a str) -> impl Iterator<Item = &'a AclPattern> {
         let denied = self.denied.get(principal);
         let allowed = [principal, ALL_USERS].into_iter().filter_map(|who| self.allowed.get(who));
         allowed.flatten().filter(move |pattern| denied.is_none_or(|denied| !denied.contains(pattern)))
     }
 
     /// Whether any ACL denies writes by this principal.
-    pub(crate) fn denies(&self, principal: &str) -> bool {
+    pub fn denies(&self, principal: &str) -> bool {
         self.denied.contains_key(principal)
     }
 }
@@ -131,47 +134,54 @@ pub(super) fn all_of(resource: i8, operation: i8) -> DescribeAclsRequest {
 ///
 /// # Errors
 /// A failed connection or request; a missing right, which the error names.
-pub(crate) async fn deny_write(cluster: &Cluster, denials: &[(String, AclPattern)]) -> Result<(), LinkError> {
-    let creations = denials.iter().map(|(principal, pattern)| {
-        AclCreation::default()
-            .with_resource_type(TOPIC)
-            .with_resource_name(text(&pattern.name))
-            .with_resource_pattern_type(pattern.kind)
-            .with_principal(text(principal))
-            .with_host(text(EVERYWHERE))
-            .with_operation(WRITE)
-            .with_permission_type(DENY)
-    });
-    let request = CreateAclsRequest::default().with_creations(creations.collect());
-    let answer = cluster.controller().await?.call(&request, WITHIN).await?;
-    answer
-        .results
-        .iter()
-        .try_for_each(|result| check(result.error_code, "denying earlier owners to write", "Alter"))
+pub fn deny_write<'a>(
+    cluster: &'a Cluster,
+    denials: &'a [(String, AclPattern)],
+) -> BoxFuture<'a, Result<(), LinkError>> {
+    Box::pin(async move {
+        let creations = denials.iter().map(|(principal, pattern)| {
+            AclCreation::default()
+                .with_resource_type(TOPIC)
+                .with_resource_name(text(&pattern.name))
+                .with_resource_pattern_type(pattern.kind)
+                .with_principal(text(principal))
+                .with_host(text(EVERYWHERE))
+                .with_operation(WRITE)
+                .with_permission_type(DENY)
+        });
+        let request = CreateAclsRequest::default().with_creations(creations.collect());
+        let answer = cluster.controller().await?.call(&request, WITHIN).await?;
+        answer
+            .results
+            .iter()
+            .try_for_each(|result| check(result.error_code, "denying earlier owners to write", "Alter"))
+    })
 }
 
 /// Deletes every such denial of a principal.
 ///
 /// # Errors
 /// A failed connection or request; a missing right, which the error names.
-pub(crate) async fn allow_write(cluster: &Cluster, principal: &str) -> Result<(), LinkError> {
-    let filter = DeleteAclsFilter::default()
-        .with_resource_type_filter(TOPIC)
-        .with_resource_name_filter(None)
-        .with_pattern_type_filter(ANY_PATTERN)
-        .with_principal_filter(Some(text(principal)))
-        .with_host_filter(None)
-        .with_operation(WRITE)
-        .with_permission_type(DENY);
-    let request = DeleteAclsRequest::default().with_filters(vec![filter]);
-    let answer = cluster.controller().await?.call(&request, WITHIN).await?;
-    for result in answer.filter_results {
-        check(result.error_code, "taking back a denial to write", "Alter")?;
-        for acl in result.matching_acls {
-            check(acl.error_code, "taking back a denial to write", "Alter")?;
+pub fn allow_write<'a>(cluster: &'a Cluster, principal: &'a str) -> BoxFuture<'a, Result<(), LinkError>> {
+    Box::pin(async move {
+        let filter = DeleteAclsFilter::default()
+            .with_resource_type_filter(TOPIC)
+            .with_resource_name_filter(None)
+            .with_pattern_type_filter(ANY_PATTERN)
+            .with_principal_filter(Some(text(principal)))
+            .with_host_filter(None)
+            .with_operation(WRITE)
+            .with_permission_type(DENY);
+        let request = DeleteAclsRequest::default().with_filters(vec![filter]);
+        let answer = cluster.controller().await?.call(&request, WITHIN).await?;
+        for result in answer.filter_results {
+            check(result.error_code, "taking back a denial to write", "Alter")?;
+            for acl in result.matching_acls {
+                check(acl.error_code, "taking back a denial to write", "Alter")?;
+            }
         }
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 fn check(code: i16, doing: &str, operation: &str) -> Result<(), LinkError> {

@@ -4,6 +4,7 @@ use super::{TopicPartition, WITHIN};
 use crate::link::{Cluster, LinkError};
 use crate::wire::produce::{self, ProducePartitionResponse};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use kafka_protocol::messages::ApiKey;
 use std::collections::BTreeMap;
 
@@ -11,19 +12,21 @@ use std::collections::BTreeMap;
 ///
 /// # Errors
 /// The connection or the request fails.
-pub(crate) async fn append(
-    cluster: &Cluster,
+pub fn append<'a>(
+    cluster: &'a Cluster,
     leader: i32,
-    (topic, partition): &TopicPartition,
+    (topic, partition): &'a TopicPartition,
     batch: Bytes,
-) -> Result<ProducePartitionResponse, LinkError> {
-    let batches = BTreeMap::from([(&**topic, vec![(*partition, batch)])]);
-    let connection = cluster.broker(leader).await?;
-    let segments = produce::encode(&batches, 10_000);
-    let answer = connection.begin(ApiKey::Produce, produce::VERSION, segments, WITHIN).await?.await?;
-    let produced = produce::decode(answer).ok().and_then(|produced| produced.into_iter().next());
-    produced.ok_or_else(|| LinkError::Protocol {
-        address: connection.address().into(),
-        reason: "a malformed answer to Produce".into(),
+) -> BoxFuture<'a, Result<ProducePartitionResponse, LinkError>> {
+    Box::pin(async move {
+        let batches = BTreeMap::from([(&**topic, vec![(*partition, batch)])]);
+        let connection = cluster.broker(leader).await?;
+        let segments = produce::encode(&batches, 10_000);
+        let answer = connection.begin(ApiKey::Produce, produce::VERSION, segments, WITHIN).await?.await?;
+        let produced = produce::decode(answer).ok().and_then(|produced| produced.into_iter().next());
+        produced.ok_or_else(|| LinkError::Protocol {
+            address: connection.address().into(),
+            reason: "a malformed answer to Produce".into(),
+        })
     })
 }

@@ -6,7 +6,7 @@
 
 use super::{CommittedOffset, TopicPartition, WITHIN, text};
 use crate::link::{Cluster, Connection, LinkError};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use kafka_protocol::messages::{ApiKey, GroupId, OffsetFetchRequest};
@@ -19,26 +19,28 @@ const VERSION: i16 = 8;
 const GROUPS_MAX: usize = 200;
 
 /// All offsets of a group, or why they could not be read.
-pub(crate) type OffsetsAnswer = Result<BTreeMap<TopicPartition, CommittedOffset>, LinkError>;
+pub type OffsetsAnswer = Result<BTreeMap<TopicPartition, CommittedOffset>, LinkError>;
 
 /// The answers for those of `groups` that can be read together. Their coordinator must be known and connected.
-pub(crate) async fn committed_together(
-    cluster: &Cluster,
-    groups: Vec<&str>,
-) -> BTreeMap<String, OffsetsAnswer> {
-    let mut by_broker = BTreeMap::new();
-    for group in groups {
-        if let Some((id, connection)) = cluster.open_coordinator(group)
-            && connection.supports(ApiKey::OffsetFetch, VERSION)
-        {
-            by_broker.entry(id).or_insert((connection, Vec::new())).1.push(group);
+pub fn committed_together<'a>(
+    cluster: &'a Cluster,
+    groups: Vec<&'a str>,
+) -> BoxFuture<'a, BTreeMap<String, OffsetsAnswer>> {
+    Box::pin(async move {
+        let mut by_broker = BTreeMap::new();
+        for group in groups {
+            if let Some((id, connection)) = cluster.open_coordinator(group)
+                && connection.supports(ApiKey::OffsetFetch, VERSION)
+            {
+                by_broker.entry(id).or_insert((connection, Vec::new())).1.push(group);
+            }
         }
-    }
-    let mut requests = Vec::new();
-    for (connection, groups) in by_broker.values() {
-        requests.extend(groups.chunks(GROUPS_MAX).map(|some| ask(connection, some)));
-    }
-    join_all(requests).await.into_iter().flatten().collect()
+        let mut requests = Vec::new();
+        for (connection, groups) in by_broker.values() {
+            requests.extend(groups.chunks(GROUPS_MAX).map(|some| ask(connection, some)));
+        }
+        join_all(requests).await.into_iter().flatten().collect()
+    })
 }
 
 async fn ask(connection: &Connection, groups: &[&str]) -> Vec<(String, OffsetsAnswer)> {

@@ -2,6 +2,7 @@
 
 use super::{TopicPartition, WITHIN, by_topic, text, topic_name};
 use crate::link::{Cluster, Connection, CoordinatorKind, LinkError, TrafficClass};
+use futures::future::BoxFuture;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -24,9 +25,11 @@ const CONNECTIONS: u32 = 8;
 
 /// One offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct CommittedOffset {
-    pub(crate) offset: i64,
-    pub(crate) metadata: String,
+pub struct CommittedOffset {
+    /// The next offset that the group reads.
+    pub offset: i64,
+    /// The text that was committed with it.
+    pub metadata: String,
 }
 
 impl CommittedOffset {
@@ -40,28 +43,31 @@ impl CommittedOffset {
 ///
 /// # Errors
 /// A failed connection or request; a group that our user may not read.
-pub(crate) async fn committed(
-    cluster: &Cluster,
-    group: &str,
-) -> Result<BTreeMap<TopicPartition, CommittedOffset>, LinkError> {
-    let connection = cluster.coordinator(CoordinatorKind::Group, group).await?;
-    let request = OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(None);
-    let answer = connection.call(&request, WITHIN).await?;
-    let check = |code| {
-        let doing = format!("reading the offsets of group {group}");
-        LinkError::check_right(code, doing, &format!("Describe on group {group}"))
-    };
-    forget_coordinator_if_transient(cluster, group, check(answer.error_code))?;
-    let mut found = BTreeMap::new();
-    for topic in answer.topics {
-        let name: Arc<str> = topic.name.as_str().into();
-        for partition in topic.partitions {
-            check(partition.error_code)?;
-            let one = CommittedOffset::of_answer(partition.committed_offset, partition.metadata.as_deref());
-            found.extend(one.map(|one| ((name.clone(), partition.partition_index), one)));
+pub fn committed<'a>(
+    cluster: &'a Cluster,
+    group: &'a str,
+) -> BoxFuture<'a, Result<BTreeMap<TopicPartition, CommittedOffset>, LinkError>> {
+    Box::pin(async move {
+        let connection = cluster.coordinator(CoordinatorKind::Group, group).await?;
+        let request = OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(None);
+        let answer = connection.call(&request, WITHIN).await?;
+        let check = |code| {
+            let doing = format!("reading the offsets of group {group}");
+            LinkError::check_right(code, doing, &format!("Describe on group {group}"))
+        };
+        forget_coordinator_if_transient(cluster, group, check(answer.error_code))?;
+        let mut found = BTreeMap::new();
+        for topic in answer.topics {
+            let name: Arc<str> = topic.name.as_str().into();
+            for partition in topic.partitions {
+                check(partition.error_code)?;
+                let one =
+                    CommittedOffset::of_answer(partition.committed_offset, partition.metadata.as_deref());
+                found.extend(one.map(|one| ((name.clone(), partition.partition_index), one)));
+            }
         }
-    }
-    Ok(found)
+        Ok(found)
+    })
 }
 
 /// Commits offsets for a group without active members. Leader epochs are left out, because those of another
@@ -69,21 +75,23 @@ pub(crate) async fn committed(
 ///
 /// # Errors
 /// A failed connection or request; `UnknownMemberId` when the group has active consumers.
-pub(crate) async fn commit(
-    cluster: &Cluster,
-    group: &str,
-    offsets: &BTreeMap<TopicPartition, CommittedOffset>,
-) -> Result<(), LinkError> {
-    let offsets: Vec<(&TopicPartition, &CommittedOffset)> = offsets.iter().collect();
-    let mut outcome = Ok(());
-    for some in offsets.chunks(AT_ONCE) {
-        match commit_some(cluster, group, some).await {
-            // When the broker refuses some offsets, the others are still committed.
-            Err(e) if e.api().is_some() => outcome = outcome.and(Err(e)),
-            done => done?,
+pub fn commit<'a>(
+    cluster: &'a Cluster,
+    group: &'a str,
+    offsets: &'a BTreeMap<TopicPartition, CommittedOffset>,
+) -> BoxFuture<'a, Result<(), LinkError>> {
+    Box::pin(async move {
+        let offsets: Vec<(&TopicPartition, &CommittedOffset)> = offsets.iter().collect();
+        let mut outcome = Ok(());
+        for some in offsets.chunks(AT_ONCE) {
+            match commit_some(cluster, group, some).await {
+                // When the broker refuses some offsets, the others are still committed.
+                Err(e) if e.api().is_some() => outcome = outcome.and(Err(e)),
+                done => done?,
+            }
         }
-    }
-    outcome
+        outcome
+    })
 }
 
 async fn commit_some(
@@ -134,33 +142,37 @@ async fn commit_some(
 ///
 /// # Errors
 /// A failed connection or request; a group that has active consumers; a missing right, which the error names.
-pub(crate) async fn delete_offsets(
-    cluster: &Cluster,
-    group: &str,
+pub fn delete_offsets<'a>(
+    cluster: &'a Cluster,
+    group: &'a str,
     places: Vec<TopicPartition>,
-) -> Result<(), LinkError> {
-    let partition = |(index, ())| OffsetDeleteRequestPartition::default().with_partition_index(index);
-    let topics =
-        by_topic(places.into_iter().map(|place| (place, ()))).into_iter().map(|(topic, partitions)| {
-            let partitions = partitions.into_iter().map(partition).collect();
-            OffsetDeleteRequestTopic::default().with_name(topic_name(&topic)).with_partitions(partitions)
-        });
-    let request =
-        OffsetDeleteRequest::default().with_group_id(GroupId(text(group))).with_topics(topics.collect());
-    let answer = for_changes(cluster, group).await?.call(&request, WITHIN).await?;
-    let codes =
-        answer.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
-    codes.chain([answer.error_code]).try_for_each(|code| check_deleted(cluster, group, code))
+) -> BoxFuture<'a, Result<(), LinkError>> {
+    Box::pin(async move {
+        let partition = |(index, ())| OffsetDeleteRequestPartition::default().with_partition_index(index);
+        let topics =
+            by_topic(places.into_iter().map(|place| (place, ()))).into_iter().map(|(topic, partitions)| {
+                let partitions = partitions.into_iter().map(partition).collect();
+                OffsetDeleteRequestTopic::default().with_name(topic_name(&topic)).with_partitions(partitions)
+            });
+        let request =
+            OffsetDeleteRequest::default().with_group_id(GroupId(text(group))).with_topics(topics.collect());
+        let answer = for_changes(cluster, group).await?.call(&request, WITHIN).await?;
+        let codes =
+            answer.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code);
+        codes.chain([answer.error_code]).try_for_each(|code| check_deleted(cluster, group, code))
+    })
 }
 
 /// Deletes a group with all its offsets.
 ///
 /// # Errors
 /// As [`delete_offsets`].
-pub(crate) async fn delete_group(cluster: &Cluster, group: &str) -> Result<(), LinkError> {
-    let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(group))]);
-    let answer = for_changes(cluster, group).await?.call(&request, WITHIN).await?;
-    answer.results.iter().try_for_each(|result| check_deleted(cluster, group, result.error_code))
+pub fn delete_group<'a>(cluster: &'a Cluster, group: &'a str) -> BoxFuture<'a, Result<(), LinkError>> {
+    Box::pin(async move {
+        let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(group))]);
+        let answer = for_changes(cluster, group).await?.call(&request, WITHIN).await?;
+        answer.results.iter().try_for_each(|result| check_deleted(cluster, group, result.error_code))
+    })
 }
 
 /// The connection for the changes of a group.

@@ -2,7 +2,7 @@
 
 use super::{TopicPartition, WITHIN, by_topic, topic_name};
 use crate::link::{Cluster, Connection, LinkError, Topology};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// Which offset is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OffsetSpec {
+pub enum OffsetSpec {
     /// The first offset that still exists.
     Start,
     /// The end that consumers may read to.
@@ -27,34 +27,36 @@ pub(crate) enum OffsetSpec {
 ///
 /// # Errors
 /// A failed request, if no leader answered.
-pub(crate) async fn ends(
-    cluster: &Cluster,
-    topology: &Topology,
-    places: &[TopicPartition],
+pub fn ends<'a>(
+    cluster: &'a Cluster,
+    topology: &'a Topology,
+    places: &'a [TopicPartition],
     at: OffsetSpec,
-) -> Result<BTreeMap<TopicPartition, i64>, LinkError> {
-    let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
-    for place in places {
-        if let Some(leader) = topology.leader(&place.0, place.1) {
-            by_leader.entry(leader).or_default().push(place.clone());
+) -> BoxFuture<'a, Result<BTreeMap<TopicPartition, i64>, LinkError>> {
+    Box::pin(async move {
+        let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
+        for place in places {
+            if let Some(leader) = topology.leader(&place.0, place.1) {
+                by_leader.entry(leader).or_default().push(place.clone());
+            }
         }
-    }
-    let ask = |(leader, places)| async move {
-        ends_at(&*cluster.broker(leader).await?, topology, places, at).await
-    };
-    let answers = join_all(by_leader.into_iter().map(ask)).await;
-    let mut found = BTreeMap::new();
-    let mut failure = None;
-    for answer in answers {
-        match answer {
-            Ok(offsets) => found.extend(offsets),
-            Err(e) => failure = Some(e),
+        let ask = |(leader, places)| async move {
+            ends_at(&*cluster.broker(leader).await?, topology, places, at).await
+        };
+        let answers = join_all(by_leader.into_iter().map(ask)).await;
+        let mut found = BTreeMap::new();
+        let mut failure = None;
+        for answer in answers {
+            match answer {
+                Ok(offsets) => found.extend(offsets),
+                Err(e) => failure = Some(e),
+            }
         }
-    }
-    match failure {
-        Some(e) if found.is_empty() => Err(e),
-        _ => Ok(found),
-    }
+        match failure {
+            Some(e) if found.is_empty() => Err(e),
+            _ => Ok(found),
+        }
+    })
 }
 
 /// Asks one broker, and leaves out the partitions that it refuses.

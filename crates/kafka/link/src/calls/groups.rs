@@ -3,7 +3,7 @@
 use super::commits::forget_coordinator_if_transient;
 use super::{WITHIN, text, topic_name};
 use crate::link::{Cluster, CoordinatorKind, LinkError};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, GroupId, ListGroupsRequest};
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 /// The protocol of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum GroupKind {
+pub enum GroupKind {
     /// Its members agree on their partitions.
     Classic,
     /// The broker assigns partitions (KIP-848).
@@ -26,7 +26,7 @@ pub(crate) enum GroupKind {
 ///
 /// # Errors
 /// The connection or the request fails. A list without the groups of one broker would look as if they were deleted.
-pub(crate) async fn groups(
+pub async fn groups(
     cluster: &Cluster,
     brokers: impl Iterator<Item = i32>,
 ) -> Result<BTreeMap<String, GroupKind>, LinkError> {
@@ -64,25 +64,27 @@ impl GroupKind {
 ///
 /// # Errors
 /// A failed connection or request; a cluster that is too old for such groups.
-pub(crate) async fn create_consumer_group(
-    cluster: &Cluster,
-    group: &str,
-    topic: &str,
-) -> Result<(), LinkError> {
-    let connection = cluster.coordinator(CoordinatorKind::Group, group).await?;
-    let member = Uuid::from_u128(rand::random()).to_string();
-    let join = ConsumerGroupHeartbeatRequest::default()
-        .with_group_id(GroupId(text(group)))
-        .with_member_id(text(&member))
-        .with_member_epoch(0)
-        .with_rebalance_timeout_ms(60_000)
-        .with_subscribed_topic_names(Some(vec![topic_name(topic)]))
-        .with_topic_partitions(Some(Vec::new()));
-    let joined = connection.call(&join, WITHIN).await?;
-    check_joined(cluster, joined.error_code, group, topic)?;
-    let member = joined.member_id.unwrap_or_else(|| text(&member));
-    let left = super::members::leave(&connection, GroupId(text(group)), &member).await?;
-    check_joined(cluster, left, group, topic)
+pub fn create_consumer_group<'a>(
+    cluster: &'a Cluster,
+    group: &'a str,
+    topic: &'a str,
+) -> BoxFuture<'a, Result<(), LinkError>> {
+    Box::pin(async move {
+        let connection = cluster.coordinator(CoordinatorKind::Group, group).await?;
+        let member = Uuid::from_u128(rand::random()).to_string();
+        let join = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(GroupId(text(group)))
+            .with_member_id(text(&member))
+            .with_member_epoch(0)
+            .with_rebalance_timeout_ms(60_000)
+            .with_subscribed_topic_names(Some(vec![topic_name(topic)]))
+            .with_topic_partitions(Some(Vec::new()));
+        let joined = connection.call(&join, WITHIN).await?;
+        check_joined(cluster, joined.error_code, group, topic)?;
+        let member = joined.member_id.unwrap_or_else(|| text(&member));
+        let left = super::members::leave(&connection, GroupId(text(group)), &member).await?;
+        check_joined(cluster, left, group, topic)
+    })
 }
 
 /// Names the missing right. Naming a subscribed topic requires a right on that topic as well.

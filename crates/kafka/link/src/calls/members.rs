@@ -2,6 +2,7 @@
 
 use super::{GroupKind, WITHIN, text};
 use crate::link::{Cluster, Connection, CoordinatorKind, LinkError};
+use futures::future::BoxFuture;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DescribeGroupsRequest, GroupId,
@@ -13,14 +14,20 @@ use kafka_protocol::messages::{
 ///
 /// # Errors
 /// The connection or the request fails.
-pub(crate) async fn remove_members(cluster: &Cluster, group: &str, kind: GroupKind) -> Result<(), LinkError> {
-    let connection = cluster.coordinator(CoordinatorKind::Group, group).await?;
-    let id = GroupId(text(group));
-    match kind {
-        GroupKind::Classic => of_classic_group(&connection, id).await,
-        GroupKind::Consumer => of_consumer_group(&connection, id).await,
-        GroupKind::Share | GroupKind::Streams => Ok(()),
-    }
+pub fn remove_members<'a>(
+    cluster: &'a Cluster,
+    group: &'a str,
+    kind: GroupKind,
+) -> BoxFuture<'a, Result<(), LinkError>> {
+    Box::pin(async move {
+        let connection = cluster.coordinator(CoordinatorKind::Group, group).await?;
+        let id = GroupId(text(group));
+        match kind {
+            GroupKind::Classic => of_classic_group(&connection, id).await,
+            GroupKind::Consumer => of_consumer_group(&connection, id).await,
+            GroupKind::Share | GroupKind::Streams => Ok(()),
+        }
+    })
 }
 
 async fn of_classic_group(connection: &Connection, id: GroupId) -> Result<(), LinkError> {

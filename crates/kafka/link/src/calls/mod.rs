@@ -2,6 +2,7 @@
 
 mod absence;
 mod acl;
+mod acl_order;
 mod acls;
 mod append;
 mod batched_commits;
@@ -20,29 +21,28 @@ mod transactions;
 mod trim;
 mod users;
 
-pub(crate) use absence::is_known_absent;
-#[cfg(test)]
-pub(crate) use acl::tests::acl;
-pub(crate) use acl::{Acl, Resource, acls, create_acls, delete_acls};
-pub(crate) use acls::{AclPattern, WriteAcls, allow_write, deny_write};
-pub(crate) use append::append;
-pub(crate) use batched_commits::{OffsetsAnswer, committed_together};
-pub(crate) use commits::{CommittedOffset, commit, committed, delete_group, delete_offsets};
-pub(crate) use ends::{OffsetSpec, ends, ends_at};
-pub(crate) use groups::{GroupKind, create_consumer_group, groups};
-pub(crate) use members::remove_members;
-pub(crate) use permitted::permitted;
-pub(crate) use producer::{init_producer, is_superseded, renew_producer};
+pub use absence::is_known_absent;
+pub use acl::{Acl, Resource, acls, create_acls, delete_acls};
+pub use acl_order::{AclPlan, sort_acls};
+pub use acls::{AclPattern, WriteAcls, allow_write, deny_write};
+pub use append::append;
+pub use batched_commits::{OffsetsAnswer, committed_together};
+pub use commits::{CommittedOffset, commit, committed, delete_group, delete_offsets};
+pub(crate) use ends::ends_at;
+pub use ends::{OffsetSpec, ends};
+pub use groups::{GroupKind, create_consumer_group, groups};
+pub use members::remove_members;
+pub use permitted::permitted;
+pub use producer::{init_producer, is_superseded, renew_producer};
 pub(crate) use quorum::metadata_end;
-pub(crate) use quotas::{Quota, alter_quotas, quotas};
-pub(crate) use reader::{ReadError, Reader};
-pub(crate) use shares::{set_start_offsets, start_offsets};
-pub(crate) use transaction_state::{
-    OFFSETS_TOPIC, describe_transaction, oldest_transaction, transaction_states,
-};
-pub(crate) use transactions::end_transactions;
-pub(crate) use trim::{delete_records, delete_topics};
-pub(crate) use users::scram_users;
+pub use quotas::{Quota, alter_quotas, quotas};
+pub use reader::{ReadError, Reader};
+pub use shares::{set_start_offsets, start_offsets};
+pub(crate) use transaction_state::transaction_states;
+pub use transaction_state::{OFFSETS_TOPIC, describe_transaction, oldest_transaction};
+pub use transactions::end_transactions;
+pub use trim::{delete_records, delete_topics};
+pub use users::scram_users;
 
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
@@ -52,16 +52,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A partition of a topic.
-pub(crate) type TopicPartition = (Arc<str>, i32);
+pub type TopicPartition = (Arc<str>, i32);
 
 /// The time limit of one such request.
-pub(crate) const WITHIN: Duration = Duration::from_secs(15);
+pub const WITHIN: Duration = Duration::from_secs(15);
 
-pub(crate) fn text(text: &str) -> StrBytes {
+/// A string of the protocol.
+pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-pub(crate) fn topic_name(name: &str) -> TopicName {
+/// A topic name of the protocol.
+pub fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
 }
 

@@ -9,19 +9,20 @@ use std::time::Duration;
 
 /// A topic, and what the user of the connection may do on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct TopicPermissions {
-    pub(crate) topic: String,
+pub struct TopicPermissions {
+    /// The name of the topic.
+    pub topic: String,
     /// The protocol's error code, 0 for none.
-    pub(crate) error: i16,
+    pub error: i16,
     /// A bit for each `AclOperation`. None if the broker does not report them.
-    pub(crate) operations: Option<i32>,
+    pub operations: Option<i32>,
 }
 
 /// Asks the broker of this connection.
 ///
 /// # Errors
 /// The connection or the request fails.
-pub(crate) async fn permitted(
+pub async fn permitted(
     connection: &Connection,
     topics: impl IntoIterator<Item = &str>,
     within: Duration,

@@ -3,6 +3,7 @@
 use super::{WITHIN, text};
 use crate::batch::Producer;
 use crate::link::{Cluster, CoordinatorKind, LinkError};
+use futures::future::BoxFuture;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{InitProducerIdRequest, ProducerId, TransactionalId};
 
@@ -11,8 +12,11 @@ use kafka_protocol::messages::{InitProducerIdRequest, ProducerId, TransactionalI
 ///
 /// # Errors
 /// A failed connection or request; transient while the coordinator is not ready.
-pub(crate) async fn init_producer(cluster: &Cluster, transactional_id: &str) -> Result<Producer, LinkError> {
-    ask(cluster, transactional_id, Producer { id: -1, epoch: -1 }).await
+pub fn init_producer<'a>(
+    cluster: &'a Cluster,
+    transactional_id: &'a str,
+) -> BoxFuture<'a, Result<Producer, LinkError>> {
+    Box::pin(async move { ask(cluster, transactional_id, Producer { id: -1, epoch: -1 }).await })
 }
 
 /// Does the same, unless another mirror got a newer epoch since `last`. Then the coordinator refuses
@@ -20,16 +24,16 @@ pub(crate) async fn init_producer(cluster: &Cluster, transactional_id: &str) -> 
 ///
 /// # Errors
 /// A failed connection or request; transient while the coordinator is not ready.
-pub(crate) async fn renew_producer(
-    cluster: &Cluster,
-    transactional_id: &str,
+pub fn renew_producer<'a>(
+    cluster: &'a Cluster,
+    transactional_id: &'a str,
     last: Producer,
-) -> Result<Producer, LinkError> {
-    ask(cluster, transactional_id, last).await
+) -> BoxFuture<'a, Result<Producer, LinkError>> {
+    Box::pin(async move { ask(cluster, transactional_id, last).await })
 }
 
 /// Whether the coordinator refused because there is a producer with a newer epoch.
-pub(crate) fn is_superseded(error: &LinkError) -> bool {
+pub fn is_superseded(error: &LinkError) -> bool {
     matches!(error.api(), Some(ResponseError::ProducerFenced | ResponseError::InvalidProducerEpoch))
 }
 

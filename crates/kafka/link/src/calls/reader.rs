@@ -5,6 +5,7 @@ use crate::batch::{self, AbortedTransactions, BadBatch, Header};
 use crate::link::{Cluster, LinkError, TrafficClass};
 use crate::wire::fetch;
 use bytes::{Bytes, BytesMut};
+use futures::future::BoxFuture;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::ApiKey;
 use std::collections::BTreeMap;
@@ -21,8 +22,10 @@ const SLOW_READ_WAIT_MS: i32 = 5_000;
 
 /// Why the reader stopped.
 #[derive(Debug)]
-pub(crate) enum ReadError {
+pub enum ReadError {
+    /// The connection or the request failed.
     Link(LinkError),
+    /// The batch at this offset is unreadable.
     Bad(BadBatch, i64),
 }
 
@@ -33,7 +36,7 @@ impl From<LinkError> for ReadError {
 }
 
 /// A position in a partition.
-pub(crate) struct Reader<'a> {
+pub struct Reader<'a> {
     cluster: &'a Cluster,
     leader: i32,
     place: &'a TopicPartition,
@@ -47,13 +50,12 @@ pub(crate) struct Reader<'a> {
     answer_bytes: i32,
 }
 
+/// Batches, and the aborted transactions among them.
+type FetchedBatches = (BytesMut, Vec<(i64, i64)>);
+
 impl<'a> Reader<'a> {
-    pub(crate) fn new(
-        cluster: &'a Cluster,
-        leader: i32,
-        place: &'a TopicPartition,
-        offset: i64,
-    ) -> Reader<'a> {
+    /// Reads from broker `leader`, starting at `offset`.
+    pub fn new(cluster: &'a Cluster, leader: i32, place: &'a TopicPartition, offset: i64) -> Reader<'a> {
         Reader {
             cluster,
             leader,
@@ -70,27 +72,27 @@ impl<'a> Reader<'a> {
 
     /// Fetches one batch at a time, and only what the broker can read at once. A broker returns one batch,
     /// however large it is.
-    pub(crate) fn batchwise(self) -> Reader<'a> {
+    pub fn batchwise(self) -> Reader<'a> {
         Reader { answer_bytes: 1, ..self }
     }
 
     /// Leaves out records without a key, as Kafka's cleaner does.
-    pub(crate) fn without_keyless(self) -> Reader<'a> {
+    pub fn without_keyless(self) -> Reader<'a> {
         Reader { drops_keyless: true, ..self }
     }
 
     /// Reads only committed records, and knows which transactions were aborted.
-    pub(crate) fn committed(self) -> Reader<'a> {
+    pub fn committed(self) -> Reader<'a> {
         Reader { aborted: Some(AbortedTransactions::default()), ..self }
     }
 
     /// Whether the batch at the position belongs to an aborted transaction.
-    pub(crate) fn is_hidden(&self) -> bool {
+    pub fn is_hidden(&self) -> bool {
         self.hidden
     }
 
     /// The batch at the position. None at the current end of the log.
-    pub(crate) async fn peek(&mut self) -> Result<Option<&(Header, Bytes)>, ReadError> {
+    pub async fn peek(&mut self) -> Result<Option<&(Header, Bytes)>, ReadError> {
         if self.next.is_none() {
             self.next = self.read().await?;
         }
@@ -98,7 +100,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Moves past the batch at the position.
-    pub(crate) fn advance(&mut self) {
+    pub fn advance(&mut self) {
         if let Some((header, _)) = self.next.take() {
             self.offset = header.end();
         }
@@ -139,29 +141,31 @@ impl<'a> Reader<'a> {
 
     /// Fetches from the position on. A broker whose quota is used up leaves the partition out of its
     /// response, and one with a slow disk names no records before the end. So the reader asks again.
-    async fn fetch(&self) -> Result<(BytesMut, Vec<(i64, i64)>), LinkError> {
-        let (started, mut max_wait_ms) = (Instant::now(), 0);
-        loop {
-            let answer = self.ask(max_wait_ms).await?;
-            let doing = || format!("reading {}-{} at {}", self.place.0, self.place.1, self.offset);
-            let right = format!("Read on topic {}", self.place.0);
-            LinkError::check_right(answer.error, doing(), &right)?;
-            if let Some(fetched) = answer.partitions.into_iter().next() {
-                LinkError::check_right(fetched.error, doing(), &right)?;
-                let end = if self.aborted.is_some() { fetched.stable_end } else { fetched.end };
-                if !fetched.records.is_empty() || self.offset >= end || self.answer_bytes < ANSWER_BYTES {
-                    return Ok((fetched.records, fetched.aborted));
+    fn fetch(&self) -> BoxFuture<'_, Result<FetchedBatches, LinkError>> {
+        Box::pin(async move {
+            let (started, mut max_wait_ms) = (Instant::now(), 0);
+            loop {
+                let answer = self.ask(max_wait_ms).await?;
+                let doing = || format!("reading {}-{} at {}", self.place.0, self.place.1, self.offset);
+                let right = format!("Read on topic {}", self.place.0);
+                LinkError::check_right(answer.error, doing(), &right)?;
+                if let Some(fetched) = answer.partitions.into_iter().next() {
+                    LinkError::check_right(fetched.error, doing(), &right)?;
+                    let end = if self.aborted.is_some() { fetched.stable_end } else { fetched.end };
+                    if !fetched.records.is_empty() || self.offset >= end || self.answer_bytes < ANSWER_BYTES {
+                        return Ok((fetched.records, fetched.aborted));
+                    }
+                    if started.elapsed() >= WITHIN {
+                        return Err(LinkError::Api {
+                            code: ResponseError::RequestTimedOut.code(),
+                            doing: doing(),
+                        });
+                    }
+                    max_wait_ms = SLOW_READ_WAIT_MS;
                 }
-                if started.elapsed() >= WITHIN {
-                    return Err(LinkError::Api {
-                        code: ResponseError::RequestTimedOut.code(),
-                        doing: doing(),
-                    });
-                }
-                max_wait_ms = SLOW_READ_WAIT_MS;
+                tokio::time::sleep(answer.throttle.max(THROTTLED_MIN)).await;
             }
-            tokio::time::sleep(answer.throttle.max(THROTTLED_MIN)).await;
-        }
+        })
     }
 
     async fn ask(&self, max_wait_ms: i32) -> Result<fetch::Response, LinkError> {

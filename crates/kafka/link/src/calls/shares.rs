@@ -3,6 +3,7 @@
 use super::commits::forget_coordinator_if_transient;
 use super::{CommittedOffset, TopicPartition, WITHIN, by_topic, text, topic_name};
 use crate::link::{Cluster, CoordinatorKind, LinkError};
+use futures::future::BoxFuture;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -18,14 +19,16 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// A failed connection or request; a group that our user may not read.
-pub(crate) async fn start_offsets(
-    cluster: &Cluster,
-    group: &str,
-) -> Result<BTreeMap<TopicPartition, CommittedOffset>, LinkError> {
-    match describe(cluster, group, None).await {
-        Err(e) if e.api() == Some(ResponseError::GroupIdNotFound) => Ok(BTreeMap::new()),
-        described => described,
-    }
+pub fn start_offsets<'a>(
+    cluster: &'a Cluster,
+    group: &'a str,
+) -> BoxFuture<'a, Result<BTreeMap<TopicPartition, CommittedOffset>, LinkError>> {
+    Box::pin(async move {
+        match describe(cluster, group, None).await {
+            Err(e) if e.api() == Some(ResponseError::GroupIdNotFound) => Ok(BTreeMap::new()),
+            described => described,
+        }
+    })
 }
 
 /// Sets start offsets of a share group without active members, and creates the group if it is missing. This
@@ -34,24 +37,26 @@ pub(crate) async fn start_offsets(
 /// # Errors
 /// A failed connection or request; `NonEmptyGroup` when the group has active consumers; `GroupIdNotFound` when a group of
 /// another protocol has its name.
-pub(crate) async fn set_start_offsets(
-    cluster: &Cluster,
-    group: &str,
-    offsets: &BTreeMap<TopicPartition, CommittedOffset>,
-) -> Result<(), LinkError> {
-    alter(cluster, group, offsets).await?;
-    // A coordinator may report a success although the broker that stores the offsets has refused them.
-    let asked = by_topic(offsets.keys().map(|place| (place.clone(), ()))).into_iter();
-    let asked = asked.map(|(topic, partitions)| {
-        DescribeShareGroupOffsetsRequestTopic::default()
-            .with_topic_name(topic_name(&topic))
-            .with_partitions(partitions.into_iter().map(|(index, ())| index).collect())
-    });
-    if describe(cluster, group, Some(asked.collect())).await? == *offsets {
-        return Ok(());
-    }
-    let code = ResponseError::CoordinatorNotAvailable.code();
-    LinkError::check(code, format!("storing the offsets of group {group}"))
+pub fn set_start_offsets<'a>(
+    cluster: &'a Cluster,
+    group: &'a str,
+    offsets: &'a BTreeMap<TopicPartition, CommittedOffset>,
+) -> BoxFuture<'a, Result<(), LinkError>> {
+    Box::pin(async move {
+        alter(cluster, group, offsets).await?;
+        // A coordinator may report a success although the broker that stores the offsets has refused them.
+        let asked = by_topic(offsets.keys().map(|place| (place.clone(), ()))).into_iter();
+        let asked = asked.map(|(topic, partitions)| {
+            DescribeShareGroupOffsetsRequestTopic::default()
+                .with_topic_name(topic_name(&topic))
+                .with_partitions(partitions.into_iter().map(|(index, ())| index).collect())
+        });
+        if describe(cluster, group, Some(asked.collect())).await? == *offsets {
+            return Ok(());
+        }
+        let code = ResponseError::CoordinatorNotAvailable.code();
+        LinkError::check(code, format!("storing the offsets of group {group}"))
+    })
 }
 
 async fn describe(

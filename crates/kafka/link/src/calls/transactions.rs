@@ -3,7 +3,7 @@
 use super::{WITHIN, init_producer, text};
 use crate::Patterns;
 use crate::link::{Cluster, LinkError, Topology};
-use futures::future::try_join_all;
+use futures::future::{BoxFuture, try_join_all};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{ApiKey, DescribeTransactionsRequest, ListTransactionsRequest};
 
@@ -19,13 +19,15 @@ const ONGOING: &str = "Ongoing";
 ///
 /// # Errors
 /// A failed connection or request; a missing right on a transactional id.
-pub(crate) async fn end_transactions(
-    cluster: &Cluster,
-    topology: &Topology,
-    topics: &Patterns,
-) -> Result<Vec<String>, LinkError> {
-    let each = topology.brokers.keys().map(|broker| of_coordinator(cluster, *broker, topics));
-    Ok(try_join_all(each).await?.concat())
+pub fn end_transactions<'a>(
+    cluster: &'a Cluster,
+    topology: &'a Topology,
+    topics: &'a Patterns,
+) -> BoxFuture<'a, Result<Vec<String>, LinkError>> {
+    Box::pin(async move {
+        let each = topology.brokers.keys().map(|broker| of_coordinator(cluster, *broker, topics));
+        Ok(try_join_all(each).await?.concat())
+    })
 }
 
 async fn of_coordinator(cluster: &Cluster, broker: i32, topics: &Patterns) -> Result<Vec<String>, LinkError> {

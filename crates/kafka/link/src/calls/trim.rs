@@ -2,6 +2,7 @@
 
 use super::{TopicPartition, WITHIN, by_topic, topic_name};
 use crate::link::{Cluster, LinkError};
+use futures::future::BoxFuture;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
 
@@ -9,7 +10,7 @@ use kafka_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest};
 ///
 /// # Errors
 /// A failed connection or request; the broker's refusal, as for a compacted topic.
-pub(crate) async fn delete_records(
+pub async fn delete_records(
     cluster: &Cluster,
     leader: i32,
     before: impl IntoIterator<Item = (TopicPartition, i64)>,
@@ -37,17 +38,19 @@ pub(crate) async fn delete_records(
 ///
 /// # Errors
 /// A failed connection or request; the first refusal.
-pub(crate) async fn delete_topics(cluster: &Cluster, names: &[&str]) -> Result<(), LinkError> {
-    let request = DeleteTopicsRequest::default()
-        .with_topic_names(names.iter().map(|name| topic_name(name)).collect())
-        .with_timeout_ms(10_000);
-    let answer = cluster.controller().await?.call(&request, WITHIN).await?;
-    answer.responses.into_iter().try_for_each(|topic| {
-        let name = topic.name.map(|name| name.to_string()).unwrap_or_default();
-        LinkError::check_right(
-            topic.error_code,
-            format!("deleting {name}"),
-            &format!("Delete on topic {name}"),
-        )
+pub fn delete_topics<'a>(cluster: &'a Cluster, names: &'a [&'a str]) -> BoxFuture<'a, Result<(), LinkError>> {
+    Box::pin(async move {
+        let request = DeleteTopicsRequest::default()
+            .with_topic_names(names.iter().map(|name| topic_name(name)).collect())
+            .with_timeout_ms(10_000);
+        let answer = cluster.controller().await?.call(&request, WITHIN).await?;
+        answer.responses.into_iter().try_for_each(|topic| {
+            let name = topic.name.map(|name| name.to_string()).unwrap_or_default();
+            LinkError::check_right(
+                topic.error_code,
+                format!("deleting {name}"),
+                &format!("Delete on topic {name}"),
+            )
+        })
     })
 }

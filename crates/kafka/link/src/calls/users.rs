@@ -2,6 +2,7 @@
 
 use super::WITHIN;
 use crate::link::{Cluster, LinkError};
+use futures::future::BoxFuture;
 use kafka_protocol::messages::DescribeUserScramCredentialsRequest;
 use std::collections::BTreeSet;
 
@@ -9,10 +10,15 @@ use std::collections::BTreeSet;
 ///
 /// # Errors
 /// A failed connection or request; a missing right, which the error names.
-pub(crate) async fn scram_users(cluster: &Cluster, side: &str) -> Result<BTreeSet<String>, LinkError> {
-    let request = DescribeUserScramCredentialsRequest::default().with_users(None);
-    let answer = cluster.any().await?.call(&request, WITHIN).await?;
-    let doing = format!("listing SCRAM users {side}");
-    LinkError::check_right(answer.error_code, doing, "Describe on cluster kafka-cluster")?;
-    Ok(answer.results.into_iter().map(|result| result.user.to_string()).collect())
+pub fn scram_users<'a>(
+    cluster: &'a Cluster,
+    side: &'a str,
+) -> BoxFuture<'a, Result<BTreeSet<String>, LinkError>> {
+    Box::pin(async move {
+        let request = DescribeUserScramCredentialsRequest::default().with_users(None);
+        let answer = cluster.any().await?.call(&request, WITHIN).await?;
+        let doing = format!("listing SCRAM users {side}");
+        LinkError::check_right(answer.error_code, doing, "Describe on cluster kafka-cluster")?;
+        Ok(answer.results.into_iter().map(|result| result.user.to_string()).collect())
+    })
 }

@@ -10,6 +10,7 @@ use super::error::LinkError;
 use super::topology::{self, TopicSelection, Topology};
 use crate::ClusterAccess;
 use compare::BrokerComparison;
+use futures::future::BoxFuture;
 use kafka_protocol::messages::FindCoordinatorRequest;
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -95,23 +96,37 @@ impl Cluster {
     ///
     /// # Errors
     /// A failed connection or request; [`LinkError::Outdated`] if only brokers answer that are cut off from the others.
-    pub async fn topology(&self, wanted: TopicSelection<'_>) -> Result<Topology, LinkError> {
-        let topology = match wanted {
-            TopicSelection::All => self.newest().await?.1,
-            TopicSelection::Named(_) | TopicSelection::None => ask(&*self.any().await?, wanted, ASK).await?,
-        };
-        self.learn(&topology);
-        Ok(topology)
+    pub fn topology<'a>(&'a self, wanted: TopicSelection<'a>) -> BoxFuture<'a, Result<Topology, LinkError>> {
+        Box::pin(async move {
+            let topology = match wanted {
+                TopicSelection::All => self.newest().await?.1,
+                TopicSelection::Named(_) | TopicSelection::None => {
+                    ask(&*self.any().await?, wanted, ASK).await?
+                }
+            };
+            self.learn(&topology);
+            Ok(topology)
+        })
     }
 
     /// What one broker knows of these topics.
-    pub(crate) async fn topics_at(&self, broker: i32, topics: &[&str]) -> Result<Topology, LinkError> {
-        ask(&*self.connection_for(broker, TrafficClass::Confirm).await?, TopicSelection::Named(topics), ASK)
+    pub fn topics_at<'a>(
+        &'a self,
+        broker: i32,
+        topics: &'a [&'a str],
+    ) -> BoxFuture<'a, Result<Topology, LinkError>> {
+        Box::pin(async move {
+            ask(
+                &*self.connection_for(broker, TrafficClass::Confirm).await?,
+                TopicSelection::Named(topics),
+                ASK,
+            )
             .await
+        })
     }
 
     /// Learns the addresses of brokers from a topology that another user's client has read.
-    pub(crate) fn learn(&self, topology: &Topology) {
+    pub fn learn(&self, topology: &Topology) {
         let mut known = self.known();
         known.addresses = topology.brokers.iter().map(|(id, b)| (*id, b.address.clone())).collect();
         let ClusterState { addresses, connections, .. } = &mut *known;
@@ -123,12 +138,14 @@ impl Cluster {
     ///
     /// # Errors
     /// The error of the last address, when no broker answers; [`LinkError::Outdated`].
-    pub async fn any(&self) -> Result<Arc<Connection>, LinkError> {
-        let compares = {
-            let known = self.known();
-            known.open_entry().is_none() && known.compared.has_answers()
-        };
-        if compares { self.newest().await.map(|(entry, _)| entry) } else { self.entry().await }
+    pub fn any(&self) -> BoxFuture<'_, Result<Arc<Connection>, LinkError>> {
+        Box::pin(async move {
+            let compares = {
+                let known = self.known();
+                known.open_entry().is_none() && known.compared.has_answers()
+            };
+            if compares { self.newest().await.map(|(entry, _)| entry) } else { self.entry().await }
+        })
     }
 
     /// Checks with a single short request to one broker whether the cluster answers. Nothing is compared, so
@@ -175,7 +192,7 @@ impl Cluster {
     }
 
     /// Asks another broker about the cluster from now on.
-    pub(crate) fn turn(&self) {
+    pub fn turn(&self) {
         let mut known = self.known();
         known.entry = None;
         known.turn += 1;
@@ -193,11 +210,17 @@ impl Cluster {
     ///
     /// # Errors
     /// A failed connection or request; a broker that is not in the cluster.
-    pub async fn connection_for(&self, id: i32, class: TrafficClass) -> Result<Arc<Connection>, LinkError> {
-        if !self.known().addresses.contains_key(&id) {
-            self.topology(TopicSelection::None).await?;
-        }
-        self.reach(id, class).await
+    pub fn connection_for(
+        &self,
+        id: i32,
+        class: TrafficClass,
+    ) -> BoxFuture<'_, Result<Arc<Connection>, LinkError>> {
+        Box::pin(async move {
+            if !self.known().addresses.contains_key(&id) {
+                self.topology(TopicSelection::None).await?;
+            }
+            self.reach(id, class).await
+        })
     }
 
     /// A connection for one kind of traffic to a broker whose address is known.
@@ -218,12 +241,14 @@ impl Cluster {
     ///
     /// # Errors
     /// The connection or the request fails.
-    pub async fn controller(&self) -> Result<Arc<Connection>, LinkError> {
-        let topology = self.topology(TopicSelection::None).await?;
-        match topology.controller {
-            Some(id) => self.broker(id).await,
-            None => self.any().await,
-        }
+    pub fn controller(&self) -> BoxFuture<'_, Result<Arc<Connection>, LinkError>> {
+        Box::pin(async move {
+            let topology = self.topology(TopicSelection::None).await?;
+            match topology.controller {
+                Some(id) => self.broker(id).await,
+                None => self.any().await,
+            }
+        })
     }
 
     /// A connection to the broker that coordinates a group or a transactional id.
@@ -235,22 +260,24 @@ impl Cluster {
     }
 
     /// The same for one kind of traffic.
-    pub(crate) async fn coordinator_for(
-        &self,
+    pub(crate) fn coordinator_for<'a>(
+        &'a self,
         kind: CoordinatorKind,
-        key: &str,
+        key: &'a str,
         class: TrafficClass,
-    ) -> Result<Arc<Connection>, LinkError> {
-        let known = self.known().coordinators.get(&(kind, key.to_owned())).copied();
-        let id = match known {
-            Some(id) => id,
-            None => self.find_coordinator(kind, key).await?,
-        };
-        let connection = self.connection_for(id, class).await;
-        if connection.is_err() {
-            self.forget_coordinator(kind, key);
-        }
-        connection
+    ) -> BoxFuture<'a, Result<Arc<Connection>, LinkError>> {
+        Box::pin(async move {
+            let known = self.known().coordinators.get(&(kind, key.to_owned())).copied();
+            let id = match known {
+                Some(id) => id,
+                None => self.find_coordinator(kind, key).await?,
+            };
+            let connection = self.connection_for(id, class).await;
+            if connection.is_err() {
+                self.forget_coordinator(kind, key);
+            }
+            connection
+        })
     }
 
     /// The id of a group's coordinator and the connection to it, if both are there without a request.

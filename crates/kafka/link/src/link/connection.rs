@@ -8,8 +8,11 @@ use super::error::LinkError;
 use super::guarded::BoundedBytes;
 use super::login::{Login, SessionGuard};
 use bytes::{Buf, Bytes, BytesMut};
+use futures::future::BoxFuture;
 use kafka_protocol::messages::{ApiKey, RequestHeader};
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Message, Request, StrBytes};
+use kafka_protocol::protocol::{
+    Decodable, Encodable, HeaderVersion, Message, Request, StrBytes, VersionRange,
+};
 use parking_lot::Mutex;
 use primacy_base::Moment;
 use primacy_runtime::{Stream, Task};
@@ -87,7 +90,7 @@ impl Connection {
     /// # Errors
     /// The connection or the request fails. After a timeout the connection is closed.
     pub async fn call<R: Request>(&self, request: &R, within: Duration) -> Result<R::Response, LinkError> {
-        self.call_version(request, self.negotiated::<R>()?, within).await
+        self.call_version(request, self.negotiated(R::KEY, <R as Message>::VERSIONS)?, within).await
     }
 
     /// The same in a version that the broker supports.
@@ -97,16 +100,28 @@ impl Connection {
         version: i16,
         within: Duration,
     ) -> Result<R::Response, LinkError> {
-        let deadline = primacy_runtime::now().after(within);
-        let session = self.session(within).await?;
-        let answered = self.wire.ask(request, version, deadline).await?;
-        drop(session);
-        self.wire.answer::<R>(answered, version, deadline).await
+        let request = self.wire.encode(request, version)?;
+        self.wire.decode::<R>(self.exchange(request, within).await?, version)
+    }
+
+    /// The part of a call that is the same for all types of request.
+    fn exchange(
+        &self,
+        request: EncodedRequest,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<BytesMut, LinkError>> {
+        Box::pin(async move {
+            let deadline = primacy_runtime::now().after(within);
+            let session = self.session(within).await?;
+            let answered = self.wire.send(request, deadline).await?;
+            drop(session);
+            self.wire.receive(answered, deadline).await
+        })
     }
 
     /// Sends an encoded request, in the order of the calls. The returned future yields the response without
     /// its correlation id.
-    pub(crate) async fn begin(
+    pub async fn begin(
         self: &Arc<Self>,
         key: ApiKey,
         version: i16,
@@ -116,11 +131,10 @@ impl Connection {
         if !self.supports(key, version) {
             return Err(self.unsupported(&format!("{key:?} {version}")));
         }
-        let header =
-            RequestHeader::default().with_request_api_key(key as i16).with_request_api_version(version);
+        let request = EncodedRequest { key: key as i16, version, header_version: 1, body };
         let deadline = primacy_runtime::now().after(within);
         let session = self.session(within).await?;
-        let answered = self.wire.send(header, 1, body, deadline).await?;
+        let answered = self.wire.send(request, deadline).await?;
         drop(session);
         let connection = self.clone();
         Ok(async move { connection.wire.receive(answered, deadline).await })
@@ -136,10 +150,9 @@ impl Connection {
         }
     }
 
-    fn negotiated<R: Request>(&self) -> Result<i16, LinkError> {
-        let key = ApiKey::try_from(R::KEY).map_err(|()| self.unsupported(&R::KEY.to_string()))?;
+    fn negotiated(&self, key: i16, known: VersionRange) -> Result<i16, LinkError> {
+        let key = ApiKey::try_from(key).map_err(|()| self.unsupported(&key.to_string()))?;
         let cap = VERSIONS_MAX.iter().find(|(capped, _)| *capped == key).map_or(i16::MAX, |(_, max)| *max);
-        let known = <R as Message>::VERSIONS;
         let (low, high) = self.versions_of(key).unwrap_or((0, -1));
         let version = high.min(known.max).min(cap);
         if version >= low.max(known.min) { Ok(version) } else { Err(self.unsupported(&format!("{key:?}"))) }
@@ -158,6 +171,13 @@ pub(super) struct RawConnection {
     outgoing: mpsc::Sender<QueuedRequest>,
     ending: Arc<Mutex<Option<LinkError>>>,
     task: Task<()>,
+}
+
+struct EncodedRequest {
+    key: i16,
+    version: i16,
+    header_version: i16,
+    body: Vec<Bytes>,
 }
 
 struct QueuedRequest {
@@ -193,40 +213,44 @@ impl RawConnection {
         version: i16,
         within: Duration,
     ) -> Result<R::Response, LinkError> {
-        let deadline = primacy_runtime::now().after(within);
-        let answered = self.ask(request, version, deadline).await?;
-        self.answer::<R>(answered, version, deadline).await
+        let request = self.encode(request, version)?;
+        self.decode::<R>(self.exchange(request, within).await?, version)
     }
 
-    async fn ask<R: Request>(
-        &self,
-        request: &R,
-        version: i16,
-        deadline: Moment,
-    ) -> Result<oneshot::Receiver<BytesMut>, LinkError> {
+    fn encode<R: Request>(&self, request: &R, version: i16) -> Result<EncodedRequest, LinkError> {
         let mut body = BytesMut::new();
         request.encode(&mut body, version).map_err(|e| LinkError::protocol(&self.address, e.to_string()))?;
-        let header = RequestHeader::default().with_request_api_key(R::KEY).with_request_api_version(version);
-        self.send(header, R::header_version(version), vec![body.freeze()], deadline).await
+        Ok(EncodedRequest {
+            key: R::KEY,
+            version,
+            header_version: R::header_version(version),
+            body: vec![body.freeze()],
+        })
     }
 
-    async fn answer<R: Request>(
-        &self,
-        answered: oneshot::Receiver<BytesMut>,
-        version: i16,
-        deadline: Moment,
-    ) -> Result<R::Response, LinkError> {
-        let answer = self.receive(answered, deadline).await?;
+    fn decode<R: Request>(&self, answer: BytesMut, version: i16) -> Result<R::Response, LinkError> {
         decode::<R>(answer.freeze(), version).map_err(|e| LinkError::protocol(&self.address, e))
+    }
+
+    fn exchange(
+        &self,
+        request: EncodedRequest,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<BytesMut, LinkError>> {
+        Box::pin(async move {
+            let deadline = primacy_runtime::now().after(within);
+            let answered = self.send(request, deadline).await?;
+            self.receive(answered, deadline).await
+        })
     }
 
     async fn send(
         &self,
-        header: RequestHeader,
-        header_version: i16,
-        body: Vec<Bytes>,
+        request: EncodedRequest,
         deadline: Moment,
     ) -> Result<oneshot::Receiver<BytesMut>, LinkError> {
+        let EncodedRequest { key, version, header_version, body } = request;
+        let header = RequestHeader::default().with_request_api_key(key).with_request_api_version(version);
         let correlation = self.correlation.fetch_add(1, Ordering::Relaxed);
         let header = header.with_correlation_id(correlation).with_client_id(Some(self.client_id.clone()));
         let mut head = BytesMut::from(&[0; 4][..]);

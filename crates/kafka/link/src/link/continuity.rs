@@ -8,13 +8,15 @@
 
 mod baseline;
 
-pub(crate) use baseline::{ClusterSample, RequiredData};
+pub(crate) use baseline::ClusterSample;
+pub use baseline::RequiredData;
 
 use super::cluster::{OPEN, ask};
 use super::{Connection, LinkError, TopicSelection, dial};
 use crate::ClusterAccess;
 use crate::calls::{OffsetSpec, ends_at, metadata_end};
 use baseline::Baseline;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use primacy_base::Reset;
 use primacy_base::{Epoch, Moment, WallTime};
@@ -100,29 +102,37 @@ impl Continuity {
     }
 
     /// Writes the file if it is outdated. Without a sync: the other nodes remember the same.
-    pub(crate) async fn save(&self) {
-        let outdated = |active: &mut ActiveClusterState| {
-            let text = format!("{}\n{}", active.epoch, active.baseline.text());
-            let is_new = active.saved != text;
-            active.saved.clone_from(&text);
-            is_new.then(|| (active.file.clone(), text))
-        };
-        let Some((file, text)) = self.0.lock().as_mut().and_then(outdated) else { return };
-        let writing = async {
-            let part = file.with_added_extension("part");
-            tokio::fs::create_dir_all(file.parent().unwrap_or(&file)).await?;
-            tokio::fs::write(&part, text).await?;
-            tokio::fs::rename(part, &file).await
-        };
-        if let Err(error) = writing.await {
-            tracing::debug!(file = %file.display(), %error, "cannot note how far the active cluster has come");
-        }
+    pub fn save(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let outdated = |active: &mut ActiveClusterState| {
+                let text = format!("{}\n{}", active.epoch, active.baseline.text());
+                let is_new = active.saved != text;
+                active.saved.clone_from(&text);
+                is_new.then(|| (active.file.clone(), text))
+            };
+            let Some((file, text)) = self.0.lock().as_mut().and_then(outdated) else { return };
+            let writing = async {
+                let part = file.with_added_extension("part");
+                tokio::fs::create_dir_all(file.parent().unwrap_or(&file)).await?;
+                tokio::fs::write(&part, text).await?;
+                tokio::fs::rename(part, &file).await
+            };
+            if let Err(error) = writing.await {
+                tracing::debug!(file = %file.display(), %error, "cannot note how far the active cluster has come");
+            }
+        })
     }
 
     /// Examines a broker now. Returns whether the cluster still has the required data.
-    pub(crate) async fn has(&self, broker: &Connection, holding: RequiredData) -> Result<bool, LinkError> {
-        let is_current = self.examine(broker).await?;
-        Ok(self.with(|baseline| is_current && baseline.has(holding)).unwrap_or(true))
+    pub fn has<'a>(
+        &'a self,
+        broker: &'a Connection,
+        holding: RequiredData,
+    ) -> BoxFuture<'a, Result<bool, LinkError>> {
+        Box::pin(async move {
+            let is_current = self.examine(broker).await?;
+            Ok(self.with(|baseline| is_current && baseline.has(holding)).unwrap_or(true))
+        })
     }
 
     async fn confirm(&self, access: &ClusterAccess, address: &str) -> Result<(), LinkError> {
@@ -180,9 +190,11 @@ impl ClusterAccess {
     ///
     /// # Errors
     /// [`LinkError::Reset`] if it lacks what it had; a failed request if that is not known.
-    pub async fn confirm(&self, address: &str) -> Result<(), LinkError> {
-        let Some(continuity) = &self.continuity else { return Ok(()) };
-        continuity.confirm(self, address).await
+    pub fn confirm<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<(), LinkError>> {
+        Box::pin(async move {
+            let Some(continuity) = &self.continuity else { return Ok(()) };
+            continuity.confirm(self, address).await
+        })
     }
 }
 

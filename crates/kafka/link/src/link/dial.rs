@@ -4,6 +4,7 @@ use super::connection::{Connection, RawConnection};
 use super::error::LinkError;
 use super::login::Login;
 use crate::Security;
+use futures::future::BoxFuture;
 use kafka_protocol::messages::ApiVersionsRequest;
 use primacy_runtime::{Stream, Unsent};
 use rustls_pki_types::ServerName;
@@ -49,18 +50,20 @@ async fn open_stream(
 ///
 /// # Errors
 /// [`LinkError::Tls`] when the handshake fails.
-pub async fn secure(
+pub fn secure<'a>(
     plain: Box<dyn Stream>,
-    address: &str,
-    tls: Option<&Arc<rustls::ClientConfig>>,
-) -> Result<Box<dyn Stream>, LinkError> {
-    let Some(config) = tls else { return Ok(plain) };
-    let failed = |reason: String| LinkError::Tls { address: address.to_owned(), reason };
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-    let name = ServerName::try_from(host).map_err(|e| failed(e.to_string()))?;
-    let stream = primacy_tls::explained(TlsConnector::from(config.clone()).connect(name, plain)).await;
-    stream.map(|s| Box::new(s) as _).map_err(|e| failed(e.to_string()))
+    address: &'a str,
+    tls: Option<&'a Arc<rustls::ClientConfig>>,
+) -> BoxFuture<'a, Result<Box<dyn Stream>, LinkError>> {
+    Box::pin(async move {
+        let Some(config) = tls else { return Ok(plain) };
+        let failed = |reason: String| LinkError::Tls { address: address.to_owned(), reason };
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+        let name = ServerName::try_from(host).map_err(|e| failed(e.to_string()))?;
+        let stream = primacy_tls::explained(TlsConnector::from(config.clone()).connect(name, plain)).await;
+        stream.map(|s| Box::new(s) as _).map_err(|e| failed(e.to_string()))
+    })
 }
 
 /// Asks which versions of each request the broker supports. All supported brokers understand version 2 of

@@ -11,6 +11,7 @@ use super::scram::Scram;
 use crate::{Mechanism, Sasl};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
+use futures::future::BoxFuture;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest};
 use kafka_protocol::protocol::StrBytes;
 use primacy_base::Moment;
@@ -65,37 +66,44 @@ impl Login {
     }
 }
 
-async fn log_in(wire: &RawConnection, sasl: &Sasl, within: Duration) -> Result<RenewAt, LinkError> {
-    let refused = |reason: String| LinkError::Authentication { address: wire.address().to_owned(), reason };
-    let begun = primacy_runtime::now();
-    let mechanism = StrBytes::from_static_str(sasl.mechanism.name());
-    let handshake = SaslHandshakeRequest::default().with_mechanism(mechanism);
-    let answer = wire.call_version(&handshake, 1, within).await?;
-    if answer.error_code != 0 {
-        let offered: Vec<_> = answer.mechanisms.iter().map(ToString::to_string).collect();
-        return Err(refused(format!(
-            "{} is not offered, only {}",
-            sasl.mechanism.name(),
-            offered.join(", ")
-        )));
-    }
-    let last = match sasl.mechanism {
-        Mechanism::Plain => {
-            let token = format!("\0{}\0{}", sasl.username, sasl.password);
-            present(wire, token, within).await?
+fn log_in<'a>(
+    wire: &'a RawConnection,
+    sasl: &'a Sasl,
+    within: Duration,
+) -> BoxFuture<'a, Result<RenewAt, LinkError>> {
+    Box::pin(async move {
+        let refused =
+            |reason: String| LinkError::Authentication { address: wire.address().to_owned(), reason };
+        let begun = primacy_runtime::now();
+        let mechanism = StrBytes::from_static_str(sasl.mechanism.name());
+        let handshake = SaslHandshakeRequest::default().with_mechanism(mechanism);
+        let answer = wire.call_version(&handshake, 1, within).await?;
+        if answer.error_code != 0 {
+            let offered: Vec<_> = answer.mechanisms.iter().map(ToString::to_string).collect();
+            return Err(refused(format!(
+                "{} is not offered, only {}",
+                sasl.mechanism.name(),
+                offered.join(", ")
+            )));
         }
-        Mechanism::ScramSha256 | Mechanism::ScramSha512 => {
-            let nonce = STANDARD_NO_PAD.encode(rand::random::<[u8; 24]>());
-            let (scram, first) = Scram::start(sasl.mechanism, &sasl.username, &sasl.password, &nonce);
-            let challenge = auth_text(&present(wire, first, within).await?).map_err(refused)?;
-            let (proof, expected) = scram.answer(&challenge).map_err(refused)?;
-            let verdict = present(wire, proof, within).await?;
-            expected.verify(&auth_text(&verdict).map_err(refused)?).map_err(refused)?;
-            verdict
-        }
-    };
-    let lifetime = u64::try_from(last.session_lifetime_ms).ok().filter(|ms| *ms > 0);
-    Ok(lifetime.map(|ms| begun.after(Duration::from_millis(ms).mul_f64(RENEWED_AFTER))))
+        let last = match sasl.mechanism {
+            Mechanism::Plain => {
+                let token = format!("\0{}\0{}", sasl.username, sasl.password);
+                present(wire, token, within).await?
+            }
+            Mechanism::ScramSha256 | Mechanism::ScramSha512 => {
+                let nonce = STANDARD_NO_PAD.encode(rand::random::<[u8; 24]>());
+                let (scram, first) = Scram::start(sasl.mechanism, &sasl.username, &sasl.password, &nonce);
+                let challenge = auth_text(&present(wire, first, within).await?).map_err(refused)?;
+                let (proof, expected) = scram.answer(&challenge).map_err(refused)?;
+                let verdict = present(wire, proof, within).await?;
+                expected.verify(&auth_text(&verdict).map_err(refused)?).map_err(refused)?;
+                verdict
+            }
+        };
+        let lifetime = u64::try_from(last.session_lifetime_ms).ok().filter(|ms| *ms > 0);
+        Ok(lifetime.map(|ms| begun.after(Duration::from_millis(ms).mul_f64(RENEWED_AFTER))))
+    })
 }
 
 /// Sends one message of the login and returns the broker's answer.

@@ -12,8 +12,9 @@ mod topology;
 
 pub use cluster::{Cluster, CoordinatorKind, TrafficClass};
 pub use connection::Connection;
+pub(crate) use continuity::ClusterSample;
+pub use continuity::RequiredData;
 pub use continuity::{ActiveCluster, Continuity};
-pub(crate) use continuity::{ClusterSample, RequiredData};
 pub use dial::secure;
 pub use error::LinkError;
 pub use guarded::BoundedBytes;

@@ -82,7 +82,7 @@ impl Topology {
     }
 
     /// The partitions of the topics that `wanted` selects.
-    pub(crate) fn places(&self, wanted: impl Fn(&str, &Topic) -> bool) -> Vec<TopicPartition> {
+    pub fn places(&self, wanted: impl Fn(&str, &Topic) -> bool) -> Vec<TopicPartition> {
         let topics = self.topics.iter().filter(|(name, topic)| wanted(name, topic));
         let of_topic = topics.flat_map(|(name, topic)| {
             let name: Arc<str> = name.as_str().into();

@@ -15,6 +15,7 @@ use crate::calls::{OffsetSpec, TopicPartition, ends};
 use crate::link::{Cluster, ClusterSample, Continuity, TopicSelection, Topology};
 use crate::{ClusterAccess, LinkError, Patterns};
 use controller::ControllerState;
+use futures::future::BoxFuture;
 use kafka_protocol::messages::ApiKey;
 use primacy_base::ClusterStatus;
 use primacy_base::Moment;
@@ -96,30 +97,32 @@ impl ClusterProbe {
     ///
     /// # Errors
     /// The connection or the request fails.
-    pub async fn ask(&mut self) -> Result<ClusterAnswer, LinkError> {
-        let cluster = match &self.cluster {
-            Some(cluster) => cluster.clone(),
-            None => self.cluster.insert(Cluster::new(self.access.clone())?).clone(),
-        };
-        let (connection, topology) = cluster.ping().await?;
-        self.continuity.see_id(&topology.cluster_id);
-        if std::mem::take(&mut self.is_interrupted) {
-            self.partitions_at = None;
-        }
-        let produce = connection.versions_of(ApiKey::Produce).map_or(0, |(_, highest)| highest);
-        let old = connection.versions_of(ApiKey::DescribeCluster).is_none();
-        let mut status = ClusterStatus {
-            brokers: topology.brokers.len() as u64,
-            controller: topology.controller.filter(|_| !self.lacks_controller),
-            reset: self.continuity.reset(),
-            ..self.partitions.clone()
-        };
-        if old {
-            status.problems.push("it is older than 2.8; update its brokers".to_owned());
-        }
-        status.problems.extend(self.rights.iter().cloned());
-        let version = if old { "before 2.8" } else { release(produce) };
-        Ok(ClusterAnswer { cluster_id: topology.cluster_id, version: version.to_owned(), status })
+    pub fn ask(&mut self) -> BoxFuture<'_, Result<ClusterAnswer, LinkError>> {
+        Box::pin(async move {
+            let cluster = match &self.cluster {
+                Some(cluster) => cluster.clone(),
+                None => self.cluster.insert(Cluster::new(self.access.clone())?).clone(),
+            };
+            let (connection, topology) = cluster.ping().await?;
+            self.continuity.see_id(&topology.cluster_id);
+            if std::mem::take(&mut self.is_interrupted) {
+                self.partitions_at = None;
+            }
+            let produce = connection.versions_of(ApiKey::Produce).map_or(0, |(_, highest)| highest);
+            let old = connection.versions_of(ApiKey::DescribeCluster).is_none();
+            let mut status = ClusterStatus {
+                brokers: topology.brokers.len() as u64,
+                controller: topology.controller.filter(|_| !self.lacks_controller),
+                reset: self.continuity.reset(),
+                ..self.partitions.clone()
+            };
+            if old {
+                status.problems.push("it is older than 2.8; update its brokers".to_owned());
+            }
+            status.problems.extend(self.rights.iter().cloned());
+            let version = if old { "before 2.8" } else { release(produce) };
+            Ok(ClusterAnswer { cluster_id: topology.cluster_id, version: version.to_owned(), status })
+        })
     }
 
     /// The request for partitions and rights, if it is due. Run it beside the probes, because it may take

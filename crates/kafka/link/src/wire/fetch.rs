@@ -5,33 +5,41 @@ use bytes::{BufMut, Bytes, BytesMut};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-pub(crate) const VERSION: i16 = 11;
+/// The version of the request and its response.
+pub const VERSION: i16 = 11;
 
 /// Where to read a partition from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Position {
-    pub(crate) offset: i64,
+pub struct Position {
+    /// The first offset to fetch.
+    pub offset: i64,
     /// The leader epoch that the client knows. A broker with another one refuses. None accepts any.
-    pub(crate) leader_epoch: Option<i32>,
+    pub leader_epoch: Option<i32>,
 }
 
 /// A request to one broker.
-pub(crate) struct Request<'a> {
-    pub(crate) max_wait_ms: i32,
-    pub(crate) bytes_max: i32,
-    pub(crate) partition_bytes_max: i32,
+pub struct Request<'a> {
+    /// How long the broker may wait for records.
+    pub max_wait_ms: i32,
+    /// The size limit of the response.
+    pub bytes_max: i32,
+    /// The size limit for one partition.
+    pub partition_bytes_max: i32,
     /// Whether to read only up to the first open transaction, and to list the aborted ones.
-    pub(crate) committed: bool,
-    pub(crate) session_id: i32,
-    pub(crate) session_epoch: i32,
+    pub committed: bool,
+    /// The fetch session; 0 for none.
+    pub session_id: i32,
+    /// The number of the request in its session.
+    pub session_epoch: i32,
     /// The wanted partitions. In a session, only those that changed.
-    pub(crate) wanted: BTreeMap<&'a str, Vec<(i32, Position)>>,
+    pub wanted: BTreeMap<&'a str, Vec<(i32, Position)>>,
     /// The partitions to remove from the session.
-    pub(crate) forgotten: BTreeMap<&'a str, Vec<i32>>,
+    pub forgotten: BTreeMap<&'a str, Vec<i32>>,
 }
 
 impl Request<'_> {
-    pub(crate) fn encode(&self) -> Bytes {
+    /// The body of the request.
+    pub fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::with_capacity(256);
         bytes.put_i32(-1);
         bytes.put_i32(self.max_wait_ms);
@@ -71,32 +79,40 @@ fn length<K, V>(map: &BTreeMap<K, V>) -> i32 {
 
 /// The response of one broker.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Response {
+pub struct Response {
     /// How long the broker throttles the client because a quota is used up.
     pub(crate) throttle: Duration,
-    pub(crate) error: i16,
-    pub(crate) session_id: i32,
-    pub(crate) partitions: Vec<FetchPartitionResponse>,
+    /// Kafka's error code; 0 for none.
+    pub error: i16,
+    /// The fetch session; 0 for none.
+    pub session_id: i32,
+    /// The answer for each partition.
+    pub partitions: Vec<FetchPartitionResponse>,
 }
 
 /// The response for one partition.
 #[derive(Debug, PartialEq)]
-pub(crate) struct FetchPartitionResponse {
-    pub(crate) topic: String,
-    pub(crate) partition: i32,
-    pub(crate) error: i16,
+pub struct FetchPartitionResponse {
+    /// The name of the topic.
+    pub topic: String,
+    /// The number of the partition.
+    pub partition: i32,
+    /// Kafka's error code; 0 for none.
+    pub error: i16,
     /// The end that consumers may read to.
-    pub(crate) end: i64,
+    pub end: i64,
     /// The first offset of the oldest open transaction; `end` if there is none.
-    pub(crate) stable_end: i64,
-    pub(crate) start: i64,
+    pub stable_end: i64,
+    /// The first offset of the log.
+    pub start: i64,
     /// Aborted transactions: the producer and the first offset of each.
-    pub(crate) aborted: Vec<(i64, i64)>,
+    pub aborted: Vec<(i64, i64)>,
     /// Whole batches, and perhaps the beginning of another.
-    pub(crate) records: BytesMut,
+    pub records: BytesMut,
 }
 
-pub(crate) fn decode(mut bytes: BytesMut) -> Result<Response, MalformedResponse> {
+/// Decodes a response without its correlation id.
+pub fn decode(mut bytes: BytesMut) -> Result<Response, MalformedResponse> {
     let bytes = &mut bytes;
     let throttle = Duration::from_millis(u64::try_from(get_i32(bytes)?).unwrap_or(0));
     let error = get_i16(bytes)?;

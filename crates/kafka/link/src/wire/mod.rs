@@ -5,14 +5,14 @@
 //! flexible fields, which every broker from 2.8 to 4.x supports, and slices of the response instead of
 //! copies.
 
-pub(crate) mod fetch;
-pub(crate) mod produce;
+pub mod fetch;
+pub mod produce;
 
 use bytes::{Buf, BufMut, BytesMut};
 
 /// A response that ends too early or has an impossible value.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct MalformedResponse;
+pub struct MalformedResponse;
 
 fn put_string(bytes: &mut BytesMut, text: &str) {
     // The longest topic name has 249 characters.

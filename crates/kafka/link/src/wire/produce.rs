@@ -6,11 +6,12 @@ use super::{
 use bytes::{BufMut, Bytes, BytesMut};
 use std::collections::BTreeMap;
 
-pub(crate) const VERSION: i16 = 8;
+/// The version of the request and its response.
+pub const VERSION: i16 = 8;
 
 /// Encodes one batch for each of some partitions, to be acknowledged by all in-sync replicas. The batches are
 /// not copied: each is a segment of its own.
-pub(crate) fn encode(batches: &BTreeMap<&str, Vec<(i32, Bytes)>>, timeout_ms: i32) -> Vec<Bytes> {
+pub fn encode(batches: &BTreeMap<&str, Vec<(i32, Bytes)>>, timeout_ms: i32) -> Vec<Bytes> {
     let mut segments = Vec::with_capacity(2 * batches.len() + 1);
     let mut bytes = BytesMut::with_capacity(128);
     bytes.put_i16(-1);
@@ -35,17 +36,21 @@ pub(crate) fn encode(batches: &BTreeMap<&str, Vec<(i32, Bytes)>>, timeout_ms: i3
 
 /// The response for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ProducePartitionResponse {
-    pub(crate) topic: String,
-    pub(crate) partition: i32,
-    pub(crate) error: i16,
+pub struct ProducePartitionResponse {
+    /// The name of the topic.
+    pub topic: String,
+    /// The number of the partition.
+    pub partition: i32,
+    /// Kafka's error code; 0 for none.
+    pub error: i16,
     /// The offset that the first record of the batch got.
-    pub(crate) base_offset: i64,
+    pub base_offset: i64,
     /// The broker's message about an error.
-    pub(crate) message: Option<String>,
+    pub message: Option<String>,
 }
 
-pub(crate) fn decode(mut bytes: BytesMut) -> Result<Vec<ProducePartitionResponse>, MalformedResponse> {
+/// Decodes a response without its correlation id.
+pub fn decode(mut bytes: BytesMut) -> Result<Vec<ProducePartitionResponse>, MalformedResponse> {
     let topics = get_array(&mut bytes, |bytes| {
         let topic = get_string(bytes)?;
         get_array(bytes, |bytes| partition(bytes, &topic))

@@ -2,12 +2,14 @@
 //! topic was deleted.
 
 use crate::credentials::cluster_access;
+use futures::future::BoxFuture;
 use primacy_config::NodeConfig;
 use primacy_core::{Epoch, GroupName, MemberName, MemberSpec};
-pub use primacy_kafka::export::{ExportFile, ReplayError};
 use primacy_kafka::link::authority;
-pub use primacy_kafka::mirror::Duplicates;
-use primacy_kafka::{Cluster, ClusterAccess, LinkError, Security, export};
+use primacy_kafka::{Cluster, ClusterAccess, LinkError, Security};
+pub use primacy_kafka_mirror::Duplicates;
+use primacy_kafka_mirror::export;
+pub use primacy_kafka_mirror::export::{ExportFile, ReplayError};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -26,22 +28,24 @@ pub struct Export {
 ///
 /// # Errors
 /// A directory or a file that cannot be read.
-pub async fn list(node: &NodeConfig, group: &GroupName) -> io::Result<Vec<Export>> {
-    let of_group = of_group(&node.node.data_dir, group);
-    // Unlike the exports, the data directory must be there.
-    if !node.node.data_dir.read_dir().and_then(|_| of_group.try_exists())? {
-        return Ok(Vec::new());
-    }
-    let mut exports = Vec::new();
-    for entry in of_group.read_dir()? {
-        let entry = entry?;
-        let name = entry.file_name();
-        let Some((epoch, member)) = name.to_str().and_then(|name| name.split_once('-')) else { continue };
-        let (Ok(epoch), Ok(member)) = (epoch.parse(), MemberName::new(member)) else { continue };
-        exports.push(Export { epoch: Epoch(epoch), member, files: export::list(&entry.path()).await? });
-    }
-    exports.sort_by_key(|export| export.epoch);
-    Ok(exports)
+pub fn list<'a>(node: &'a NodeConfig, group: &'a GroupName) -> BoxFuture<'a, io::Result<Vec<Export>>> {
+    Box::pin(async move {
+        let of_group = of_group(&node.node.data_dir, group);
+        // Unlike the exports, the data directory must be there.
+        if !node.node.data_dir.read_dir().and_then(|_| of_group.try_exists())? {
+            return Ok(Vec::new());
+        }
+        let mut exports = Vec::new();
+        for entry in of_group.read_dir()? {
+            let entry = entry?;
+            let name = entry.file_name();
+            let Some((epoch, member)) = name.to_str().and_then(|name| name.split_once('-')) else { continue };
+            let (Ok(epoch), Ok(member)) = (epoch.parse(), MemberName::new(member)) else { continue };
+            exports.push(Export { epoch: Epoch(epoch), member, files: export::list(&entry.path()).await? });
+        }
+        exports.sort_by_key(|export| export.epoch);
+        Ok(exports)
+    })
 }
 
 /// Writes the records of a file to the active cluster, through this node's gate. It logs in as the node's user, or
@@ -49,24 +53,31 @@ pub async fn list(node: &NodeConfig, group: &GroupName) -> io::Result<Vec<Export
 ///
 /// # Errors
 /// The node has no gate to the group; the first batch that is not acknowledged.
-pub async fn replay(node: &NodeConfig, group: &GroupName, file: &mut ExportFile) -> Result<(), ReplayError> {
-    let mut gates = node.gates.iter().filter(|gate| gate.group == *group);
-    let (gate, kafka) = gates.find_map(|gate| Some((gate, gate.kafka.as_ref()?))).ok_or_else(|| {
-        LinkError::Configuration(format!(
-            "this node has no [[gate]] with ports to {group}, which a replay needs"
-        ))
-    })?;
-    let own = node.kafka.of(group);
-    let logins = std::iter::once(own.sasl.clone()).chain(own.writers.iter().cloned().map(Some)).map(|sasl| {
-        let tls = own.tls.clone().filter(|_| gate.tls.is_some());
-        Cluster::new(ClusterAccess {
-            bootstrap: vec![authority(&kafka.announce, gate.listen.port().into())],
-            security: Security { tls, sasl, writers: Vec::new() },
-            client_id: "primacy-replay".to_owned(),
-            continuity: None,
-        })
-    });
-    export::replay(file, &logins.collect::<Result<Vec<_>, _>>()?).await
+pub fn replay<'a>(
+    node: &'a NodeConfig,
+    group: &'a GroupName,
+    file: &'a mut ExportFile,
+) -> BoxFuture<'a, Result<(), ReplayError>> {
+    Box::pin(async move {
+        let mut gates = node.gates.iter().filter(|gate| gate.group == *group);
+        let (gate, kafka) = gates.find_map(|gate| Some((gate, gate.kafka.as_ref()?))).ok_or_else(|| {
+            LinkError::Configuration(format!(
+                "this node has no [[gate]] with ports to {group}, which a replay needs"
+            ))
+        })?;
+        let own = node.kafka.of(group);
+        let logins =
+            std::iter::once(own.sasl.clone()).chain(own.writers.iter().cloned().map(Some)).map(|sasl| {
+                let tls = own.tls.clone().filter(|_| gate.tls.is_some());
+                Cluster::new(ClusterAccess {
+                    bootstrap: vec![authority(&kafka.announce, gate.listen.port().into())],
+                    security: Security { tls, sasl, writers: Vec::new() },
+                    client_id: "primacy-replay".to_owned(),
+                    continuity: None,
+                })
+            });
+        export::replay(file, &logins.collect::<Result<Vec<_>, _>>()?).await
+    })
 }
 
 /// The files of each deletion of a topic that this node has, the latest first.
@@ -93,7 +104,7 @@ pub async fn recopy(
     topics: &[String],
 ) -> Result<Vec<String>, String> {
     let standby = cluster_access(&node.kafka, group, standby.addresses());
-    primacy_kafka::mirror::recopy(standby, group.as_str(), topics).await
+    primacy_kafka_mirror::recopy(standby, group.as_str(), topics).await
 }
 
 /// The records that producers wrote again after the active cluster last changed.
@@ -105,7 +116,7 @@ pub async fn duplicates(
     group: &GroupName,
     active: &MemberSpec,
 ) -> Result<Vec<Duplicates>, String> {
-    primacy_kafka::mirror::duplicates(cluster_access(&node.kafka, group, active.addresses()), group.as_str())
+    primacy_kafka_mirror::duplicates(cluster_access(&node.kafka, group, active.addresses()), group.as_str())
         .await
 }
 

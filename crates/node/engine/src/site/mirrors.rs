@@ -5,7 +5,7 @@
 //! time, for one epoch. A mirror checks before each write that its lease is valid, and is stopped when it is
 //! not. A mirror that starts again finds out from the target where to continue.
 //!
-//! This module must not know how records are copied: that is the task of `primacy_kafka`.
+//! This module must not know how records are copied: that is the task of `primacy_kafka_mirror`.
 
 mod deleted;
 mod ending;
@@ -23,14 +23,13 @@ use figures::report_of;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_core::shared_clusters::foreign_patterns;
 use primacy_core::view::{MirrorEnding, MirrorReport};
-use primacy_core::{ForeignPatterns, 
-    Address, Entrance, Epoch, GapPolicy, Group, GroupName, KafkaSpec, LagBudget, MemberName, MirrorEngine,
-    MirrorSpec, Moment, OnNoSite, Revision, State, SyncStage, Transition,
+use primacy_core::{
+    Address, Entrance, Epoch, ForeignPatterns, GapPolicy, Group, GroupName, KafkaSpec, LagBudget, MemberName,
+    MirrorEngine, MirrorSpec, Moment, OnNoSite, Revision, State, SyncStage, Transition,
 };
-use primacy_kafka::external::ExternalPlan;
-use primacy_kafka::{
-    Authority, ClusterAccess, Continuity, Deletions, Exports, Gaps, Mirror, MirrorPlan, Patterns, RateLimit,
-};
+use primacy_kafka::{ClusterAccess, Continuity, Patterns};
+use primacy_kafka_mirror::external::ExternalPlan;
+use primacy_kafka_mirror::{Authority, Deletions, Exports, Gaps, Mirror, MirrorPlan, RateLimit};
 use primacy_runtime::{Task, now, sleep, spawn};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

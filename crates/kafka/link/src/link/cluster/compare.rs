@@ -40,7 +40,7 @@ impl BrokerComparison {
 
 impl Cluster {
     /// Compares with this broker next. It knows a newer leader than the broker that was asked so far.
-    pub(crate) fn compare_with(&self, broker: i32) {
+    pub fn compare_with(&self, broker: i32) {
         self.known().compared.next = Some(broker);
     }
 

@@ -37,7 +37,7 @@ pub(crate) struct ClusterSample<'a> {
 
 /// What a cluster must still have before a missing topic, group or ACL counts as deleted rather than lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RequiredData {
+pub enum RequiredData {
     /// Its metadata log, and enough partitions that it does not count as set back.
     Metadata,
     /// The metadata log and every partition.

@@ -92,7 +92,7 @@ impl GroupView<'_> {
             notes.extend(others.map(|note| format!("mirror to {}: {note}", m.name)));
             for item in report.topics.iter().chain(&report.groups) {
                 let Some(problem) = &item.problem else { continue };
-                let what = if item.state.is_empty() { "group" } else { "topic" };
+                let what = if item.state.is_none() { "group" } else { "topic" };
                 notes.push(format!("mirror to {}: {what} {}: {problem}", m.name, item.name));
             }
             if let Some(exported) = report.exported.as_ref().filter(|exported| exported.records > 0) {

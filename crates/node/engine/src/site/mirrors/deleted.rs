@@ -3,7 +3,7 @@
 use crate::exports;
 use parking_lot::Mutex;
 use primacy_core::{GroupName, Moment};
-use primacy_kafka::export;
+use primacy_kafka_mirror::export;
 use primacy_runtime::spawn;
 use std::path::Path;
 use std::time::Duration;

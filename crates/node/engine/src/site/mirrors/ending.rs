@@ -7,6 +7,7 @@ use super::{Handle, Key, Work};
 use crate::site::SiteServices;
 use primacy_core::view::MirrorEnding;
 use primacy_core::{Epoch, Moment, Phase, Transition, lease};
+use primacy_kafka_mirror::DrainFor;
 use primacy_runtime::{Task, now, spawn, timeout};
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +36,8 @@ impl SiteServices {
             return None;
         }
         let (services, key, handle) = (Arc::downgrade(self), key.clone(), handle.clone());
-        let (epoch, is_planned) = (t.epoch, t.planned);
+        let epoch = t.epoch;
+        let purpose = if t.planned { DrainFor::Switchover } else { DrainFor::Failover };
         let within = lease::drain_within(self.config.cluster.timings.lease_ttl);
         let ending = async move {
             let failure = match &handle.work {
@@ -43,8 +45,8 @@ impl SiteServices {
                 Work::Ours(mirror) => {
                     let lost = || "the old cluster does not answer".to_owned();
                     let failure =
-                        if is_lost { Some(lost()) } else { mirror.drain(within, is_planned).await.err() };
-                    if !is_planned {
+                        if is_lost { Some(lost()) } else { mirror.drain(within, purpose).await.err() };
+                    if purpose == DrainFor::Failover {
                         let _ = timeout(SAVE_WITHIN, mirror.delete_saved_topics()).await;
                     }
                     let _ = timeout(SAVE_WITHIN, mirror.stop()).await;

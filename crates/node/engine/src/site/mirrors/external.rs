@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use primacy_core::view::{MirrorItem, MirrorLag, MirrorMode, MirrorPeriod, MirrorReport, MirrorWork};
 use primacy_core::{Epoch, Moment};
 use primacy_kafka::LinkError;
-use primacy_kafka::external::{External, ExternalPlan, ExternalStatus};
+use primacy_kafka_mirror::external::{External, ExternalPlan, ExternalStatus};
 use primacy_runtime::{Task, now, sleep, spawn};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -110,7 +110,7 @@ fn report_of(seen: &LastSample, epoch: Epoch, leased: bool, at: Moment) -> Mirro
 #[cfg(test)]
 mod tests {
     use super::*;
-    use primacy_kafka::external::ExternalPartition;
+    use primacy_kafka_mirror::external::ExternalPartition;
 
     #[test]
     fn partitions_are_summed_into_topics_with_the_largest_lag_first() {

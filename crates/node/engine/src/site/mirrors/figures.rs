@@ -1,10 +1,13 @@
 //! The state of a mirror, for the leader and for the metrics of this node.
 
 use crate::telemetry::Gauges;
-use primacy_core::view::{MirrorItem, MirrorLag, MirrorMode, MirrorPeriod, MirrorReport, MirrorWork};
+use primacy_core::view::{
+    Alignment, MirrorItem, MirrorLag, MirrorMode, MirrorPeriod, MirrorReport, MirrorWork,
+};
 use primacy_core::{Epoch, GroupName, MemberName, Moment};
-use primacy_kafka::MirrorStatus;
-use primacy_kafka::mirror::{CLIENT_RIGHTS, COPYING, GroupStatus, Lag, Mode, Side, TopicState, TopicStatus};
+use primacy_kafka_mirror::{
+    CLIENT_RIGHTS, COPYING, GroupStatus, MirrorStatus, Side, TopicState, TopicStatus,
+};
 use std::cmp::Reverse;
 
 /// How many problems are reported at once.
@@ -22,19 +25,16 @@ pub(super) fn report_of(status: &MirrorStatus, epoch: Epoch, running: bool, at: 
         running,
         mode: match status.mode {
             // A mirror that has never reached a cluster, or no longer reaches it, is not live.
-            Mode::Connecting => MirrorMode::Connecting,
             _ if silent(status).is_some() => MirrorMode::Connecting,
-            Mode::Live if status.sampled.is_none() => MirrorMode::Connecting,
-            Mode::Full => MirrorMode::Full,
-            Mode::Incremental => MirrorMode::Incremental,
-            Mode::Live => MirrorMode::Live,
+            MirrorMode::Live if status.sampled.is_none() => MirrorMode::Connecting,
+            mode => mode,
         },
         done_records: status.progress.done_records,
         total_records: status.progress.total_records,
         eta_ms: status.progress.eta.map(|eta| eta.as_millis() as u64),
         records_per_second: status.progress.records_per_second.round() as u64,
         bytes_per_second: status.progress.bytes_per_second.round() as u64,
-        lag: of_lag(&status.lag),
+        lag: status.lag,
         sampled_at: status.age().map(|age| at.before(age)),
         sampled_records_per_second: status.sampled_records_per_second.round() as u64,
         lag_since_sample_ms: status.lag_since_sample.as_millis() as u64,
@@ -53,10 +53,7 @@ pub(super) fn report_of(status: &MirrorStatus, epoch: Epoch, running: bool, at: 
         topics: first(&mut topics),
         group_count: groups.len() as u64,
         groups: first(&mut groups),
-        periods: work_of(status)
-            .map(|work| MirrorPeriod::new(work, at, of_lag(&status.lag)))
-            .into_iter()
-            .collect(),
+        periods: work_of(status).map(|work| MirrorPeriod::new(work, at, status.lag)).into_iter().collect(),
     }
 }
 
@@ -65,10 +62,10 @@ fn work_of(status: &MirrorStatus) -> Option<MirrorWork> {
     match status.mode {
         _ if status.source.error.is_some() => Some(MirrorWork::SourceUnreachable),
         _ if status.target.error.is_some() => Some(MirrorWork::TargetUnreachable),
-        Mode::Full => Some(MirrorWork::Full),
-        Mode::Incremental => Some(MirrorWork::Incremental),
-        Mode::Live => status.sampled.map(|_| MirrorWork::Live),
-        Mode::Connecting => None,
+        MirrorMode::Full => Some(MirrorWork::Full),
+        MirrorMode::Incremental => Some(MirrorWork::Incremental),
+        MirrorMode::Live => status.sampled.map(|_| MirrorWork::Live),
+        MirrorMode::Connecting => None,
     }
 }
 
@@ -94,25 +91,16 @@ fn failed(status: &MirrorStatus) -> Option<String> {
     (!told.is_empty()).then(|| told.join("; "))
 }
 
-fn of_lag(lag: &Lag) -> MirrorLag {
-    MirrorLag { records: lag.records, bytes: lag.bytes, ms: (lag.seconds * 1e3).round() as u64 }
-}
-
 fn of_topic(name: &str, topic: &TopicStatus) -> MirrorItem {
     let (state, problem) = match &topic.state {
-        TopicState::Verifying => ("verifying", None),
-        TopicState::Aligned => ("aligned", None),
-        TopicState::Translated { .. } => ("translated", None),
-        TopicState::Unaligned(why) => ("unaligned", Some(why.to_string())),
+        TopicState::Verifying => (Alignment::Verifying, None),
+        TopicState::Aligned => (Alignment::Aligned, None),
+        TopicState::Translated { .. } => (Alignment::Translated, None),
+        TopicState::Unaligned(why) => (Alignment::Unaligned, Some(why.to_string())),
     };
-    let lags = topic.partitions.values().map(|p| of_lag(&p.lag));
-    let lag = lags.fold(MirrorLag::default(), |sum, lag| MirrorLag {
-        records: sum.records + lag.records,
-        bytes: sum.bytes + lag.bytes,
-        ms: sum.ms.max(lag.ms),
-    });
+    let lag = topic.partitions.values().map(|p| p.lag).fold(MirrorLag::default(), MirrorLag::plus);
     let partitions = topic.partitions.len() as u64;
-    MirrorItem { name: name.to_owned(), partitions, lag, problem, state: state.to_owned() }
+    MirrorItem { name: name.to_owned(), partitions, lag, problem, state: Some(state) }
 }
 
 fn of_group(name: &str, group: &GroupStatus) -> MirrorItem {
@@ -121,13 +109,15 @@ fn of_group(name: &str, group: &GroupStatus) -> MirrorItem {
         partitions: group.partitions.into(),
         lag: MirrorLag { records: group.behind_records, ..MirrorLag::default() },
         problem: group.problem.clone(),
-        state: String::new(),
+        state: None,
     }
 }
 
 /// The items worth naming: those with problems first, then those with the largest lag.
 fn first(items: &mut Vec<MirrorItem>) -> Vec<MirrorItem> {
-    items.sort_by_key(|item| (item.problem.is_none(), item.state == "aligned", Reverse(item.lag.records)));
+    items.sort_by_key(|item| {
+        (item.problem.is_none(), item.state == Some(Alignment::Aligned), Reverse(item.lag.records))
+    });
     items.truncate(MirrorReport::ITEMS_MAX);
     std::mem::take(items)
 }
@@ -149,7 +139,7 @@ pub(super) fn record(
     gauges.set("primacy_mirror_done_ratio", &labels, report.done_permille() as f64 / 1e3);
     gauges.set("primacy_mirror_bytes_per_second", &labels, report.bytes_per_second as f64);
     gauges.set("primacy_mirror_unaligned_topics", &labels, unaligned as f64);
-    let translated = report.topics.iter().filter(|topic| topic.state == "translated").count();
+    let translated = report.topics.iter().filter(|topic| topic.state == Some(Alignment::Translated)).count();
     gauges.set("primacy_mirror_translated_topics", &labels, translated as f64);
     if let Some(sampled) = report.sampled_at {
         gauges.set("primacy_mirror_sample_age_seconds", &labels, at.since(sampled).as_secs_f64());

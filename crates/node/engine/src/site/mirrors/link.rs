@@ -62,10 +62,7 @@ impl SiteServices {
     }
 
     /// Answers the gate of another node. None unless this node runs that mirror.
-    pub async fn confirm_copy(
-        &self,
-        request: v1::ConfirmCopyRequest,
-    ) -> Option<v1::ConfirmCopyResponse> {
+    pub async fn confirm_copy(&self, request: v1::ConfirmCopyRequest) -> Option<v1::ConfirmCopyResponse> {
         let key = (request.group.parse().ok()?, request.member.parse().ok()?);
         let waiter = match request.transaction {
             Some(Transaction { id, producer_id }) => Waiter::Commit { id, producer_id },

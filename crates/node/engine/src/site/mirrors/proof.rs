@@ -3,7 +3,7 @@
 use super::{Handle, Key, Mirrors, RunningMirror, Work};
 use primacy_core::view::SyncReport;
 use primacy_core::{Epoch, Moment, Revision};
-use primacy_kafka::mirror::Confirmer;
+use primacy_kafka_mirror::Confirmer;
 use primacy_runtime::spawn;
 
 impl Mirrors {

@@ -1,8 +1,0 @@
-//! Copies everything but records: topics with their settings, offsets of consumer groups, ACLs, quotas, and the
-//! deletion of each. `retention` writes again what brokers would forget.
-
-pub(super) mod deletions;
-pub(super) mod offsets;
-pub(super) mod retention;
-pub(super) mod rights;
-pub(super) mod topics;

@@ -1,0 +1,168 @@
+//! Fetches records. Each connection to a source broker has one request in flight at a time. It uses a fetch
+//! session, so that a request names only the partitions that changed.
+
+use super::partition::PartitionState;
+use crate::context::Context;
+use kafka_protocol::messages::ApiKey;
+use primacy_kafka::calls::TopicPartition;
+use primacy_kafka::hold::Hold;
+use primacy_kafka::link::{LinkError, TrafficClass};
+use primacy_kafka::wire::fetch::{self, Position, Request, Response};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::OwnedSemaphorePermit;
+
+/// How long a broker holds a request while there are no new records.
+const MAX_WAIT_MS: i32 = 500;
+
+/// How long a response may take. A large one takes long on a slow line.
+const WITHIN: Duration = Duration::from_secs(30);
+
+/// Identifies a fetch session: the id of the source broker, and the number of the connection to it.
+pub(super) type FetchSessionKey = (i32, u8);
+
+/// The fetch session of one connection.
+#[derive(Debug)]
+pub(super) struct FetchSession {
+    session_id: i32,
+    session_epoch: i32,
+    /// The position of each partition that the broker knows in the session.
+    told: BTreeMap<usize, Position>,
+    pub(super) busy: bool,
+    pub(super) not_before: Instant,
+    pub(super) failures: u32,
+    /// When the broker last answered.
+    pub(super) heard: Option<Instant>,
+}
+
+/// A request that is ready to be sent.
+pub(super) struct PendingFetch {
+    pub(super) key: FetchSessionKey,
+    body: bytes::Bytes,
+    /// The requested positions. A response for another position is stale.
+    pub(super) asked: BTreeMap<usize, Position>,
+    /// The share of the buffer that the response may fill.
+    pub(super) share: OwnedSemaphorePermit,
+}
+
+/// The result of a request.
+pub(super) struct FetchResult {
+    pub(super) key: FetchSessionKey,
+    pub(super) asked: BTreeMap<usize, Position>,
+    pub(super) share: OwnedSemaphorePermit,
+    pub(super) answer: Result<Response, LinkError>,
+}
+
+impl FetchSession {
+    pub(super) fn new(now: Instant) -> FetchSession {
+        FetchSession {
+            session_id: 0,
+            session_epoch: 0,
+            told: BTreeMap::new(),
+            busy: false,
+            not_before: now,
+            failures: 0,
+            heard: None,
+        }
+    }
+
+    /// Starts a new session with the next request.
+    pub(super) fn reset(&mut self) {
+        self.session_id = 0;
+        self.session_epoch = 0;
+        self.told.clear();
+    }
+
+    /// Notes that the broker opened or continued this session.
+    pub(super) fn opened(&mut self, session_id: i32) {
+        if session_id == 0 {
+            self.reset();
+        } else if session_id == self.session_id {
+            self.session_epoch = self.session_epoch.checked_add(1).unwrap_or(1);
+        } else {
+            self.session_id = session_id;
+            self.session_epoch = 1;
+        }
+    }
+
+    /// Builds the next request for the partitions `wanted`, each from its next offset.
+    pub(super) fn request(
+        &mut self,
+        key: FetchSessionKey,
+        parts: &[PartitionState],
+        wanted: &[usize],
+        committed: bool,
+        bytes_max: usize,
+        share: OwnedSemaphorePermit,
+    ) -> PendingFetch {
+        let place = |part: usize| -> Option<&TopicPartition> { parts.get(part).map(|p| &p.place) };
+        let asked: BTreeMap<usize, Position> =
+            wanted.iter().filter_map(|part| Some((*part, parts.get(*part)?.wanted()))).collect();
+        let mut changed: BTreeMap<&str, Vec<(i32, Position)>> = BTreeMap::new();
+        for (part, from) in asked.iter().filter(|(part, from)| self.told.get(part) != Some(from)) {
+            if let Some((topic, partition)) = place(*part) {
+                changed.entry(topic).or_default().push((*partition, *from));
+            }
+        }
+        let mut forgotten: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+        for part in self.told.keys().filter(|part| !asked.contains_key(part)) {
+            if let Some((topic, partition)) = place(*part) {
+                forgotten.entry(topic).or_default().push(*partition);
+            }
+        }
+        let bytes_max = i32::try_from(bytes_max).unwrap_or(i32::MAX);
+        let request = Request {
+            max_wait_ms: MAX_WAIT_MS,
+            bytes_max,
+            partition_bytes_max: bytes_max,
+            committed,
+            session_id: self.session_id,
+            session_epoch: self.session_epoch,
+            wanted: changed,
+            forgotten,
+        };
+        let body = request.encode();
+        self.told.clone_from(&asked);
+        self.busy = true;
+        PendingFetch { key, body, asked, share }
+    }
+}
+
+/// Sends a request and waits for its response.
+pub(super) async fn pull(context: Arc<Context>, pulling: PendingFetch) -> FetchResult {
+    let (source, rate) = (&context.source, &context.plan.rate);
+    let PendingFetch { key, body, asked, share } = pulling;
+    if let Some(rate) = rate {
+        rate.admit().await;
+    }
+    let mut bytes = 0;
+    let answer = async {
+        let connection = source.connection_for(key.0, TrafficClass::Fetch(key.1)).await?;
+        let answer = connection.begin(ApiKey::Fetch, fetch::VERSION, vec![body], WITHIN).await?.await?;
+        bytes = answer.len();
+        fetch::decode(answer).map_err(|_| LinkError::Protocol {
+            address: connection.address().into(),
+            reason: "a malformed answer to Fetch".into(),
+        })
+    };
+    let mut answer = answer.await;
+    if let (Some(hold), Ok(response)) = (&context.plan.hold, &mut answer) {
+        stay_behind(hold, response).await;
+    }
+    if let Some(rate) = rate {
+        rate.charge(bytes as u64);
+    }
+    FetchResult { key, asked, share, answer }
+}
+
+/// Drops the records that the synchronous standby lacks. A target that had more than the next active cluster would
+/// need a new copy of their topics.
+async fn stay_behind(hold: &Hold, response: &mut Response) {
+    let fetched: Vec<_> =
+        response.partitions.iter().map(|p| (p.topic.as_str(), p.partition, &*p.records)).collect();
+    let readable = hold.readable(&fetched).await;
+    for (partition, bytes) in response.partitions.iter_mut().zip(readable) {
+        partition.records.truncate(bytes);
+    }
+}

@@ -1,0 +1,17 @@
+//! Copies everything but records: topics with their settings, offsets of consumer groups, ACLs, quotas, and the
+//! deletion of each. `retention` writes again what brokers would forget.
+
+pub(super) mod deletions;
+pub(super) mod offsets;
+pub(super) mod retention;
+pub(super) mod rights;
+pub(super) mod topics;
+
+/// Why metadata is copied now.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Occasion {
+    /// Its interval has passed.
+    Routine,
+    /// Clients are about to move, so nothing is put off.
+    Switchover,
+}

@@ -1,0 +1,207 @@
+//! Copies the ACLs of clients, so that an authorizer on the standby lets them work there after a failover.
+//!
+//! The problem: clients must not change the standby's topics before the failover, and no client may get a
+//! right there that it lacks on the active cluster. The idea: the mirror copies each ACL as it is, deny ACLs
+//! first. It leaves out the ACLs about changes of topics, and those that may concern other topics or groups
+//! of the standby. The status names what is missing. The mirror does not touch the ACLs of its own users. An
+//! ACL that both clusters had is deleted when the source deletes it.
+
+mod memory;
+mod quotas;
+
+use super::topics::{SOURCE, STANDBY};
+use crate::context::{Context, list};
+use crate::metadata::Occasion;
+use memory::AclHistory;
+use primacy_kafka::calls::{Acl, AclPlan, Resource, acls, create_acls, delete_acls, scram_users, sort_acls};
+use primacy_kafka::link::{LinkError, TopicSelection, Topology};
+use primacy_kafka::{OWN_PREFIX, Security};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+const EVERY: Duration = Duration::from_secs(5);
+
+/// The names of operations and subjects in the status.
+const COPYING: &str = "copying ACLs";
+const USERS: &str = "users";
+
+/// The name under which the status has what clients lack on the standby. It stays while the source does not
+/// answer, because that is when it is needed.
+pub const CLIENT_RIGHTS: &str = "rights of clients";
+
+/// Copies until it is dropped.
+pub(crate) async fn run(context: Arc<Context>) {
+    loop {
+        if context.plan.authority.holds()
+            && let Err(e) = follow(&context, Occasion::Routine).await
+        {
+            tracing::debug!(group = context.plan.group, "copying rights: {e}");
+        }
+        tokio::time::sleep(EVERY).await;
+    }
+}
+
+/// Copies ACLs and quotas, and compares the users. The status names the permanent errors.
+///
+/// # Errors
+/// A transient error.
+pub(crate) async fn follow(context: &Context, occasion: Occasion) -> Result<(), LinkError> {
+    let _alone = context.copying_rights.lock().await;
+    let (lacking, quotas, users) =
+        tokio::join!(copy(context), quotas::follow(context, occasion), compare_users(context));
+    // The status already says which cluster does not answer.
+    context.report_error(COPYING, lacking.as_ref().err().filter(|e| !e.is_transient()));
+    let acls = lacking.map(|lacking| context.report_problem(CLIENT_RIGHTS, lacking));
+    [acls, quotas, users]
+        .into_iter()
+        .find(|outcome| outcome.as_ref().is_err_and(LinkError::is_transient))
+        .unwrap_or(Ok(()))
+}
+
+/// Returns what an operator should know.
+async fn copy(context: &Context) -> Result<Option<String>, LinkError> {
+    let both = tokio::try_join!(acls(&context.source, SOURCE), acls(&context.target, STANDBY))?;
+    let (source, Some(target)) = both else { return Ok(None) };
+    let scope = Scope { context, at_source: context.source.topology(TopicSelection::All).await? };
+    let Some(source) = source else { return Ok(closed_topics(&scope, &target)) };
+    let memory = AclHistory::of(context, &source, &target);
+    let gone = target.difference(&source).filter(|acl| memory.has(acl) && scope.has_held(acl));
+    let (revoked, mut gone): (Vec<&Acl>, Vec<&Acl>) = gone.partition(|acl| scope.is_safe(acl));
+    let staying: Vec<&Acl> = target.iter().filter(|acl| !revoked.contains(acl)).collect();
+    let missing = source.iter().filter(|acl| scope.holds(acl) && !staying.iter().any(|t| t.includes(acl)));
+    // Some clusters let all users in where no ACL is found. There the first ACL would shut out all others.
+    let is_first = |acl: &Acl| !target.iter().any(|known| known.covers(acl));
+    let AclPlan { denials, rights, left } =
+        sort_acls(missing.collect(), |acl| scope.is_safe(acl) && !is_first(acl));
+    let common = target.intersection(&source).filter(|acl| scope.has_held(acl));
+    let common: Vec<&Acl> = common.chain([&denials, &rights, &gone].into_iter().flatten().copied()).collect();
+    for created in [denials, rights] {
+        context.may_write()?;
+        create_acls(&context.target, &created).await?;
+    }
+    if !revoked.is_empty() {
+        context.may_delete().await?;
+        delete_acls(&context.target, &revoked).await?;
+    }
+    for acl in revoked {
+        tracing::info!(group = context.plan.group, %acl, "deleted on the standby, as on the active cluster");
+    }
+    memory.replace(context, &common).await?;
+    gone.retain(|acl| scope.holds(acl));
+    let told = [
+        (left, "are not on the standby; create them when the clients move there"),
+        (gone, "were deleted on the active cluster only; delete them on the standby too"),
+    ];
+    let told = told.iter().filter_map(|(acls, what)| Some(format!("these ACLs {what}: {}", list(acls)?)));
+    Ok(Some(told.collect::<Vec<_>>().join("; ")).filter(|told| !told.is_empty()))
+}
+
+/// Names the SCRAM users that only one cluster has. No broker gives out their secrets.
+async fn compare_users(context: &Context) -> Result<(), LinkError> {
+    let both = tokio::try_join!(scram_users(&context.source, SOURCE), scram_users(&context.target, STANDBY));
+    let (source, target) = both.inspect_err(|e| {
+        if e.is_refused_right() {
+            context.report_note(USERS, Some(format!("SCRAM users are not compared: {e}")));
+        }
+    })?;
+    let only = |one: &BTreeSet<String>, other| {
+        list(one.difference(other).filter(|user| !is_own_user(context, user)))
+    };
+    let missing = only(&source, &target).map(|users| {
+        format!(
+            "these SCRAM users cannot log in, and their secrets cannot be copied; create them there: {users}"
+        )
+    });
+    context.report_difference(USERS, missing);
+    let surplus =
+        only(&target, &source).map(|users| format!("only the standby has these SCRAM users: {users}"));
+    context.report_note(USERS, surplus);
+    Ok(())
+}
+
+/// Names the mirrored topics that no ACL of the standby opens to a client. The source has no authorizer, so there
+/// is nothing to copy.
+fn closed_topics(scope: &Scope<'_>, target: &BTreeSet<Acl>) -> Option<String> {
+    let rights = target.iter().filter(|acl| acl.is_of_topic() && !acl.denies() && scope.holds(acl));
+    let rights: Vec<&Acl> = rights.collect();
+    let mirrored = scope.at_source.topics.keys().filter(|topic| scope.context.plan.topics.match_topic(topic));
+    let closed: Vec<&String> =
+        mirrored.filter(|topic| !rights.iter().any(|acl| acl.pattern.matches(topic))).collect();
+    list(closed).map(|closed| {
+        format!(
+            "only the standby runs an authorizer, and no ACL there lets a client use these topics; create ACLs \
+             for the clients and their groups before they move: {closed}"
+        )
+    })
+}
+
+/// The topics and groups of a mirror.
+struct Scope<'a> {
+    context: &'a Context,
+    at_source: Topology,
+}
+
+impl Scope<'_> {
+    /// Whether an ACL is about something that is mirrored, and not one of the mirror's own users.
+    fn holds(&self, acl: &Acl) -> bool {
+        let (plan, status) = (&self.context.plan, self.context.status.borrow());
+        let is_in_use = match (acl.pattern.literal(), acl.resource()) {
+            (Some(_), _) | (None, Resource::TransactionalId) => true,
+            (None, Resource::Topic) => {
+                self.at_source.topics.keys().any(|t| plan.topics.match_topic(t) && acl.pattern.matches(t))
+            }
+            (None, Resource::Group) => status.groups.keys().any(|group| acl.pattern.matches(group)),
+        };
+        is_in_use && self.has_held(acl)
+    }
+
+    /// Like `holds`, but also true for an ACL of many names whose topics or groups are gone.
+    fn has_held(&self, acl: &Acl) -> bool {
+        let plan = &self.context.plan;
+        let is_meant = acl.pattern.literal().is_none_or(|name| match acl.resource() {
+            Resource::Topic => plan.topics.match_topic(name),
+            Resource::Group => plan.groups.match_group(name),
+            Resource::TransactionalId => !name.starts_with(OWN_PREFIX),
+        });
+        is_meant && !acl.principal.strip_prefix("User:").is_some_and(|user| is_own_user(self.context, user))
+    }
+
+    /// Whether the mirror may copy or delete an ACL: it is only about names that are mirrored, and the mirror knows
+    /// its own name among the users.
+    fn is_safe(&self, acl: &Acl) -> bool {
+        let plan = &self.context.plan;
+        let is_mirrored = acl.pattern.literal().is_some()
+            || match acl.resource() {
+                Resource::Topic => plan.topics.match_all_with(acl.pattern.prefix()),
+                Resource::Group => plan.groups.match_all_with(acl.pattern.prefix()),
+                Resource::TransactionalId => true,
+            };
+        // Transactional ids belong to no group. A mirror in the other direction would copy a deleted ACL back.
+        let is_of_all_groups = acl.resource() == Resource::TransactionalId && plan.topics.is_shared();
+        let by_certificate = |security: &Security| {
+            let certified = |tls: &Arc<rustls::ClientConfig>| tls.client_auth_cert_resolver.has_certs();
+            security.sasl.is_none() && security.tls.as_ref().is_some_and(certified)
+        };
+        is_mirrored && !is_of_all_groups && !by_certificate(&plan.target.security)
+    }
+}
+
+/// Whether the mirror logs in as this user. Without a login, that is the user of all such clients.
+fn is_own_user(context: &Context, name: &str) -> bool {
+    [&context.plan.source.security, &context.plan.target.security].into_iter().any(|security| {
+        let users = security.sasl.iter().chain(&security.writers).map(|sasl| sasl.username.as_str());
+        users.chain(security.sasl.is_none().then_some("ANONYMOUS")).any(|user| user == name)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_list_is_cut() {
+        let acls: Vec<String> = (0..12).map(|n| format!("Read on topic t{n} for User:a")).collect();
+        assert!(list(&acls).is_some_and(|list| list.ends_with("t9 for User:a, and 2 more")));
+    }
+}

@@ -1,0 +1,337 @@
+//! Keeps the topics of the target like those of the source: it creates topics, adds partitions and copies
+//! settings. `deletions` deletes topics.
+
+mod configs;
+mod empty;
+mod settings;
+
+pub(crate) use empty::settle;
+
+use crate::Remedy;
+use crate::context::{Context, Survey};
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
+use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest};
+use primacy_kafka::calls::{WITHIN, text, topic_name};
+use primacy_kafka::link::{Cluster, LinkError, Topic};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+/// How often to compare settings.
+const SETTINGS_EVERY: Duration = Duration::from_secs(5);
+
+/// The names of the operations in the status.
+const CREATING: &str = "creating topics";
+const GROWING: &str = "adding partitions";
+const SETTING: &str = "copying topic settings";
+const DIFFERING: &str = "topic settings that differ";
+const FINDING: &str = "finding topics";
+const DOING: [&str; 5] = [CREATING, GROWING, SETTING, DIFFERING, FINDING];
+
+/// The most differences to name, and the most topics with each. There may be thousands.
+const DIFFERENCES_NAMED: usize = 8;
+const TOPICS_NAMED: usize = 3;
+
+/// The names of the clusters in these messages.
+pub(crate) const SOURCE: &str = "at the source";
+pub(crate) const STANDBY: &str = "on the standby";
+
+/// Brokers do not say which topics they hide.
+const NOTHING: &str = "no topic that our user may see at the source matches `topics`; create one, correct `topics`, or \
+                       give our user Describe on them";
+
+/// When settings were last compared, and the current problems.
+#[derive(Default)]
+pub(crate) struct TopicSync {
+    compared: Option<Instant>,
+    problems: BTreeMap<String, String>,
+}
+
+impl TopicSync {
+    /// Makes the target's topics like the source's. Returns whether it created anything, so that another
+    /// survey is worthwhile.
+    pub(crate) async fn follow(&mut self, context: &Context, survey: &Survey) -> bool {
+        let meant: Vec<&String> =
+            survey.source.topics.keys().filter(|name| context.plan.topics.match_topic(name)).collect();
+        if !context.plan.authority.holds() {
+            return false;
+        }
+        self.problems.remove(FINDING);
+        if meant.is_empty() {
+            self.problems.insert(FINDING.to_owned(), NOTHING.to_owned());
+        }
+        let wanted = context.compare_settings.swap(false, Ordering::Relaxed);
+        if wanted || self.compared.is_none_or(|at| at.elapsed() >= SETTINGS_EVERY) {
+            self.compared = Some(Instant::now());
+            let same: Vec<&str> = meant
+                .iter()
+                .map(|name| name.as_str())
+                .filter(|name| is_same(context, survey, name))
+                .collect();
+            let copied = copy_settings(context, survey, &same).await;
+            if let Ok(SettingsComparison { differing, .. }) = &copied {
+                self.problems.remove(DIFFERING);
+                self.problems.extend(named(differing).map(|told| (DIFFERING.to_owned(), told)));
+            }
+            self.note(copied.map(|_| Vec::new()), SETTING);
+        }
+        let missing: Vec<&str> = meant
+            .iter()
+            .map(|name| name.as_str())
+            .filter(|name| !survey.target.topics.contains_key(*name))
+            .collect();
+        let mut changed = false;
+        // An operation that has nothing left to do has no problem any more.
+        self.problems.remove(CREATING);
+        self.problems.remove(GROWING);
+        if !missing.is_empty() {
+            let created = create(context, survey, &missing).await;
+            changed |= self.note(created, CREATING);
+        }
+        let grown = grown(survey, &meant);
+        if !grown.is_empty() {
+            let added = add_partitions(&context.target, &grown).await;
+            changed |= self.note(added, GROWING);
+        }
+        context.status.send_modify(|status| {
+            status.problems.retain(|doing, _| !DOING.contains(&doing.as_str()));
+            status.problems.extend(self.problems.clone());
+        });
+        changed
+    }
+
+    /// Records a problem until the operation succeeds. Returns whether anything was done.
+    fn note(&mut self, outcome: Result<Vec<String>, LinkError>, doing: &str) -> bool {
+        match outcome {
+            Ok(done) => {
+                self.problems.remove(doing);
+                !done.is_empty()
+            }
+            Err(e) => {
+                self.problems.insert(doing.to_owned(), format!("{e}; {}", e.remedy()));
+                false
+            }
+        }
+    }
+}
+
+/// Whether the mirror copies the topic. A topic that was lost and created anew at the source must not pass its
+/// settings to the copy, which may be the only one left: a shorter retention would delete it.
+fn is_same(context: &Context, survey: &Survey, name: &str) -> bool {
+    let status = context.status.borrow();
+    let ids = survey.source.topics.get(name).zip(survey.target.topics.get(name));
+    status.topics.get(name).zip(ids).is_some_and(|(known, (source, target))| {
+        (known.copy_of, known.target_id) == (Some(source.id), target.id)
+    })
+}
+
+/// Topics that have more partitions at the source, with their number there.
+fn grown(survey: &Survey, meant: &[&String]) -> BTreeMap<String, i32> {
+    let count = |topic: &Topic| i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+    let grown = meant.iter().filter_map(|name| {
+        let source = count(survey.source.topics.get(*name)?);
+        let target = count(survey.target.topics.get(*name)?);
+        (target < source).then(|| ((*name).clone(), source))
+    });
+    grown.collect()
+}
+
+/// Creates topics with the settings that they have at the source. Returns the names of those that exist now.
+async fn create(context: &Context, survey: &Survey, names: &[&str]) -> Result<Vec<String>, LinkError> {
+    let settings = configs::describe(&context.source, SOURCE, names).await?;
+    let brokers = survey.target.brokers.len();
+    let creatable = |name: &&str| {
+        let topic = survey.source.topics.get(*name)?;
+        let replicas =
+            topic.partitions.values().map(|p| p.replicas.len()).max().unwrap_or(1).clamp(1, brokers.max(1));
+        let own = settings.get(*name).map(settings::own).unwrap_or_default();
+        let configs = own.into_iter().map(|(key, value)| {
+            CreatableTopicConfig::default().with_name(text(&key)).with_value(Some(text(&value)))
+        });
+        let topic = CreatableTopic::default()
+            .with_name(topic_name(name))
+            .with_num_partitions(i32::try_from(topic.partitions.len()).ok()?)
+            .with_replication_factor(i16::try_from(replicas).ok()?)
+            .with_configs(configs.collect());
+        Some(topic)
+    };
+    let topics: Vec<_> = names.iter().filter_map(creatable).collect();
+    let answers = ask_for(context, topics.clone()).await?;
+    let (refused, mut answers): (Vec<_>, Vec<_>) =
+        answers.into_iter().partition(|answer| configs::is_refused_setting(answer.error_code));
+    // The standby refuses a setting of these topics. They are created without, and get those that it accepts
+    // before their first record.
+    let bare = topics.into_iter().filter(|topic| refused.iter().any(|answer| answer.name == topic.name));
+    let bare = bare.map(|mut topic| {
+        topic.configs.retain(|config| &*config.name == settings::CLEANUP_POLICY);
+        topic
+    });
+    answers.extend(ask_for(context, bare.collect()).await?);
+    let mut created = Vec::new();
+    let mut failure = Ok(());
+    for answer in answers {
+        let (name, id) = (answer.name.to_string(), answer.topic_id);
+        match check_created(answer) {
+            Ok(()) => {
+                if let Some(source) = survey.source.topics.get(&name) {
+                    context.deletions.note_empty_copy(&name, source.id, id);
+                }
+                tracing::info!(group = context.plan.group, topic = name, "created on the standby");
+                created.push(name);
+            }
+            // The other topics must not wait for this one.
+            Err(e) => failure = Err(e),
+        }
+    }
+    if !created.is_empty() {
+        context.compare_settings.store(true, Ordering::Relaxed);
+    }
+    failure.map(|()| created)
+}
+
+async fn ask_for(
+    context: &Context,
+    topics: Vec<CreatableTopic>,
+) -> Result<Vec<CreatableTopicResult>, LinkError> {
+    if topics.is_empty() {
+        return Ok(Vec::new());
+    }
+    context.may_write()?;
+    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(10_000);
+    Ok(context.target.controller().await?.call(&request, WITHIN).await?.topics)
+}
+
+fn check_created(answer: CreatableTopicResult) -> Result<(), LinkError> {
+    let name = answer.name.as_str();
+    // Another process has just created it, and the next survey shows it. Or our user may not see it.
+    if ResponseError::try_from_code(answer.error_code) == Some(ResponseError::TopicAlreadyExists) {
+        let refused = ResponseError::TopicAuthorizationFailed.code();
+        let doing = format!("topic {name} exists on the standby, but our user does not see it");
+        return LinkError::check_right(refused, doing, &format!("Describe on topic {name}"));
+    }
+    let words = answer.error_message.map(|m| format!(" ({})", m.as_str())).unwrap_or_default();
+    let doing = format!("creating topic {name} on the standby{words}");
+    LinkError::check_right(answer.error_code, doing, &format!("Create on topic {name}"))
+}
+
+async fn add_partitions(target: &Cluster, grown: &BTreeMap<String, i32>) -> Result<Vec<String>, LinkError> {
+    let topics = grown.iter().map(|(name, count)| {
+        CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(*count).with_assignments(None)
+    });
+    let request = CreatePartitionsRequest::default().with_topics(topics.collect()).with_timeout_ms(10_000);
+    let answer = target.controller().await?.call(&request, WITHIN).await?;
+    for result in answer.results {
+        let name = result.name.to_string();
+        let doing = format!("adding partitions to {name} on the standby");
+        LinkError::check_right(result.error_code, doing, &format!("Alter on topic {name}"))?;
+    }
+    Ok(grown.keys().cloned().collect())
+}
+
+/// The result of a comparison of settings.
+struct SettingsComparison {
+    /// Topics, and how each of them still differs.
+    differing: Vec<(String, String)>,
+    /// Whether the standby knew every topic, and had nothing to change that it accepts.
+    is_settled: bool,
+}
+
+/// Copies the settings of topics.
+async fn copy_settings(
+    context: &Context,
+    survey: &Survey,
+    names: &[&str],
+) -> Result<SettingsComparison, LinkError> {
+    if names.is_empty() {
+        return Ok(SettingsComparison { differing: Vec::new(), is_settled: true });
+    }
+    let (source, standby) = tokio::try_join!(
+        configs::describe(&context.source, SOURCE, names),
+        configs::describe(&context.target, STANDBY, names)
+    )?;
+    let lifted = lifted(context);
+    let (mut differing, mut changes) = (Vec::new(), BTreeMap::new());
+    for (name, theirs) in source {
+        let Some((ours, topic)) = standby.get(&name).zip(survey.target.topics.get(&name)) else { continue };
+        let replicas = topic.partitions.values().map(|p| p.replicas.len()).min().unwrap_or(1).max(1);
+        let (wanted, mut differences) = settings::adapt(&theirs, ours, replicas, lifted.contains(&*name));
+        differences.extend(survey.source.topics.get(&name).and_then(|source| surplus(source, topic)));
+        differing.extend(differences.into_iter().map(|difference| (name.clone(), difference)));
+        changes.insert(name, settings::changes(&wanted, &settings::own(ours)));
+    }
+    let (are_known, count) = (changes.len() == names.len(), changes.values().map(BTreeMap::len).sum());
+    let refused = configs::alter(context, changes).await?;
+    let is_settled = are_known && refused.len() == count;
+    differing.extend(refused);
+    Ok(SettingsComparison { differing, is_settled })
+}
+
+/// Names the partitions that only the standby has. Kafka cannot remove them.
+fn surplus(source: &Topic, standby: &Topic) -> Option<String> {
+    let (wanted, count) = (source.partitions.len(), standby.partitions.len());
+    (count > wanted).then(|| {
+        format!(
+            "{count} partitions instead of {wanted}, so producers there would choose other partitions for their \
+             keys; {}",
+            Remedy::CopyAnew
+        )
+    })
+}
+
+/// The topics whose limits are lifted on the standby, because it refused records by a limit. They stay lifted
+/// until all their records are copied.
+fn lifted(context: &Context) -> BTreeSet<Arc<str>> {
+    let status = context.status.borrow();
+    let is_behind = |topic: &str| {
+        status.topics.get(topic).is_some_and(|topic| topic.partitions.values().any(|p| p.lag.records > 0))
+    };
+    let mut refused = context.refused_by_limit.lock();
+    // The status is published a little later than the refusal.
+    refused.retain(|topic, at| at.elapsed() < SETTINGS_EVERY || is_behind(topic));
+    refused.keys().cloned().collect()
+}
+
+/// The differences, each with the topics that have it.
+fn named(differing: &[(String, String)]) -> Option<String> {
+    let mut topics: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (topic, difference) in differing {
+        topics.entry(difference).or_default().push(topic);
+    }
+    let more = topics.len().saturating_sub(DIFFERENCES_NAMED);
+    let more = (more > 0).then(|| format!("and {more} more"));
+    let told = topics.into_iter().map(|(difference, topics)| {
+        let more = if topics.len() > TOPICS_NAMED { ", ..." } else { "" };
+        format!("{difference} ({}{more})", topics[..topics.len().min(TOPICS_NAMED)].join(", "))
+    });
+    Some(told.take(DIFFERENCES_NAMED).chain(more).collect::<Vec<_>>().join("; "))
+        .filter(|told| !told.is_empty())
+}
+
+/// Whether the standby compacts a topic, so that it accepts no records without a key.
+pub(crate) async fn is_compacted_on_standby(context: &Context, topic: &str) -> Result<bool, LinkError> {
+    is_compacted(&context.target, STANDBY, topic).await
+}
+
+/// Whether the source compacts a topic.
+pub(crate) async fn is_compacted_at_source(context: &Context, topic: &str) -> Result<bool, LinkError> {
+    is_compacted(&context.source, SOURCE, topic).await
+}
+
+/// How long the source keeps a tombstone at least. None if it does not compact the topic.
+pub(crate) async fn tombstone_life(context: &Context, topic: &str) -> Result<Option<Duration>, LinkError> {
+    let settings = configs::describe(&context.source, SOURCE, &[topic]).await?;
+    let value = |key: &str| Some(settings.get(topic)?.get(key)?.value.as_str());
+    let is_compacted = value(settings::CLEANUP_POLICY).is_some_and(|policy| policy.contains("compact"));
+    let life_ms = value("delete.retention.ms").and_then(|ms| ms.parse().ok());
+    Ok(life_ms.filter(|_| is_compacted).map(Duration::from_millis))
+}
+
+async fn is_compacted(cluster: &Cluster, side: &str, topic: &str) -> Result<bool, LinkError> {
+    let settings = configs::describe(cluster, side, &[topic]).await?;
+    let policy = settings.get(topic).and_then(|settings| settings.get(settings::CLEANUP_POLICY));
+    Ok(policy.is_some_and(|policy| policy.value.contains("compact")))
+}

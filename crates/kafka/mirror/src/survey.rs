@@ -1,0 +1,105 @@
+//! Surveys both clusters repeatedly: their topics, partitions and leaders.
+
+use super::context::{Context, Survey};
+use super::fencing::writers::Prover;
+use super::metadata::deletions;
+use super::metadata::topics::TopicSync;
+use primacy_kafka::link::{Cluster, LinkError, TopicSelection, Topology};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+
+/// How often to survey when no task asks for it.
+const EVERY: Duration = Duration::from_secs(1);
+
+/// The shortest pause between two surveys.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The names of the operations in the status.
+const SEEING: &str = "seeing topics";
+const COMPARING: &str = "comparing the active cluster's brokers";
+
+/// Surveys until it is dropped.
+pub(super) async fn run(context: Arc<Context>, found: watch::Sender<Option<Arc<Survey>>>) {
+    let mut topics = TopicSync::default();
+    let mut prover = Prover::default();
+    let mut known = BTreeSet::new();
+    // Only a cluster that was a standby can have topics that wait for their deletion.
+    let mut has_leftovers = context.plan.exports.is_some();
+    loop {
+        if has_leftovers {
+            let deleted =
+                tokio::time::timeout(EVERY, deletions::delete_saved(&context, &context.source)).await;
+            has_leftovers = deleted.ok().is_none_or(|deleted| deleted.is_err_and(|e| !e.is_refused_right()));
+        }
+        let (source, target) = tokio::join!(look_again(&context, &mut known), look(&context.target));
+        context.status.send_modify(|status| {
+            note(&mut status.source, &source);
+            note(&mut status.target, &target);
+        });
+        if let (Ok(source), Ok(target)) = (source, target) {
+            let survey = Arc::new(prover.look(&context, source, target).await);
+            found.send_replace(Some(survey.clone()));
+            if topics.follow(&context, &survey).await {
+                continue;
+            }
+        }
+        tokio::time::sleep(PAUSE).await;
+        tokio::select! {
+            () = context.look.notified() => {}
+            () = tokio::time::sleep(EVERY) => {}
+        }
+    }
+}
+
+async fn look(cluster: &Cluster) -> Result<Topology, LinkError> {
+    let looked = cluster.topology(TopicSelection::All).await;
+    if looked.is_err() {
+        // Another broker may answer.
+        cluster.turn();
+    }
+    looked
+}
+
+/// Asks by name for topics that are no longer listed. The answer tells deleted topics from topics that our
+/// user may not see.
+async fn look_again(context: &Context, known: &mut BTreeSet<String>) -> Result<Topology, LinkError> {
+    let mut topology = look(&context.source).await?;
+    let missing: Vec<&str> = known.iter().map(String::as_str).filter(|name| !topology.has(name)).collect();
+    if !missing.is_empty() {
+        topology.hidden = context.source.topology(TopicSelection::Named(&missing)).await?.hidden;
+    }
+    let told = (!topology.hidden.is_empty()).then(|| {
+        let names = topology.hidden.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+        format!("the active cluster hides {names} from our user; give it Describe on them")
+    });
+    context.report_problem(SEEING, told);
+    context.report_problem(COMPARING, missing_answer(&topology));
+    let there = topology.topics.keys().chain(&topology.hidden);
+    *known = there.filter(|name| context.plan.topics.match_topic(name)).cloned().collect();
+    Ok(topology)
+}
+
+/// Names a broker that did not answer. The standby may lack its records, although it has all that the other
+/// brokers know of.
+fn missing_answer(source: &Topology) -> Option<String> {
+    let error = source.silent.values().next()?;
+    Some(format!("{error}, and may have records that the standby lacks; {}", error.remedy()))
+}
+
+fn note(side: &mut super::Side, looked: &Result<Topology, LinkError>) {
+    match looked {
+        Ok(topology) => {
+            side.reachable = true;
+            side.error = None;
+            side.silent_since = None;
+            side.cluster_id = Some(topology.cluster_id.clone());
+        }
+        Err(e) => {
+            side.reachable = false;
+            side.error = Some(format!("{e}; {}", e.remedy()));
+            side.silent_since.get_or_insert_with(Instant::now);
+        }
+    }
+}
