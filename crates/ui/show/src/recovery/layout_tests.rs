@@ -106,7 +106,7 @@ fn quarter(names: &[String]) -> RecoveryReport {
     let status = v1::StatusResponse { cluster: Some(cluster), ..Default::default() };
     let mut report = RecoveryReport::new(all, status, WallTime(BEGIN), &[], Prices::default()).unwrap();
     for group in &mut report.groups {
-        let forecast = |ms| ForecastReport { fault: String::new(), ms: Some(ms), remedy: String::new() };
+        let forecast = |ms| ForecastReport { fault: "".into(), ms: Some(ms), remedy: String::new() };
         let (forecasts, at_risk) = ([60, 4_000, 6_000].map(forecast).into(), Some(AtRiskReport::default()));
         group.outlook = Some(OutlookReport { forecasts, at_risk, ..OutlookReport::default() });
         (group.rto_ms, group.rpo) = (Some(10_000), Some("1 KiB".into()));
