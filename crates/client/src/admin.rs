@@ -132,12 +132,13 @@ impl Admin {
         what: &str,
         request: Q,
         ask: F,
-        led: impl Fn(&A) -> bool,
+        led: impl Fn(&A) -> bool + Sync,
     ) -> Result<A, ClientError>
     where
-        Q: Clone,
-        F: Fn(Node, Q) -> Fut,
-        Fut: Future<Output = Result<Response<A>, Status>>,
+        Q: Clone + Sync,
+        F: Fn(Node, Q) -> Fut + Sync,
+        Fut: Future<Output = Result<Response<A>, Status>> + Send,
+        A: Send + 'static,
     {
         let leaderless: Mutex<BTreeSet<String>> = Mutex::default();
         let (request, ask, led, leaderless) = (&request, &ask, &led, &leaderless);
@@ -163,9 +164,10 @@ impl Admin {
         ask: F,
     ) -> Result<A, ClientError>
     where
-        Q: Clone,
-        F: Fn(Channel, Q) -> Fut,
-        Fut: Future<Output = Result<Response<A>, Status>>,
+        Q: Clone + Sync,
+        F: Fn(Channel, Q) -> Fut + Sync,
+        Fut: Future<Output = Result<Response<A>, Status>> + Send,
+        A: Send + 'static,
     {
         self.locate_leader(policy).await?;
         let (request, ask) = (&request, &ask);
@@ -185,9 +187,9 @@ impl Admin {
         ClientError,
     >
     where
-        Q: Clone,
-        F: Fn(Node, Q) -> Fut,
-        Fut: Future<Output = Result<Response<Streaming<v1::TransitionProgress>>, Status>>,
+        Q: Clone + Sync,
+        F: Fn(Node, Q) -> Fut + Sync,
+        Fut: Future<Output = Result<Response<Streaming<v1::TransitionProgress>>, Status>> + Send,
     {
         self.locate_leader(policy).await?;
         let (request, ask) = (&request, &ask);

@@ -9,8 +9,10 @@ use crate::endpoint::{Attempt, Endpoint};
 use crate::error::AttemptError;
 use crate::pool::Pool;
 use backon::{BackoffBuilder, ExponentialBuilder};
-use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt, TryFutureExt};
+use std::any::Any;
 use std::collections::VecDeque;
 use std::future::Future;
 use std::sync::Arc;
@@ -28,6 +30,12 @@ pub(crate) enum RetryPolicy {
     /// It must not be repeated once it may have been executed.
     Once,
 }
+
+/// An answer of any type, so that the rounds are compiled once for all calls.
+type AnyAnswer = Box<dyn Any + Send>;
+
+/// Begins an attempt at a node.
+type Ask<'a> = dyn Fn(Arc<Endpoint>) -> BoxFuture<'a, Result<AnyAnswer, AttemptError>> + Sync + 'a;
 
 /// The failed attempts so far, for the final error.
 #[derive(Default)]
@@ -51,50 +59,60 @@ impl Pool {
         ask: F,
     ) -> Result<T, ClientError>
     where
-        F: Fn(Arc<Endpoint>) -> Fut,
-        Fut: Future<Output = Result<T, AttemptError>>,
+        T: Send + 'static,
+        F: Fn(Arc<Endpoint>) -> Fut + Sync,
+        Fut: Future<Output = Result<T, AttemptError>> + Send,
     {
-        let deadline = Instant::now() + self.settings.deadline;
-        let mut pauses = ExponentialBuilder::new()
-            .with_min_delay(self.settings.backoff_min)
-            .with_max_delay(self.settings.backoff_max)
-            .without_max_times()
-            .with_jitter()
-            .build();
-        let mut record = Record::default();
-        loop {
-            if let Some(done) = self.round(policy, &ask, deadline, &mut record).await? {
-                return Ok(done);
+        let ask = |endpoint| ask(endpoint).map_ok(|answer| Box::new(answer) as AnyAnswer).boxed();
+        let answer = self.rounds(policy, what, &ask).await?;
+        Ok(*answer.downcast().unwrap_or_else(|_| unreachable!("each answer comes from `ask`")))
+    }
+
+    fn rounds<'a>(
+        &'a self,
+        policy: RetryPolicy,
+        what: &'a str,
+        ask: &'a Ask<'_>,
+    ) -> BoxFuture<'a, Result<AnyAnswer, ClientError>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + self.settings.deadline;
+            let mut pauses = ExponentialBuilder::new()
+                .with_min_delay(self.settings.backoff_min)
+                .with_max_delay(self.settings.backoff_max)
+                .without_max_times()
+                .with_jitter()
+                .build();
+            let mut record = Record::default();
+            loop {
+                if let Some(done) = self.round(policy, ask, deadline, &mut record).await? {
+                    return Ok(done);
+                }
+                // Only a node that works can help, and it would have answered.
+                if let Some(why) =
+                    record.untrusted.take().filter(|_| record.last_answered.is_none() && !record.in_doubt)
+                {
+                    return Err(AttemptError::Untrusted(why).into());
+                }
+                let pause = pauses.next().unwrap_or(self.settings.backoff_max);
+                if Instant::now() + pause >= deadline {
+                    return Err(self.deadline_error(policy, what, record));
+                }
+                sleep(pause).await;
             }
-            // Only a node that works can help, and it would have answered.
-            if let Some(why) =
-                record.untrusted.take().filter(|_| record.last_answered.is_none() && !record.in_doubt)
-            {
-                return Err(AttemptError::Untrusted(why).into());
-            }
-            let pause = pauses.next().unwrap_or(self.settings.backoff_max);
-            if Instant::now() + pause >= deadline {
-                return Err(self.deadline_error(policy, what, record));
-            }
-            sleep(pause).await;
-        }
+        })
     }
 
     /// Asks each node at most once. Returns nothing when all of them fail. The client asks the next node when
     /// one has failed. For a read it also does so after [`Settings::hedge_after`](crate::builder::Settings)
     /// without an answer: a leader that was cut off never answers, and is asked first because it answered
     /// last.
-    async fn round<T, F, Fut>(
+    async fn round(
         &self,
         policy: RetryPolicy,
-        ask: &F,
+        ask: &Ask<'_>,
         deadline: Instant,
         record: &mut Record,
-    ) -> Result<Option<T>, ClientError>
-    where
-        F: Fn(Arc<Endpoint>) -> Fut,
-        Fut: Future<Output = Result<T, AttemptError>>,
-    {
+    ) -> Result<Option<AnyAnswer>, ClientError> {
         let mut waiting: VecDeque<Arc<Endpoint>> = self.endpoints().iter().cloned().collect();
         let mut hints_left = waiting.len() + 1;
         let mut asked = FuturesUnordered::new();
