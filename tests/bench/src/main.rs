@@ -6,7 +6,6 @@
 
 mod closed_loop;
 mod cut;
-mod earlier;
 mod failover;
 mod fault;
 mod figure;
@@ -71,9 +70,6 @@ struct Args {
     /// The program to measure. The default is the one in the directory of this program.
     #[arg(long, env = "PRIMACY_BINARY")]
     binary: Option<PathBuf>,
-    /// The program of version 0.1.0, for the subject `earlier`.
-    #[arg(long, env = "PRIMACY_BINARY_0_1_0")]
-    earlier: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -99,8 +95,6 @@ enum Subject {
     Cut,
     /// A switchover under load, compared with the same by plain Redis commands.
     Switchover,
-    /// A killed primary and a switchover, compared with version 0.1.0.
-    Earlier,
     /// Errors, closed connections and the pause in a switchover, compared with Valkey Sentinel.
     SwitchoverConnections,
     /// Each client library of Sentinel, lookups and subscribers, compared with Redis Sentinel.
@@ -174,7 +168,7 @@ async fn run(args: Args) -> Result<bool> {
     let (mut all, mut complete) = (Vec::new(), true);
     for subject in subjects {
         let began = Instant::now();
-        let measured = measure(*subject, &binary, args.earlier.as_deref(), &plan).await;
+        let measured = measure(*subject, &binary, &plan).await;
         progress!("{subject:?} took {} s", began.elapsed().as_secs());
         match measured {
             Ok(figures) if args.output == Format::Json => {
@@ -195,12 +189,7 @@ async fn run(args: Args) -> Result<bool> {
     Ok(complete)
 }
 
-async fn measure(
-    subject: Subject,
-    binary: &Path,
-    earlier: Option<&Path>,
-    plan: &Plan,
-) -> Result<Vec<Figure>> {
+async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     match subject {
         Subject::Raft => raft::figures(binary, plan).await,
         Subject::Failover => failover::figures(binary, plan).await,
@@ -209,7 +198,6 @@ async fn measure(
         Subject::Freeze => freeze::figures(binary, plan).await,
         Subject::Cut => cut::figures(binary, plan),
         Subject::Switchover => switchover::figures(binary, plan).await,
-        Subject::Earlier => Box::pin(earlier::figures(binary, earlier, plan)).await,
         Subject::SwitchoverConnections => Box::pin(switchover::connections::figures(binary, plan)).await,
         Subject::Sentinel => Box::pin(sentinel::figures(binary, plan)).await,
         Subject::Gate => gate::figures(binary, plan).await,

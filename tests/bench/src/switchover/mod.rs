@@ -31,10 +31,10 @@ const GOAL: Goal = Goal::MedianOrRatioAtMost(5.0, 1.5);
 
 /// The waiting times of writers in milliseconds, and the number of lost acknowledged records.
 #[derive(Default)]
-pub(crate) struct SwitchoverSamples {
-    pub(crate) waits_ms: Vec<f64>,
+struct SwitchoverSamples {
+    waits_ms: Vec<f64>,
     lost: u64,
-    pub(crate) phases: Phases,
+    phases: Phases,
 }
 
 /// Measures the waiting time of writers with both kinds of clients.
@@ -92,7 +92,7 @@ impl SwitchoverSamples {
 }
 
 /// Switches over to the next member, and returns when the group has settled.
-pub(crate) async fn switch_ours(
+async fn switch_ours(
     ours: &Deployment,
     locate: impl Locate + 'static,
     key: String,

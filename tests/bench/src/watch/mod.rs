@@ -30,7 +30,7 @@ struct Usage {
 /// Measures the leader and the followers with 100 groups, and then three Sentinels with as many.
 pub(crate) async fn beside_sentinel(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     let watch = plan.watch;
-    let [leader, followers] = of_nodes(&start(binary, watch, false).await?, watch).await?;
+    let [leader, followers] = of_nodes(&start(binary, watch, Servers::Redis).await?, watch).await?;
     let sentinels = Sentinels::start(watch, &IDLE).await?;
     let peer: Usage = measure(&sentinels.pids(), watch).await?.into_iter().collect();
     let cpu = |name, of: &str, ours| {
@@ -54,7 +54,7 @@ pub(crate) async fn beside_sentinel(binary: &Path, plan: &Plan) -> Result<Vec<Fi
 pub(crate) async fn many(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     let watch = WatchPlan { groups: plan.many.unwrap_or(10 * plan.watch.groups), ..plan.watch };
     let share = watch.groups as f64 / MANY as f64;
-    let fleet = start(binary, watch, true).await?;
+    let fleet = start(binary, watch, Servers::Light).await?;
     let [leader, followers] = of_nodes(&fleet, watch).await?;
     let cpu =
         |name, title, ours| figure(watch, name, title, "% of a core", ours, Goal::MedianAtMost(15.0 * share));
@@ -68,7 +68,14 @@ pub(crate) async fn many(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     ])
 }
 
-async fn start(binary: &Path, watch: WatchPlan, is_light: bool) -> Result<Fleet> {
+/// The servers that the nodes watch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Servers {
+    Redis,
+    Light,
+}
+
+async fn start(binary: &Path, watch: WatchPlan, servers: Servers) -> Result<Fleet> {
     progress!("watch: starting {} servers", watch.groups * watch.members);
     let fleet = Fleet::start(FleetOptions {
         cluster: cluster_options(binary),
@@ -76,7 +83,7 @@ async fn start(binary: &Path, watch: WatchPlan, is_light: bool) -> Result<Fleet>
         members: watch.members,
         group_settings: Vec::new(),
         redis_config: IDLE.map(str::to_owned).to_vec(),
-        is_light,
+        is_light: servers == Servers::Light,
     })
     .await?;
     progress!("watch: {} groups serve", watch.groups);
