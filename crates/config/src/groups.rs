@@ -52,9 +52,9 @@ impl GroupsFile {
         let findings = Findings::default();
         let root = Section::new("", table, &findings);
         let listed: [(Reader, Vec<Section<'_>>); 3] = [
-            (read_redis, root.sections("redis")),
-            (kafka::read, root.sections(kafka::KEY)),
-            (read_endpoint, root.sections("endpoint")),
+            (read_redis, root.sections(Kind::Redis.key())),
+            (kafka::read, root.sections(Kind::Kafka.key())),
+            (read_endpoint, root.sections(Kind::Endpoint.key())),
         ];
         let settings = settings::read(&root);
         root.finish();
@@ -76,6 +76,24 @@ impl GroupsFile {
 
 type Reader = fn(Section<'_>) -> Option<GroupSpec>;
 
+/// The kind of the group that a table describes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Redis,
+    Kafka,
+    Endpoint,
+}
+
+impl Kind {
+    fn key(self) -> &'static str {
+        match self {
+            Kind::Redis => "redis",
+            Kind::Kafka => "kafka",
+            Kind::Endpoint => "endpoint",
+        }
+    }
+}
+
 /// The settings that groups of every kind have.
 struct Common {
     name: Option<GroupName>,
@@ -91,12 +109,12 @@ impl Common {
     }
 }
 
-fn read_common(section: &mut Section<'_>, kind: &str, failover: FailoverMode) -> Common {
+fn read_common(section: &mut Section<'_>, kind: Kind, failover: FailoverMode) -> Common {
     let name = section.required("name", "name = \"features\"", |v| {
         parsed::<GroupName>(v, "a group's name", "\"features\"")
     });
     if let Some(name) = &name {
-        section.rename(format!("{kind}.{name}"));
+        section.rename(format!("{}.{name}", kind.key()));
     }
     let modes = [("automatic", FailoverMode::Automatic), ("manual", FailoverMode::Manual)];
     let failover = section.optional("failover", |v| word(v, &modes)).unwrap_or(failover);
@@ -109,7 +127,7 @@ fn read_common(section: &mut Section<'_>, kind: &str, failover: FailoverMode) ->
         priority: section.optional("priority", |v| integer(v, 0, u64::from(u32::MAX))).unwrap_or(0) as u32,
         failback_ms: section.optional("failback", failback).flatten(),
         // The canary has no client for endpoints.
-        canary: if kind == "endpoint" { CanaryMode::Off } else { super::canary::read_mode(section) },
+        canary: if kind == Kind::Endpoint { CanaryMode::Off } else { super::canary::read_mode(section) },
     };
     Common { name, failover, down_after_ms: down_after.as_millis().max(1) as u64, policy }
 }
@@ -126,9 +144,9 @@ fn failback(value: &Value) -> Result<Option<u64>, ValueError> {
     }
 }
 
-fn rpo(value: &Value, kind: &str) -> Result<primacy_core::Rpo, ValueError> {
+fn rpo(value: &Value, kind: Kind) -> Result<primacy_core::Rpo, ValueError> {
     match parsed(value, "a size, a duration or records", "\"0 bytes\"")? {
-        primacy_core::Rpo::Records(1..) if kind != kafka::KEY => {
+        primacy_core::Rpo::Records(1..) if kind != Kind::Kafka => {
             Err(ValueError::new("only Kafka counts records", "write a size or a duration, such as \"1s\""))
         }
         rpo => Ok(rpo),
@@ -159,7 +177,7 @@ fn circles(groups: &[GroupSpec]) -> Option<Problem> {
 }
 
 fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
-    let common = read_common(&mut section, "redis", FailoverMode::Automatic);
+    let common = read_common(&mut section, Kind::Redis, FailoverMode::Automatic);
     let default = RedisSpec::default();
     let max_loss = section.optional("max_loss", |v| parsed(v, "a duration or a size", "\"15s\""));
     let fences = [("witness", FencePolicy::Witness), ("none", FencePolicy::None)];
@@ -192,7 +210,7 @@ fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
 
 /// An endpoint has no data, so there is nothing to lose or to copy. Gates lead to it only under a lease.
 fn read_endpoint(mut section: Section<'_>) -> Option<GroupSpec> {
-    let common = read_common(&mut section, "endpoint", FailoverMode::Automatic);
+    let common = read_common(&mut section, Kind::Endpoint, FailoverMode::Automatic);
     let probe = |member: &Section<'_>, _: &[Address]| member.optional("probe", probe).unwrap_or(Probe::Tcp);
     let members =
         read_members(&section, &MemberKeys { example: "east-a", addresses: endpoint_address, probe }, None);

@@ -48,6 +48,13 @@ impl Stage {
     }
 }
 
+/// The primary after the end of a session.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NextPrimary {
+    Same,
+    Another,
+}
+
 pub(crate) struct UpstreamSession {
     epoch: Epoch,
     target: Address,
@@ -174,9 +181,9 @@ impl UpstreamSession {
         self.turn_to(Stage::of(upstream.passing));
     }
 
-    /// Ends the session, except for replies that may still pass. Returns until when they may. `replaced`:
-    /// another target is the primary.
-    pub(crate) fn retire(&self, replaced: bool) -> Option<Moment> {
+    /// Ends the session, except for replies that may still pass. Returns until when they may.
+    pub(crate) fn retire(&self, next: NextPrimary) -> Option<Moment> {
+        let replaced = next == NextPrimary::Another;
         let hold = self.hold.as_ref().filter(|_| self.is_open())?;
         self.replaced.fetch_or(replaced, Ordering::SeqCst);
         let (stage, within) = if replaced && hold.covers_everything() {

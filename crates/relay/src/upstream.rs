@@ -6,7 +6,7 @@
 //! this task, so they pass nothing on even when a timer fires late.
 
 use crate::scanner::NewScanner;
-use crate::session::{Stage, UpstreamSession};
+use crate::session::{NextPrimary, Stage, UpstreamSession};
 use crate::stats::Counters;
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
@@ -211,12 +211,13 @@ impl UpstreamController {
     fn retire(&self, session: Arc<UpstreamSession>, next: Option<&Upstream>) {
         let epoch = session.epoch().0;
         let replaced = next.is_some_and(|upstream| upstream.epoch != session.epoch());
+        let primary = if replaced { NextPrimary::Another } else { NextPrimary::Same };
         if replaced {
             for (former, _) in &self.present().retired {
-                former.retire(true);
+                former.retire(primary);
             }
         }
-        if let Some(until) = next.and_then(|_| session.retire(replaced)) {
+        if let Some(until) = next.and_then(|_| session.retire(primary)) {
             tracing::info!(gate = self.name, epoch, "the gate passes on the last replies");
             self.present().retired.push((session, until));
         } else {

@@ -27,6 +27,14 @@ pub(crate) struct RunningNode {
     pub(crate) halted: watch::Receiver<Option<HaltReason>>,
 }
 
+/// What a kill ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Crash {
+    Process,
+    /// The host loses its power.
+    Host,
+}
+
 /// The nodes. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Cluster(Arc<Shared>);
@@ -185,8 +193,9 @@ impl Cluster {
         }
     }
 
-    /// Kills the process of `node`. With `power_lost` its host loses power as well.
-    pub(crate) fn kill(&self, node: u64, power_lost: bool) {
+    /// Kills the process of `node`.
+    pub(crate) fn kill(&self, node: u64, crash: Crash) {
+        let power_lost = crash == Crash::Host;
         let mut nodes = self.nodes();
         if !nodes.running.remove(&node) {
             return;
@@ -245,7 +254,7 @@ impl Cluster {
 
     /// Stops a node for good.
     pub(crate) fn retire(&self, node: u64) {
-        self.kill(node, false);
+        self.kill(node, Crash::Process);
         self.nodes().retired.insert(node);
         self.trace(|| format!("node {node} is retired"));
     }

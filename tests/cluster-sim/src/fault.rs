@@ -1,7 +1,7 @@
 //! The faults of a run, drawn from the seed before the run. A seed leaves out some kinds altogether, so that
 //! the others combine in different ways.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Crash};
 use crate::disk::Speed;
 use crate::net::LinkQuality;
 use crate::operator;
@@ -251,14 +251,14 @@ pub(crate) async fn strike(cluster: Cluster, fault: Fault) {
             degrade_links(&cluster, node, &others, link_quality, over).await;
         }
         Kind::Kill | Kind::PowerLoss => {
-            cluster.kill(node, fault.kind == Kind::PowerLoss);
+            cluster.kill(node, if fault.kind == Kind::PowerLoss { Crash::Host } else { Crash::Process });
             over.await;
             cluster.start(node);
         }
         Kind::Blackout => {
             let all = cluster.known();
             for node in &all {
-                cluster.kill(*node, true);
+                cluster.kill(*node, Crash::Host);
             }
             over.await;
             for node in &all {
@@ -326,7 +326,7 @@ async fn empty(cluster: &Cluster, node: u64) {
     if cluster.any_emptied() || !operator::is_registered(cluster, node).await {
         return;
     }
-    cluster.kill(node, false);
+    cluster.kill(node, Crash::Process);
     cluster.empty(node);
     cluster.checker().count("emptied");
     cluster.start(node);

@@ -1,6 +1,6 @@
 //! `[[kafka]]`: clusters, and what is mirrored between them.
 
-use super::{MemberKeys, on_no_site, read_common, read_members, texts};
+use super::{Kind, MemberKeys, on_no_site, read_common, read_members, texts};
 use crate::section::{Section, ValueError, boolean, duration_up_to, parsed, string, word};
 use primacy_core::{
     Address, Durability, Entrance, FailoverMode, GapPolicy, GroupKind, GroupSpec, KafkaSpec, LagBudget,
@@ -14,11 +14,10 @@ use toml::Value;
 const MANUAL_MAX_LAG: LagBudget = LagBudget::Records(0);
 /// A broker may pause for seconds to collect garbage, and a failover needs a new copy of the topics that diverged.
 const AUTOMATIC_DOWN_AFTER_MS: u64 = 5_000;
-pub(super) const KEY: &str = "kafka";
 const ALL: &str = ".*";
 
 pub(super) fn read(mut section: Section<'_>) -> Option<GroupSpec> {
-    let mut common = read_common(&mut section, KEY, FailoverMode::Manual);
+    let mut common = read_common(&mut section, Kind::Kafka, FailoverMode::Manual);
     let durabilities = [("local", Durability::Local), ("site", Durability::Site)];
     let durability = section.optional("durability", |v| word(v, &durabilities)).unwrap_or(Durability::Local);
     if durability == Durability::Site && !section.names().any(|key| key == "failover") {

@@ -37,6 +37,13 @@ impl Limits {
     };
 }
 
+/// What the caller expects to read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FrameKind {
+    Value,
+    Command,
+}
+
 /// Reads one stream, from the start of a frame to the first error.
 #[derive(Debug)]
 pub struct Decoder {
@@ -64,24 +71,24 @@ impl Decoder {
 
     /// Takes `input` up to the end of the next value. None if it took all, and the value continues.
     pub fn value(&mut self, input: &mut &[u8]) -> Result<Option<Value>, Error> {
-        self.frame(input, false)
+        self.frame(input, FrameKind::Value)
     }
 
     /// As [`Decoder::value`], for the words of a command: an array of bulk strings, or an inline command. An inline
     /// command is a line of text without quoting, and may have no words.
     pub fn command(&mut self, input: &mut &[u8]) -> Result<Option<Vec<Vec<u8>>>, Error> {
-        let Some(Value::Array(words)) = self.frame(input, true)? else { return Ok(None) };
+        let Some(Value::Array(words)) = self.frame(input, FrameKind::Command)? else { return Ok(None) };
         let bytes = |word| if let Value::Bulk(bytes) = word { Some(bytes) } else { None };
         Ok(Some(words.into_iter().filter_map(bytes).collect()))
     }
 
-    fn frame(&mut self, input: &mut &[u8], is_command: bool) -> Result<Option<Value>, Error> {
+    fn frame(&mut self, input: &mut &[u8], kind: FrameKind) -> Result<Option<Value>, Error> {
         let room = input.len().min(self.limits.frame_bytes_max - self.frame_bytes);
         let (mut rest, mut frame) = (&input[..room], None);
         while frame.is_none() && !rest.is_empty() {
             let value = match self.bulk.take() {
                 Some(bulk) => self.fill(bulk, &mut rest)?,
-                None => self.line(&mut rest, is_command)?,
+                None => self.line(&mut rest, kind)?,
             };
             frame = value.and_then(|value| self.nest(value));
         }
@@ -90,10 +97,11 @@ impl Decoder {
         if self.frame_bytes == self.limits.frame_bytes_max { Err(Error::TooLong) } else { Ok(frame) }
     }
 
-    fn line(&mut self, input: &mut &[u8], is_command: bool) -> Result<Option<Value>, Error> {
+    fn line(&mut self, input: &mut &[u8], kind: FrameKind) -> Result<Option<Value>, Error> {
         let Limits { line_bytes_max, bulk_bytes_max, is_lenient, .. } = *self.limits;
         let line = header::take_line(&mut self.line, input, b'\n', line_bytes_max.saturating_add(1));
         let so_far = line.as_deref().unwrap_or(&self.line);
+        let is_command = kind == FrameKind::Command;
         let is_word = is_command && !self.aggregates.is_empty();
         if is_word {
             check_word(so_far, bulk_bytes_max)?;

@@ -104,7 +104,7 @@ pub async fn read(
             cached
                 .iter()
                 .flat_map(|info| attached(info))
-                .for_each(|address| group.add_hidden(address, false));
+                .for_each(|address| group.add_hidden(address, Liveness::Up));
             group.notes.push(format!(
                 "Sentinel hides {unlisted} of its replicas from clients (replica-announced no). The nodes hide no member."
             ));
@@ -122,9 +122,17 @@ pub async fn read(
     Ok(Sentinel { id, config_file: about("config_file:").into(), groups, notes })
 }
 
+/// Whether a replica is known to run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Liveness {
+    Up,
+    Down,
+}
+
 impl MonitoredGroup {
     /// Adds a replica that Sentinel does not list, unless it is known.
-    fn add_hidden(&mut self, address: Address, is_down: bool) {
+    fn add_hidden(&mut self, address: Address, liveness: Liveness) {
+        let is_down = liveness == Liveness::Down;
         if self.servers.iter().all(|server| server.address != address) {
             self.servers.push(Server { address, priority: 0, is_down, is_hidden: true });
             self.servers[1..].sort_by_key(|server| server.is_down);

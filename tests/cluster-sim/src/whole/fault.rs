@@ -2,7 +2,7 @@
 
 use super::operator;
 use super::setup::site_of;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Crash};
 use primacy_sim::Dice;
 
 /// A fault of a server or of a whole site.
@@ -64,7 +64,7 @@ pub(crate) async fn strike(
     let site = serving.filter(|_| primary).unwrap_or(site);
     match kind {
         Kind::Kill | Kind::PowerLoss => {
-            servers.kill(cluster, site, kind == Kind::PowerLoss);
+            servers.kill(cluster, site, if kind == Kind::PowerLoss { Crash::Host } else { Crash::Process });
             over.await;
             servers.start(cluster, site);
         }
@@ -81,8 +81,8 @@ pub(crate) async fn strike(
             servers.thaw(cluster, site);
         }
         Kind::SiteLoss => {
-            servers.kill(cluster, site, true);
-            cluster.kill(site, true);
+            servers.kill(cluster, site, Crash::Host);
+            cluster.kill(site, Crash::Host);
             over.await;
             cluster.start(site);
             servers.start(cluster, site);

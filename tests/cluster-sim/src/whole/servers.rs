@@ -3,7 +3,7 @@
 use super::redis::process::Process;
 use super::redis::{Accepted, DiskData, Server};
 use super::setup::{server_address, server_conf, spec};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Crash};
 use crate::executor::Clock;
 use crate::net::SITES_MAX;
 use crate::setup::Setup;
@@ -80,8 +80,9 @@ impl Servers {
         executor.spawn_at(place, Process::new(net.clone(), host(site), server, accepted, dice).run());
     }
 
-    /// Kills the process of the server at a site. With `power_lost` its host loses power as well.
-    pub(crate) fn kill(&self, cluster: &Cluster, site: u64, power_lost: bool) {
+    /// Kills the process of the server at a site.
+    pub(crate) fn kill(&self, cluster: &Cluster, site: u64, crash: Crash) {
+        let power_lost = crash == Crash::Host;
         let mut machines = self.0.machines.lock();
         let Some(machine) = machines.get_mut(&site) else { return };
         let Some(server) = machine.process.take() else { return };

@@ -4,7 +4,7 @@
 //! `PRIMACY_FAULT` names one point: `crash_after:COMMAND` once the command is committed through this node,
 //! `crash_before_action:ACTION`, `crash_after_action:ACTION` before the result is proposed, and
 //! `freeze_before_action:ACTION`, which stops the process by SIGSTOP until it gets SIGCONT. COMMAND is a word
-//! of [`command_word`]. ACTION is one of `fence`, `lift`, `detach`, `rescue`, `set_fence`, `promote`, `open`,
+//! of `command_word`. ACTION is one of `fence`, `lift`, `detach`, `rescue`, `set_fence`, `promote`, `open`,
 //! `follow`. Builds without debug assertions and without the feature `fault-points` have no fault points.
 
 use primacy_core::Command;

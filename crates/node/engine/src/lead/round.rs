@@ -19,7 +19,7 @@ use metrics::{counter, gauge, histogram};
 use primacy_consensus::{CommitResult, Consensus, ProposeError};
 use primacy_core::plan::{self, Plan, Step, StepKind};
 use primacy_core::view::GroupKey;
-use primacy_core::{Action, ActionKey, Command, GroupName, Moment, NodeId, Revision, Term};
+use primacy_core::{Action, ActionKey, ActionVerb, Command, GroupName, Moment, NodeId, Revision, Term};
 use primacy_redis::ActionExecutor;
 use primacy_runtime::{now, wall, yield_now};
 use std::collections::{BTreeMap, BTreeSet};
@@ -322,7 +322,8 @@ impl<'a> Round<'a> {
             verdicts.follow(state, &group, view, at);
             // A fence or a kill may wait for a server that does not answer, which is no work.
             let running = view.running.range(ActionKey::first(&group)..).take_while(|key| key.group == group);
-            let acts = running.map(|key| key.word).any(|word| !matches!(word, "fence" | "kill"));
+            let acts =
+                running.map(|key| key.verb).any(|verb| !matches!(verb, ActionVerb::Fence | ActionVerb::Kill));
             let can_wait = has_queue && state.groups.get(&group).is_some_and(|group| view.serves(group, at));
             (plan::plan_group(state, &group, view, at, stamp), acts, can_wait)
         });

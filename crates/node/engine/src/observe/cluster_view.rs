@@ -458,17 +458,12 @@ impl ViewState {
 
 /// The voting nodes and their sites.
 pub fn voters(consensus: &Consensus) -> BTreeMap<NodeId, SiteName> {
-    nodes(consensus, true)
+    consensus.membership().nodes.into_iter().filter(|(_, m)| m.voter).map(|(id, m)| (id, m.site)).collect()
 }
 
 /// The nodes that do not vote, and their sites.
 pub fn learners(consensus: &Consensus) -> BTreeMap<NodeId, SiteName> {
-    nodes(consensus, false)
-}
-
-fn nodes(consensus: &Consensus, voters: bool) -> BTreeMap<NodeId, SiteName> {
-    let nodes = consensus.membership().nodes;
-    nodes.into_iter().filter(|(_, m)| m.voter == voters).map(|(id, m)| (id, m.site)).collect()
+    consensus.membership().nodes.into_iter().filter(|(_, m)| !m.voter).map(|(id, m)| (id, m.site)).collect()
 }
 
 mod canaries;

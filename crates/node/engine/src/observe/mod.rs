@@ -267,7 +267,7 @@ impl Observer {
                 watched.vouch(name, active, at, &mut vouches);
             }
             if watched.late_at.is_some_and(|late_at| late_at <= at) {
-                watched.follow_vouches(true, active, at);
+                watched.expire_vouches(active, at);
             }
             members += watched.members_vouched;
             next_at = watched.late_at.unwrap_or(next_at).min(next_at);

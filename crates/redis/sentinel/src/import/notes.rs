@@ -1,6 +1,6 @@
 //! What becomes of each setting of a Sentinel that groups.toml has no key for. No note has a password.
 
-use super::{Fields, Sentinel};
+use super::{Fields, Liveness, Sentinel};
 use primacy_core::Address;
 
 /// The lines that Sentinel writes for itself, and those that its port tells.
@@ -105,7 +105,10 @@ impl Sentinel {
                 ("known-replica" | "known-slave", Some(group), [_, host, port]) => {
                     // One that is up was found among the replicas of the primary.
                     if let Ok(port) = port.parse() {
-                        group.add_hidden(Address { host: (*host).to_owned(), port, tls: false }, true);
+                        group.add_hidden(
+                            Address { host: (*host).to_owned(), port, tls: false },
+                            Liveness::Down,
+                        );
                     }
                 }
                 (_, Some(group), [_, values @ ..]) => group.notes.push(of_group_in_file(&key, values)),

@@ -153,7 +153,12 @@ fn removed_groups_and_a_lost_leadership_are_forgotten() {
     cluster_view.begin_leading(Term(3), Moment(1), &state);
     cluster_view.follow(Moment(2), &state);
     assert_eq!(cluster_view.read(|v| v.seen.len()), Some(1), "a new leader begins with what it saw itself");
-    let key = ActionKey { group: group(), epoch: Epoch(9), member: member("a"), word: "open" };
+    let key = ActionKey {
+        group: group(),
+        epoch: Epoch(9),
+        member: member("a"),
+        verb: primacy_core::ActionVerb::Open,
+    };
     assert_eq!(cluster_view.failed(&key, Moment(4), "no".into(), false), 1);
     assert_eq!(cluster_view.failed(&key, Moment(4), "no".into(), false), 2);
     cluster_view.follow(Moment(5), &State::default());

@@ -68,16 +68,22 @@ impl WatchedGroup {
     }
 
     /// Ends the vouches that are late, and sets the pace if one has begun or ended.
-    pub(in crate::observe) fn follow_vouches(
-        &mut self,
-        has_changed: bool,
-        active: Option<usize>,
-        at: Moment,
-    ) {
+    fn follow_vouches(&mut self, has_changed: bool, active: Option<usize>, at: Moment) {
         if has_changed || self.late_at.is_some_and(|late_at| late_at <= at) {
-            self.members.values_mut().for_each(|member| member.watch.expire(at.before(self.grace)));
-            self.set_pace(active, at);
+            self.expire_vouches(active, at);
+        } else {
+            self.set_late_at();
         }
+    }
+
+    /// Drops the vouches that are late, and sets the pace anew.
+    pub(in crate::observe) fn expire_vouches(&mut self, active: Option<usize>, at: Moment) {
+        self.members.values_mut().for_each(|member| member.watch.expire(at.before(self.grace)));
+        self.set_pace(active, at);
+        self.set_late_at();
+    }
+
+    fn set_late_at(&mut self) {
         let first = self.members.values().filter_map(|member| member.watch.vouched_until()).min();
         self.late_at = first.map(|until| until.after(self.grace));
     }
