@@ -3,6 +3,7 @@
 use crate::credentials::access_for;
 use crate::dial::Dialer;
 use crate::engine::consensus_config;
+use futures::future::LocalBoxFuture;
 use futures::{StreamExt, stream};
 use primacy_config::NodeConfig;
 use primacy_consensus::Grpc;
@@ -31,16 +32,18 @@ pub struct Survey {
 ///
 /// # Errors
 /// As [`Survivor::open`].
-pub async fn survey(config: &NodeConfig) -> Result<(Survivor, Survey), RefoundError> {
-    let survivor = Survivor::open(consensus_config(config)).await?;
-    let founding = config.founding_sites().into_keys().collect();
-    let dialer = Dialer { tls: config.tls.clone(), founding, consensus: None };
-    let nodes = survivor.survey(Arc::new(Grpc(Arc::new(dialer)))).await;
-    let groups = survivor.state().groups.values().map(|group| &group.spec).filter(|spec| spec.is_redis());
-    let looks = groups.flat_map(|spec| spec.members.iter().map(move |member| look(config, spec, member)));
-    let found: Vec<_> = stream::iter(looks).buffer_unordered(INSPECTIONS_AT_ONCE).collect().await;
-    let servers = found.into_iter().flatten().collect();
-    Ok((survivor, Survey { nodes, servers }))
+pub fn survey(config: &NodeConfig) -> LocalBoxFuture<'_, Result<(Survivor, Survey), RefoundError>> {
+    Box::pin(async move {
+        let survivor = Survivor::open(consensus_config(config)).await?;
+        let founding = config.founding_sites().into_keys().collect();
+        let dialer = Dialer { tls: config.tls.clone(), founding, consensus: None };
+        let nodes = survivor.survey(Arc::new(Grpc(Arc::new(dialer)))).await;
+        let groups = survivor.state().groups.values().map(|group| &group.spec).filter(|spec| spec.is_redis());
+        let looks = groups.flat_map(|spec| spec.members.iter().map(move |member| look(config, spec, member)));
+        let found: Vec<_> = stream::iter(looks).buffer_unordered(INSPECTIONS_AT_ONCE).collect().await;
+        let servers = found.into_iter().flatten().collect();
+        Ok((survivor, Survey { nodes, servers }))
+    })
 }
 
 async fn look(

@@ -65,16 +65,21 @@ impl Consensus {
     ///
     /// # Errors
     /// As [`Consensus::start`].
-    pub async fn start_over(config: Config, transport: Arc<dyn Transport>) -> Result<Consensus, StartError> {
-        let fatal = |reason: String| StartError::Fatal { reason };
-        // Checked before anything is created on disk.
-        config.raft().map_err(|e| StartError::Timings { reason: e.to_string() })?;
-        let (dir, cluster, node) = (config.data_dir.clone(), config.cluster.clone(), config.node);
-        if primacy_storage::is_shut_out(&dir) {
-            return Err(HaltReason::ShutOut { node }.into());
-        }
-        let opened = primacy_runtime::blocking(move || primacy_storage::open(&dir, &cluster, node)).await;
-        Self::start_on(config, transport, opened.map_err(|e| fatal(e.to_string()))??).await
+    pub fn start_over(
+        config: Config,
+        transport: Arc<dyn Transport>,
+    ) -> BoxFuture<'static, Result<Consensus, StartError>> {
+        Box::pin(async move {
+            let fatal = |reason: String| StartError::Fatal { reason };
+            // Checked before anything is created on disk.
+            config.raft().map_err(|e| StartError::Timings { reason: e.to_string() })?;
+            let (dir, cluster, node) = (config.data_dir.clone(), config.cluster.clone(), config.node);
+            if primacy_storage::is_shut_out(&dir) {
+                return Err(HaltReason::ShutOut { node }.into());
+            }
+            let opened = primacy_runtime::blocking(move || primacy_storage::open(&dir, &cluster, node)).await;
+            Self::start_on(config, transport, opened.map_err(|e| fatal(e.to_string()))??).await
+        })
     }
 
     /// Like [`Consensus::start_over`], on a store that is already open. Does not touch `config.data_dir`.
@@ -136,11 +141,13 @@ impl Consensus {
 
     /// Opens the link to a node, so that an election finds it open. Halts this node if the other one shows that the
     /// cluster was founded anew without it.
-    pub async fn open_link(&self, peer: &Peer) {
-        // A node that is down is tried again at the next call.
-        if let Ok(answer) = self.0.core.identity.identify(peer).await {
-            self.0.core.heed(peer, &answer);
-        }
+    pub fn open_link<'a>(&'a self, peer: &'a Peer) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            // A node that is down is tried again at the next call.
+            if let Ok(answer) = self.0.core.identity.identify(peer).await {
+                self.0.core.heed(peer, &answer);
+            }
+        })
     }
 
     /// The id of this node's data directory.
@@ -248,16 +255,16 @@ impl Consensus {
     ///
     /// # Errors
     /// [`ChangeError`]. When the node only did not catch up in time, it may already be a learner.
-    pub async fn add_learner(&self, node: Peer, within: Duration) -> Result<(), ChangeError> {
-        change::add_learner(self.0.core.clone(), node, within).await
+    pub fn add_learner(&self, node: Peer, within: Duration) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move { change::add_learner(self.0.core.clone(), node, within).await })
     }
 
     /// Gives a learner a vote after it has caught up with the log.
     ///
     /// # Errors
     /// [`ChangeError`].
-    pub async fn promote(&self, node: NodeId, within: Duration) -> Result<(), ChangeError> {
-        change::promote(self.0.core.clone(), node, within).await
+    pub fn promote(&self, node: NodeId, within: Duration) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move { change::promote(self.0.core.clone(), node, within).await })
     }
 
     /// Removes a node, dead or alive. A leader that removes itself steps down. No other node ever gets the
@@ -265,16 +272,20 @@ impl Consensus {
     ///
     /// # Errors
     /// [`ChangeError`].
-    pub async fn remove(&self, node: NodeId, within: Duration) -> Result<(), ChangeError> {
-        change::remove(self.0.core.clone(), node, within).await
+    pub fn remove(&self, node: NodeId, within: Duration) -> BoxFuture<'_, Result<(), ChangeError>> {
+        Box::pin(async move { change::remove(self.0.core.clone(), node, within).await })
     }
 
     /// Transfers leadership to `to`, or to the voter with the most recent log. Returns the new leader.
     ///
     /// # Errors
     /// [`ChangeError`].
-    pub async fn transfer(&self, to: Option<NodeId>, within: Duration) -> Result<LeaderHint, ChangeError> {
-        self.0.core.transfer(to, within).await
+    pub fn transfer(
+        &self,
+        to: Option<NodeId>,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<LeaderHint, ChangeError>> {
+        Box::pin(async move { self.0.core.transfer(to, within).await })
     }
 
     /// Takes a snapshot of the applied state and drops the log entries that it covers. Returns the last index
@@ -282,50 +293,57 @@ impl Consensus {
     ///
     /// # Errors
     /// [`ChangeError`] when the snapshot is not finished in time.
-    pub async fn snapshot(&self, within: Duration) -> Result<u64, ChangeError> {
-        let core = &self.0.core;
-        let wanted = core.replica().progress_now().next;
-        let stopped = |reason: String| ChangeError::Unavailable { reason };
-        let mut metrics = core.raft.data_metrics();
-        let taken = async {
-            loop {
-                let covered = metrics.borrow_and_update().snapshot.map(|id| id.index);
-                if let Some(index) = covered.filter(|index| index + 1 >= wanted) {
-                    return Ok(index);
+    pub fn snapshot(&self, within: Duration) -> BoxFuture<'_, Result<u64, ChangeError>> {
+        Box::pin(async move {
+            let core = &self.0.core;
+            let wanted = core.replica().progress_now().next;
+            let stopped = |reason: String| ChangeError::Unavailable { reason };
+            let mut metrics = core.raft.data_metrics();
+            let taken = async {
+                loop {
+                    let covered = metrics.borrow_and_update().snapshot.map(|id| id.index);
+                    if let Some(index) = covered.filter(|index| index + 1 >= wanted) {
+                        return Ok(index);
+                    }
+                    // Repeated, because openraft ignores a request while it builds an older snapshot.
+                    core.raft.trigger().snapshot().await.map_err(|e| stopped(e.to_string()))?;
+                    let changed = primacy_runtime::timeout(SNAPSHOT_AGAIN, metrics.changed()).await;
+                    changed.unwrap_or(Ok(())).map_err(|e| stopped(e.to_string()))?;
                 }
-                // Repeated, because openraft ignores a request while it builds an older snapshot.
-                core.raft.trigger().snapshot().await.map_err(|e| stopped(e.to_string()))?;
-                let changed = primacy_runtime::timeout(SNAPSHOT_AGAIN, metrics.changed()).await;
-                changed.unwrap_or(Ok(())).map_err(|e| stopped(e.to_string()))?;
-            }
-        };
-        let late = || Err(stopped(format!("the snapshot is not finished after {within:?}")));
-        primacy_runtime::timeout(within, taken).await.unwrap_or_else(|_| late())
+            };
+            let late = || Err(stopped(format!("the snapshot is not finished after {within:?}")));
+            primacy_runtime::timeout(within, taken).await.unwrap_or_else(|_| late())
+        })
     }
 
     /// Transfers leadership if this node leads, then stops. The data directory can be opened again
     /// afterwards.
-    pub async fn shutdown(&self) {
-        let core = &self.0.core;
-        if core.lease().is_ok() && core.membership().nodes.values().filter(|member| member.voter).count() > 1
-        {
-            // `transfer` logs a failure. The other nodes then elect a leader after their timeout.
-            let _ = core.transfer(None, TRANSFER_WITHIN).await;
-        }
-        self.stop().await;
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let core = &self.0.core;
+            if core.lease().is_ok()
+                && core.membership().nodes.values().filter(|member| member.voter).count() > 1
+            {
+                // `transfer` logs a failure. The other nodes then elect a leader after their timeout.
+                let _ = core.transfer(None, TRANSFER_WITHIN).await;
+            }
+            self.stop().await;
+        })
     }
 
     /// Stops without a leadership transfer, and closes everything.
-    pub async fn stop(&self) {
-        let core = &self.0.core;
-        let tasks = std::mem::take(&mut *self.0.tasks.lock());
-        for task in tasks {
-            task.abort();
-            // The result is the cancellation that `abort` requested.
-            let _ = task.await;
-        }
-        if let Err(error) = core.raft.shutdown().await {
-            tracing::warn!(node = %core.node(), "consensus did not stop cleanly: {error}");
-        }
+    pub fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let core = &self.0.core;
+            let tasks = std::mem::take(&mut *self.0.tasks.lock());
+            for task in tasks {
+                task.abort();
+                // The result is the cancellation that `abort` requested.
+                let _ = task.await;
+            }
+            if let Err(error) = core.raft.shutdown().await {
+                tracing::warn!(node = %core.node(), "consensus did not stop cleanly: {error}");
+            }
+        })
     }
 }

@@ -11,6 +11,7 @@ use crate::conf::REPLICATION_USER_PREFIX;
 use crate::link::{self, Controller, DialError};
 use crate::reply::{RENAMED, Refusal};
 use crate::{Access, TailAccess, info, reply, resources, sentinels};
+use futures::future::BoxFuture;
 use primacy_core::Address;
 use primacy_core::tuning::Resources;
 use primacy_core::view::{BootFence, MemberRole};
@@ -94,15 +95,18 @@ impl From<DialError> for Finding {
 ///
 /// # Errors
 /// The first reason why the server cannot be a member, or why this cannot be found out within that time.
-pub async fn inspect(
-    address: &Address,
-    access: &Access,
-    group: &[Address],
-    tails: &TailAccess,
+pub fn inspect<'a>(
+    address: &'a Address,
+    access: &'a Access,
+    group: &'a [Address],
+    tails: &'a TailAccess,
     within: Duration,
-) -> Result<Inspection, InspectError> {
-    let (inspection, by_sentinel) = inspect_beside_sentinel(address, access, group, tails, within).await?;
-    by_sentinel.map_or(Ok(inspection), Err)
+) -> BoxFuture<'a, Result<Inspection, InspectError>> {
+    Box::pin(async move {
+        let (inspection, by_sentinel) =
+            inspect_beside_sentinel(address, access, group, tails, within).await?;
+        by_sentinel.map_or(Ok(inspection), Err)
+    })
 }
 
 /// The same for an adoption, which takes the rights of one Sentinel away. Returns the refusal for those rights too.

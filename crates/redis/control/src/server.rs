@@ -6,6 +6,7 @@ use crate::info::{self, Replication};
 use crate::link::{Link, Session, log_in};
 use crate::users::User;
 use crate::{Links, reply};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use primacy_core::view::MemberRole;
 use primacy_core::{Address, GroupName, MemberName};
@@ -71,39 +72,48 @@ impl Server {
     }
 
     /// Its position at some moment after this call. Fails after two seconds at most.
-    pub async fn position(&self) -> io::Result<ServerPosition> {
-        let session = self.link.session(WITHIN).await.map_err(failed)?;
-        let (connection, mut run_id) = self.process.lock().clone();
-        let is_known = std::ptr::eq(connection.as_ptr(), Arc::as_ptr(&session));
-        let mut question = redis::pipe();
-        if !is_known {
-            question.cmd("INFO").arg("server");
-        }
-        question.cmd("INFO").arg("replication");
-        let mut answers = session.ask_until(&question, now().after(WITHIN)).await.map_err(failed)?;
-        let answer = answers.pop().unwrap_or(Value::Nil);
-        if let Some(server) = answers.pop() {
-            run_id =
-                info::Server::parse(reply::text(&server).ok_or_else(|| unexpected(&server))?).run_id.into();
-            *self.process.lock() = (Arc::downgrade(&session), run_id.clone());
-        }
-        let found = reply::text(&answer).and_then(Replication::parse).ok_or_else(|| unexpected(&answer))?;
-        Ok(ServerPosition {
-            role: found.role,
-            replid: found.replid,
-            previous_replid: found.replid2,
-            applied_bytes: found.applied_bytes,
-            is_syncing: found.syncing,
-            run_id,
+    pub fn position(&self) -> BoxFuture<'_, io::Result<ServerPosition>> {
+        Box::pin(async move {
+            let session = self.link.session(WITHIN).await.map_err(failed)?;
+            let (connection, mut run_id) = self.process.lock().clone();
+            let is_known = std::ptr::eq(connection.as_ptr(), Arc::as_ptr(&session));
+            let mut question = redis::pipe();
+            if !is_known {
+                question.cmd("INFO").arg("server");
+            }
+            question.cmd("INFO").arg("replication");
+            let mut answers = session.ask_until(&question, now().after(WITHIN)).await.map_err(failed)?;
+            let answer = answers.pop().unwrap_or(Value::Nil);
+            if let Some(server) = answers.pop() {
+                run_id = info::Server::parse(reply::text(&server).ok_or_else(|| unexpected(&server))?)
+                    .run_id
+                    .into();
+                *self.process.lock() = (Arc::downgrade(&session), run_id.clone());
+            }
+            let found =
+                reply::text(&answer).and_then(Replication::parse).ok_or_else(|| unexpected(&answer))?;
+            Ok(ServerPosition {
+                role: found.role,
+                replid: found.replid,
+                previous_replid: found.replid2,
+                applied_bytes: found.applied_bytes,
+                is_syncing: found.syncing,
+                run_id,
+            })
         })
     }
 
     /// Whether it refuses a write because it is fenced, or lacks replicas.
-    pub async fn is_fenced(&self) -> io::Result<bool> {
-        let (session, mut write) = (self.link.session(WITHIN).await.map_err(failed)?, redis::pipe());
-        write.cmd("DEL").arg(PROBE_KEY);
-        let answers = session.ask_until(&write, now().after(WITHIN)).await.map_err(failed)?;
-        Ok(answers.iter().filter_map(reply::refusal).any(|no| matches!(&*no.code, "NOREPLICAS" | "READONLY")))
+    pub fn is_fenced(&self) -> BoxFuture<'_, io::Result<bool>> {
+        Box::pin(async move {
+            let (session, mut write) = (self.link.session(WITHIN).await.map_err(failed)?, redis::pipe());
+            write.cmd("DEL").arg(PROBE_KEY);
+            let answers = session.ask_until(&write, now().after(WITHIN)).await.map_err(failed)?;
+            Ok(answers
+                .iter()
+                .filter_map(reply::refusal)
+                .any(|no| matches!(&*no.code, "NOREPLICAS" | "READONLY")))
+        })
     }
 
     /// Whether a user may run each of these commands, which come with their ACL categories. One that publishes also needs
@@ -134,11 +144,14 @@ impl Server {
     }
 
     /// Its commands and subcommands, those of modules included.
-    pub async fn commands(&self) -> io::Result<Vec<CommandInfo>> {
-        let answer = self.ask_apart(redis::pipe().cmd("COMMAND")).await?.pop().unwrap_or(Value::Nil);
-        let commands = reply::items(&answer).ok_or_else(|| unexpected(&answer))?;
-        let subcommands = commands.iter().filter_map(|command| reply::items(reply::items(command)?.get(9)?));
-        Ok(commands.iter().chain(subcommands.flatten()).filter_map(command_info).collect())
+    pub fn commands(&self) -> BoxFuture<'_, io::Result<Vec<CommandInfo>>> {
+        Box::pin(async move {
+            let answer = self.ask_apart(redis::pipe().cmd("COMMAND")).await?.pop().unwrap_or(Value::Nil);
+            let commands = reply::items(&answer).ok_or_else(|| unexpected(&answer))?;
+            let subcommands =
+                commands.iter().filter_map(|command| reply::items(reply::items(command)?.get(9)?));
+            Ok(commands.iter().chain(subcommands.flatten()).filter_map(command_info).collect())
+        })
     }
 
     /// Loads scripts, so that `EVALSHA` finds them.

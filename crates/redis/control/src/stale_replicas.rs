@@ -6,6 +6,7 @@
 
 use crate::conf::replication_user;
 use crate::{Links, reply};
+use futures::future::BoxFuture;
 use primacy_core::{GroupName, MemberName, MemberSpec};
 use primacy_runtime::now;
 use redis::Value;
@@ -18,24 +19,26 @@ impl Links {
     /// # Errors
     /// A text, when the primary does not answer in time or refuses; also when the replica has no user of its
     /// own.
-    pub async fn close_replica(
-        &self,
-        group: &GroupName,
-        primary: &MemberSpec,
-        replica: &MemberName,
+    pub fn close_replica<'a>(
+        &'a self,
+        group: &'a GroupName,
+        primary: &'a MemberSpec,
+        replica: &'a MemberName,
         within: Duration,
-    ) -> Result<u64, String> {
-        let deadline = now().after(within);
-        let link = self.link(group, &primary.name, &primary.address);
-        let session = link.session(within).await.map_err(|e| e.to_string())?;
-        let mut kill = redis::pipe();
-        kill.cmd("CLIENT").arg("KILL").arg("USER").arg(replication_user(replica));
-        let answer = session.ask_until(&kill, deadline).await.map_err(|e| e.to_string())?;
-        match answer.first() {
-            Some(Value::Int(closed)) => Ok(u64::try_from(*closed).unwrap_or(0)),
-            Some(other) => Err(reply::refusal(other)
-                .map_or_else(|| format!("CLIENT KILL is answered by {other:?}"), |refused| refused.line)),
-            None => Err("no answer".to_owned()),
-        }
+    ) -> BoxFuture<'a, Result<u64, String>> {
+        Box::pin(async move {
+            let deadline = now().after(within);
+            let link = self.link(group, &primary.name, &primary.address);
+            let session = link.session(within).await.map_err(|e| e.to_string())?;
+            let mut kill = redis::pipe();
+            kill.cmd("CLIENT").arg("KILL").arg("USER").arg(replication_user(replica));
+            let answer = session.ask_until(&kill, deadline).await.map_err(|e| e.to_string())?;
+            match answer.first() {
+                Some(Value::Int(closed)) => Ok(u64::try_from(*closed).unwrap_or(0)),
+                Some(other) => Err(reply::refusal(other)
+                    .map_or_else(|| format!("CLIENT KILL is answered by {other:?}"), |refused| refused.line)),
+                None => Err("no answer".to_owned()),
+            }
+        })
     }
 }

@@ -5,6 +5,7 @@
 
 use crate::link::{NAME_PREFIX, Session};
 use crate::{Links, info, reply};
+use futures::future::BoxFuture;
 use primacy_core::stray_writers::{ClientConnection, Refusals, StrayWriters};
 use primacy_core::{GroupName, MemberSpec};
 use primacy_runtime::now;
@@ -18,30 +19,32 @@ const RUN_OTHERS: [&str; 4] = ["eval", "evalsha", "exec", "fcall"];
 impl Links {
     /// Looks at a former primary once. Returns how many connections it closed, or none if the member has refused no
     /// write since the last look, is no standby, or does not answer.
-    pub async fn close_stray_writers(
-        &self,
-        group: &GroupName,
-        member: &MemberSpec,
-        strays: &mut StrayWriters,
-    ) -> Option<usize> {
-        let session = self.link(group, &member.name, &member.address).live()?;
-        let (mut questions, asked) = (redis::pipe(), now());
-        for section in ["replication", "stats", "errorstats", "commandstats"] {
-            questions.cmd("INFO").arg(section);
-        }
-        let refused = strays.take_in(refusals(&texts(&session, &questions).await?)?, asked)?;
-        let list = texts(&session, redis::pipe().cmd("CLIENT").arg(&["LIST", "TYPE", "normal"])).await?;
-        let clients: Vec<ClientConnection> = list.lines().filter_map(client).collect();
-        let ids = strays.choose(&refused, &clients, now());
-        let mut kill = redis::pipe();
-        for id in &ids {
-            kill.cmd("CLIENT").arg("KILL").arg("ID").arg(id);
-        }
-        if ids.is_empty() {
-            return Some(0);
-        }
-        let answers = session.ask_until(&kill, now().after(WITHIN)).await.ok()?;
-        Some(answers.iter().filter(|answer| **answer == Value::Int(1)).count())
+    pub fn close_stray_writers<'a>(
+        &'a self,
+        group: &'a GroupName,
+        member: &'a MemberSpec,
+        strays: &'a mut StrayWriters,
+    ) -> BoxFuture<'a, Option<usize>> {
+        Box::pin(async move {
+            let session = self.link(group, &member.name, &member.address).live()?;
+            let (mut questions, asked) = (redis::pipe(), now());
+            for section in ["replication", "stats", "errorstats", "commandstats"] {
+                questions.cmd("INFO").arg(section);
+            }
+            let refused = strays.take_in(refusals(&texts(&session, &questions).await?)?, asked)?;
+            let list = texts(&session, redis::pipe().cmd("CLIENT").arg(&["LIST", "TYPE", "normal"])).await?;
+            let clients: Vec<ClientConnection> = list.lines().filter_map(client).collect();
+            let ids = strays.choose(&refused, &clients, now());
+            let mut kill = redis::pipe();
+            for id in &ids {
+                kill.cmd("CLIENT").arg("KILL").arg("ID").arg(id);
+            }
+            if ids.is_empty() {
+                return Some(0);
+            }
+            let answers = session.ask_until(&kill, now().after(WITHIN)).await.ok()?;
+            Some(answers.iter().filter(|answer| **answer == Value::Int(1)).count())
+        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! Questions to a server for drills and reports.
 
 use crate::{Links, reply};
+use futures::future::BoxFuture;
 use primacy_core::{GroupName, MemberSpec};
 use primacy_runtime::now;
 use redis::Value;
@@ -13,15 +14,29 @@ impl Links {
     ///
     /// # Errors
     /// Its refusal, or why it does not answer.
-    pub async fn try_read_and_write(&self, group: &GroupName, member: &MemberSpec) -> Result<(), String> {
-        self.ask(group, member, &["INFO", "keyspace"]).await?;
-        self.ask(group, member, &["DEL", "primacy:fence-probe"]).await.map(drop)
+    pub fn try_read_and_write<'a>(
+        &'a self,
+        group: &'a GroupName,
+        member: &'a MemberSpec,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            self.ask(group, member, &["INFO", "keyspace"]).await?;
+            self.ask(group, member, &["DEL", "primacy:fence-probe"]).await.map(drop)
+        })
     }
 
     /// `used_memory` of a server, if it answers.
-    pub async fn used_memory(&self, group: &GroupName, member: &MemberSpec) -> Option<u64> {
-        let answer = self.ask(group, member, &["INFO", "memory"]).await.ok()?;
-        reply::text(&answer)?.lines().find_map(|line| line.strip_prefix("used_memory:")?.trim().parse().ok())
+    pub fn used_memory<'a>(
+        &'a self,
+        group: &'a GroupName,
+        member: &'a MemberSpec,
+    ) -> BoxFuture<'a, Option<u64>> {
+        Box::pin(async move {
+            let answer = self.ask(group, member, &["INFO", "memory"]).await.ok()?;
+            reply::text(&answer)?
+                .lines()
+                .find_map(|line| line.strip_prefix("used_memory:")?.trim().parse().ok())
+        })
     }
 
     async fn ask(&self, group: &GroupName, member: &MemberSpec, words: &[&str; 2]) -> Result<Value, String> {

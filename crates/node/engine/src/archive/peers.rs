@@ -2,6 +2,7 @@
 
 use super::{Archivist, VOLUME_BYTES_MAX};
 use crate::peers::Channel;
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use primacy_consensus::Member;
 use primacy_consensus::archive::{ChainLink, Volume};
@@ -20,19 +21,21 @@ const COUNTED_WITHIN: Duration = Duration::from_secs(1);
 impl Archivist {
     /// Refuses to remove a node that answers, while a voter that stays still fetches the archive. Otherwise an operator
     /// who replaces all nodes quickly would lose it.
-    pub async fn check_removal(&self, leaving: NodeId) -> Result<(), Refusal> {
-        let archive = self.consensus.read(|state| state.admin.archive.clone()).unwrap_or_default();
-        if ArchiveSeries::ALL.iter().all(|series| archive.head(*series).volumes().is_empty()) {
-            return Ok(());
-        }
-        let (missing, nodes) = (self.missing_by_node(&archive).await, self.consensus.membership().nodes);
-        let Some(own) = missing.get(&leaving) else { return Ok(()) };
-        let votes = |id: &NodeId| nodes.get(id).is_some_and(|node| node.voter);
-        missing.iter().find(|(id, count)| votes(id) && *count > own).map_or(Ok(()), |(id, count)| {
-            let message = format!(
-                "n{id} still lacks {count} volumes of the archive; try again when it has fetched them, or remove it first"
-            );
-            Err(Refusal::rule("archive_incomplete", message))
+    pub fn check_removal(&self, leaving: NodeId) -> BoxFuture<'_, Result<(), Refusal>> {
+        Box::pin(async move {
+            let archive = self.consensus.read(|state| state.admin.archive.clone()).unwrap_or_default();
+            if ArchiveSeries::ALL.iter().all(|series| archive.head(*series).volumes().is_empty()) {
+                return Ok(());
+            }
+            let (missing, nodes) = (self.missing_by_node(&archive).await, self.consensus.membership().nodes);
+            let Some(own) = missing.get(&leaving) else { return Ok(()) };
+            let votes = |id: &NodeId| nodes.get(id).is_some_and(|node| node.voter);
+            missing.iter().find(|(id, count)| votes(id) && *count > own).map_or(Ok(()), |(id, count)| {
+                let message = format!(
+                    "n{id} still lacks {count} volumes of the archive; try again when it has fetched them, or remove it first"
+                );
+                Err(Refusal::rule("archive_incomplete", message))
+            })
         })
     }
 

@@ -12,6 +12,7 @@
 
 use super::tails::{SIGN_OF_LIFE_EVERY, SealedTail};
 use super::{Intent, SiteServices, intent};
+use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_core::view::RemoteCopyReport;
 use primacy_core::{Durability, Epoch, Group, GroupName, MemberName, Moment, NodeId};
@@ -425,20 +426,22 @@ impl CopyCheck {
 }
 
 /// Sends the offsets that this node acknowledges as `copy_node` of epoch `of`, while it is that.
-pub async fn watch_remote_copy(
-    services: &SiteServices,
-    group: &GroupName,
+pub fn watch_remote_copy<'a>(
+    services: &'a SiteServices,
+    group: &'a GroupName,
     of: Epoch,
-    ends: &tokio::sync::mpsc::Sender<Result<v1::TailEnd, tonic::Status>>,
-) {
-    let Some(mut acknowledged) = services.acknowledged(group, of) else { return };
-    while services.acknowledged(group, of).is_some() {
-        let end_bytes = *acknowledged.borrow_and_update();
-        if ends.send(Ok(v1::TailEnd { end_bytes })).await.is_err() {
-            return;
+    ends: &'a tokio::sync::mpsc::Sender<Result<v1::TailEnd, tonic::Status>>,
+) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
+        let Some(mut acknowledged) = services.acknowledged(group, of) else { return };
+        while services.acknowledged(group, of).is_some() {
+            let end_bytes = *acknowledged.borrow_and_update();
+            if ends.send(Ok(v1::TailEnd { end_bytes })).await.is_err() {
+                return;
+            }
+            let _ = timeout(SIGN_OF_LIFE_EVERY, acknowledged.changed()).await;
         }
-        let _ = timeout(SIGN_OF_LIFE_EVERY, acknowledged.changed()).await;
-    }
+    })
 }
 
 fn raise(acknowledged: &watch::Sender<u64>, to: u64) {

@@ -5,6 +5,7 @@ use super::remote_copy::RemoteCopy;
 use super::witness_session::WitnessSession;
 use crate::credentials::tail_access;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use primacy_core::view::LinkEnd;
 use primacy_core::{
@@ -142,61 +143,64 @@ impl SiteServices {
 
     /// Has a candidate read the tail of `of`, which the node at `copy_node` keeps (`None`: this node). Then
     /// promotes the candidate if `asked` says so and the tail is complete.
-    pub async fn rescue(
-        self: &Arc<Self>,
-        action: &Action,
-        asked: &RescueRequest<'_>,
+    pub fn rescue<'a>(
+        self: &'a Arc<Self>,
+        action: &'a Action,
+        asked: &'a RescueRequest<'_>,
         copy_node: Option<String>,
         within: Duration,
-    ) -> Result<RescueResult, TailError> {
-        let deadline = now().after(within);
-        let executor = self.executor(asked.leads);
-        let reached = executor.reach(action, within).await.map_err(|e| TailError::Candidate(e.message))?;
-        let Source { sealed, kept } = match copy_node {
-            None => Source::here(self, action, asked.of, &reached.position)?,
-            Some(address) => {
-                let left = deadline.since(now());
-                self.seal_at(&address, action, asked.of, &reached.position, left).await?
-            }
-        };
-        let reach = reached.position;
-        let end = Position { replid: sealed.replid.clone(), offset_bytes: sealed.end_bytes };
-        let has_all = reach.replid == end.replid && reach.offset_bytes >= end.offset_bytes;
-        let mut fetched_bytes = 0;
-        if !has_all {
-            if reached.promoted {
-                return Err(TailError::Candidate("it is a primary already".to_owned()));
-            }
-            if reach.replid != end.replid || reach.offset_bytes < sealed.start_bytes {
-                let missing_bytes = sealed.start_bytes.saturating_sub(reach.offset_bytes);
-                return Err(TailError::Gap { start_bytes: sealed.start_bytes, missing_bytes });
-            }
-            fetched_bytes = end.offset_bytes - reach.offset_bytes;
-            let (tail, fetching) = kept.tail(&reach, fetched_bytes);
-            let access = self.tail_access(action);
-            let _offered = self.tails.offer(&action.group, tail.clone(), access);
-            let from =
-                Address { host: self.announce.0.clone(), port: self.announce.1, tls: action.address.tls };
-            let read = tokio::select! {
-                read = executor.read_tail(action, &from, &end, deadline.since(now())) => {
-                    read.map_err(|e| TailError::Candidate(e.message))
-                }
-                why = failure(fetching) => {
-                    // Even an incomplete fetch is worth reading: no other member may have these bytes.
-                    let so_far = Position { offset_bytes: tail.end(), ..end.clone() };
-                    let read = executor.read_tail(action, &from, &so_far, deadline.since(now())).await;
-                    let all = read.is_ok() && so_far.offset_bytes >= end.offset_bytes;
-                    if all { Ok(()) } else { Err(TailError::TailNode(why)) }
+    ) -> BoxFuture<'a, Result<RescueResult, TailError>> {
+        Box::pin(async move {
+            let deadline = now().after(within);
+            let executor = self.executor(asked.leads);
+            let reached =
+                executor.reach(action, within).await.map_err(|e| TailError::Candidate(e.message))?;
+            let Source { sealed, kept } = match copy_node {
+                None => Source::here(self, action, asked.of, &reached.position)?,
+                Some(address) => {
+                    let left = deadline.since(now());
+                    self.seal_at(&address, action, asked.of, &reached.position, left).await?
                 }
             };
-            read?;
-        }
-        let then = asked.then.filter(|_| sealed.complete);
-        let promoted = match then {
-            Some(promotion) => promote(&executor, action, promotion, deadline).await,
-            None => None,
-        };
-        Ok(RescueResult { end, fetched_bytes, complete: sealed.complete, promoted })
+            let reach = reached.position;
+            let end = Position { replid: sealed.replid.clone(), offset_bytes: sealed.end_bytes };
+            let has_all = reach.replid == end.replid && reach.offset_bytes >= end.offset_bytes;
+            let mut fetched_bytes = 0;
+            if !has_all {
+                if reached.promoted {
+                    return Err(TailError::Candidate("it is a primary already".to_owned()));
+                }
+                if reach.replid != end.replid || reach.offset_bytes < sealed.start_bytes {
+                    let missing_bytes = sealed.start_bytes.saturating_sub(reach.offset_bytes);
+                    return Err(TailError::Gap { start_bytes: sealed.start_bytes, missing_bytes });
+                }
+                fetched_bytes = end.offset_bytes - reach.offset_bytes;
+                let (tail, fetching) = kept.tail(&reach, fetched_bytes);
+                let access = self.tail_access(action);
+                let _offered = self.tails.offer(&action.group, tail.clone(), access);
+                let from =
+                    Address { host: self.announce.0.clone(), port: self.announce.1, tls: action.address.tls };
+                let read = tokio::select! {
+                    read = executor.read_tail(action, &from, &end, deadline.since(now())) => {
+                        read.map_err(|e| TailError::Candidate(e.message))
+                    }
+                    why = failure(fetching) => {
+                        // Even an incomplete fetch is worth reading: no other member may have these bytes.
+                        let so_far = Position { offset_bytes: tail.end(), ..end.clone() };
+                        let read = executor.read_tail(action, &from, &so_far, deadline.since(now())).await;
+                        let all = read.is_ok() && so_far.offset_bytes >= end.offset_bytes;
+                        if all { Ok(()) } else { Err(TailError::TailNode(why)) }
+                    }
+                };
+                read?;
+            }
+            let then = asked.then.filter(|_| sealed.complete);
+            let promoted = match then {
+                Some(promotion) => promote(&executor, action, promotion, deadline).await,
+                None => None,
+            };
+            Ok(RescueResult { end, fetched_bytes, complete: sealed.complete, promoted })
+        })
     }
 
     /// Performs actions on candidates, only until this node knows that their transition is over. A leader
@@ -394,51 +398,53 @@ async fn send_ends(
 
 /// Sends the bytes of a tail after `from`. With `follow`, continues as the tail grows until it is sealed, and
 /// sends an empty chunk as a sign of life.
-pub async fn send(
+pub fn send(
     tail: Tail,
     from: u64,
     follow: bool,
     chunks: &tokio::sync::mpsc::Sender<Result<v1::TailChunk, tonic::Status>>,
-) {
-    if from == FROM_ITS_END {
-        return send_ends(&tail, follow, chunks).await;
-    }
-    let mut progress = tail.progress();
-    let mut at_bytes = from;
-    let mut greet = follow;
-    loop {
-        match tail.read(at_bytes, CHUNK_BYTES_MAX) {
-            Read::Bytes(data) => {
-                let next = at_bytes + data.len() as u64;
-                if chunks.send(Ok(v1::TailChunk { at_bytes, data })).await.is_err() {
+) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        if from == FROM_ITS_END {
+            return send_ends(&tail, follow, chunks).await;
+        }
+        let mut progress = tail.progress();
+        let mut at_bytes = from;
+        let mut greet = follow;
+        loop {
+            match tail.read(at_bytes, CHUNK_BYTES_MAX) {
+                Read::Bytes(data) => {
+                    let next = at_bytes + data.len() as u64;
+                    if chunks.send(Ok(v1::TailChunk { at_bytes, data })).await.is_err() {
+                        return;
+                    }
+                    at_bytes = next;
+                }
+                Read::AtEnd | Read::Sealed if greet => {
+                    greet = false;
+                    if chunks.send(Ok(v1::TailChunk { at_bytes, data: Bytes::new() })).await.is_err() {
+                        return;
+                    }
+                }
+                Read::AtEnd if follow => {
+                    tail.want(at_bytes + 1);
+                    greet = timeout(SIGN_OF_LIFE_EVERY, progress.changed()).await.is_err();
+                }
+                Read::AtEnd | Read::Sealed => return,
+                Read::Gone { start } => {
+                    let gone = format!("the tail begins at {start} now, {at_bytes} was asked for");
+                    // Fails only if the receiver is gone.
+                    let _ = chunks.send(Err(tonic::Status::out_of_range(gone))).await;
                     return;
                 }
-                at_bytes = next;
-            }
-            Read::AtEnd | Read::Sealed if greet => {
-                greet = false;
-                if chunks.send(Ok(v1::TailChunk { at_bytes, data: Bytes::new() })).await.is_err() {
+                Read::Ahead { end } => {
+                    let early = format!("the tail ends at {end}, {at_bytes} was asked for");
+                    let _ = chunks.send(Err(tonic::Status::out_of_range(early))).await;
                     return;
                 }
-            }
-            Read::AtEnd if follow => {
-                tail.want(at_bytes + 1);
-                greet = timeout(SIGN_OF_LIFE_EVERY, progress.changed()).await.is_err();
-            }
-            Read::AtEnd | Read::Sealed => return,
-            Read::Gone { start } => {
-                let gone = format!("the tail begins at {start} now, {at_bytes} was asked for");
-                // Fails only if the receiver is gone.
-                let _ = chunks.send(Err(tonic::Status::out_of_range(gone))).await;
-                return;
-            }
-            Read::Ahead { end } => {
-                let early = format!("the tail ends at {end}, {at_bytes} was asked for");
-                let _ = chunks.send(Err(tonic::Status::out_of_range(early))).await;
-                return;
             }
         }
-    }
+    })
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use super::survey::{self, SurveyedNode};
 use crate::context::{Identity, peer};
 use crate::machine::Replica;
 use crate::{Config, HaltReason, Peer, Transport, codec};
+use futures::future::BoxFuture;
 use openraft::RaftLogReader;
 use openraft::entry::RaftPayload;
 use primacy_core::apply::{FormerNode, NamingError, RefoundRequest};
@@ -94,38 +95,42 @@ impl Survivor {
     ///
     /// # Errors
     /// [`RefoundError`] when the node runs, has no state, is shut out, or needs no other node.
-    pub async fn open(config: Config) -> Result<Survivor, RefoundError> {
-        let (dir, cluster, node) = (config.data_dir.clone(), config.cluster.clone(), config.node);
-        let empty = || RefoundError::Empty(config.data_dir.clone());
-        primacy_storage::node_of(&dir).ok_or_else(empty)?;
-        if primacy_storage::is_shut_out(&dir) {
-            return Err(RefoundError::ShutOut(HaltReason::ShutOut { node }));
-        }
-        let opened = primacy_runtime::blocking(move || primacy_storage::open(&dir, &cluster, node)).await;
-        let mut store = opened.map_err(unreadable)??;
-        let (meta, (mut state, mut registry)) = match store.snapshots.load().await? {
-            Some((meta, data)) => (meta, codec::snapshot_from(data).map_err(unreadable)?),
-            None => Default::default(),
-        };
-        let (mut last, mut membership) = (meta.last_log_id, meta.last_membership.membership().clone());
-        let next = last.map_or(0, |last| last.index + 1);
-        for entry in store.log.try_get_log_entries(next..).await.map_err(unreadable)? {
-            match &entry.payload {
-                // A rejected command changes nothing, as on every node.
-                Payload::Normal(Proposal::Command(command)) => drop(state.apply(entry.log_id.index, command)),
-                Payload::Normal(Proposal::RegisterNode { node, store_id }) => {
-                    registry.entry(*node).or_insert(*store_id);
-                }
-                Payload::Blank | Payload::Membership(_) => {}
+    pub fn open(config: Config) -> BoxFuture<'static, Result<Survivor, RefoundError>> {
+        Box::pin(async move {
+            let (dir, cluster, node) = (config.data_dir.clone(), config.cluster.clone(), config.node);
+            let empty = || RefoundError::Empty(config.data_dir.clone());
+            primacy_storage::node_of(&dir).ok_or_else(empty)?;
+            if primacy_storage::is_shut_out(&dir) {
+                return Err(RefoundError::ShutOut(HaltReason::ShutOut { node }));
             }
-            membership = entry.payload.get_membership().unwrap_or(membership);
-            last = Some(entry.log_id);
-        }
-        let last = last.filter(|_| state.leadership.is_some()).ok_or_else(empty)?;
-        if membership.voter_ids().eq([node.0]) {
-            return Err(RefoundError::OnlyVoter);
-        }
-        Ok(Survivor { config, store, state, registry, membership, last })
+            let opened = primacy_runtime::blocking(move || primacy_storage::open(&dir, &cluster, node)).await;
+            let mut store = opened.map_err(unreadable)??;
+            let (meta, (mut state, mut registry)) = match store.snapshots.load().await? {
+                Some((meta, data)) => (meta, codec::snapshot_from(data).map_err(unreadable)?),
+                None => Default::default(),
+            };
+            let (mut last, mut membership) = (meta.last_log_id, meta.last_membership.membership().clone());
+            let next = last.map_or(0, |last| last.index + 1);
+            for entry in store.log.try_get_log_entries(next..).await.map_err(unreadable)? {
+                match &entry.payload {
+                    // A rejected command changes nothing, as on every node.
+                    Payload::Normal(Proposal::Command(command)) => {
+                        drop(state.apply(entry.log_id.index, command));
+                    }
+                    Payload::Normal(Proposal::RegisterNode { node, store_id }) => {
+                        registry.entry(*node).or_insert(*store_id);
+                    }
+                    Payload::Blank | Payload::Membership(_) => {}
+                }
+                membership = entry.payload.get_membership().unwrap_or(membership);
+                last = Some(entry.log_id);
+            }
+            let last = last.filter(|_| state.leadership.is_some()).ok_or_else(empty)?;
+            if membership.voter_ids().eq([node.0]) {
+                return Err(RefoundError::OnlyVoter);
+            }
+            Ok(Survivor { config, store, state, registry, membership, last })
+        })
     }
 
     /// The state at the end of the log.
@@ -144,16 +149,18 @@ impl Survivor {
     }
 
     /// Asks the other members, and the founding nodes at other addresses.
-    pub async fn survey(&self, transport: Arc<dyn Transport>) -> Vec<SurveyedNode> {
-        let mut peers: Vec<Peer> = self.others().collect();
-        for founder in self.config.founding.iter().filter(|peer| peer.address != self.config.address) {
-            if peers.iter().all(|peer| peer.address != founder.address) {
-                peers.push(founder.clone());
+    pub fn survey(&self, transport: Arc<dyn Transport>) -> BoxFuture<'_, Vec<SurveyedNode>> {
+        Box::pin(async move {
+            let mut peers: Vec<Peer> = self.others().collect();
+            for founder in self.config.founding.iter().filter(|peer| peer.address != self.config.address) {
+                if peers.iter().all(|peer| peer.address != founder.address) {
+                    peers.push(founder.clone());
+                }
             }
-        }
-        let identity =
-            Identity::new(self.config.clone(), self.store_id(), Arc::new(Replica::new()), transport);
-        survey::ask(&identity, peers, self.state.refounding_index()).await
+            let identity =
+                Identity::new(self.config.clone(), self.store_id(), Arc::new(Replica::new()), transport);
+            survey::ask(&identity, peers, self.state.refounding_index()).await
+        })
     }
 
     /// Checks the result of [`Survivor::survey`] and the request. Returns the log index at which the new cluster begins.
@@ -169,27 +176,30 @@ impl Survivor {
     ///
     /// # Errors
     /// As [`Survivor::check`], and when the disk fails.
-    pub async fn refound(
+    pub fn refound<'a>(
         self,
-        nodes: &[SurveyedNode],
-        request: &RefoundRequest,
-    ) -> Result<PathBuf, RefoundError> {
-        self.check(nodes, request)?;
-        let (state, index) = self.next_state(request)?;
-        let Config { node, site, address, data_dir, .. } = self.config;
-        let last_index = self.last.index;
-        let copying = primacy_runtime::blocking(move || primacy_storage::keep_copy(&data_dir, last_index));
-        let kept = copying.await.map_err(unreadable)??;
-        let nodes = BTreeMap::from([(node.0, NodeInfo { site: site.to_string(), address })]);
-        let membership = Membership::new(vec![BTreeSet::from([node.0])], nodes).map_err(unreadable)?;
-        let last_log_id = Some(log_id(self.last.leader_id.term, index));
-        let meta =
-            SnapshotMeta { last_log_id, last_membership: StoredMembership::new(last_log_id, membership) };
-        // The former nodes stay registered, so no other data directory gets one of their ids.
-        let mut registry = self.registry;
-        registry.insert(node, self.store.store_id);
-        self.store.snapshots.save(&meta, codec::snapshot_to(&state, &registry)).await?;
-        Ok(kept)
+        nodes: &'a [SurveyedNode],
+        request: &'a RefoundRequest,
+    ) -> BoxFuture<'a, Result<PathBuf, RefoundError>> {
+        Box::pin(async move {
+            self.check(nodes, request)?;
+            let (state, index) = self.next_state(request)?;
+            let Config { node, site, address, data_dir, .. } = self.config;
+            let last_index = self.last.index;
+            let copying =
+                primacy_runtime::blocking(move || primacy_storage::keep_copy(&data_dir, last_index));
+            let kept = copying.await.map_err(unreadable)??;
+            let nodes = BTreeMap::from([(node.0, NodeInfo { site: site.to_string(), address })]);
+            let membership = Membership::new(vec![BTreeSet::from([node.0])], nodes).map_err(unreadable)?;
+            let last_log_id = Some(log_id(self.last.leader_id.term, index));
+            let meta =
+                SnapshotMeta { last_log_id, last_membership: StoredMembership::new(last_log_id, membership) };
+            // The former nodes stay registered, so no other data directory gets one of their ids.
+            let mut registry = self.registry;
+            registry.insert(node, self.store.store_id);
+            self.store.snapshots.save(&meta, codec::snapshot_to(&state, &registry)).await?;
+            Ok(kept)
+        })
     }
 
     fn next_state(&self, request: &RefoundRequest) -> Result<(State, u64), NamingError> {

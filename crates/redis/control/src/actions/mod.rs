@@ -41,6 +41,7 @@ pub use read_tail::MemberReach;
 
 use crate::link::{AskError, DialError, Link, Session};
 use crate::{Links, reply};
+use futures::future::BoxFuture;
 use primacy_core::{Action, ActionKind, Address, MemberName, Moment, Outcome, Promotion, PromotionResult};
 use primacy_runtime::now;
 use redis::{Pipeline, Value};
@@ -95,41 +96,47 @@ impl ActionExecutor {
     /// # Errors
     /// When the member refuses, is not what the action expects, or does not answer in time. In the last case
     /// the outcome is unknown, and the action may be requested again.
-    pub async fn perform(&self, action: &Action, within: Duration) -> Result<Outcome, ActionError> {
-        let within = match &action.kind {
-            ActionKind::Fence { within: fence, .. } => within.min(*fence),
-            ActionKind::Lift { .. }
-            | ActionKind::Detach { .. }
-            | ActionKind::Kill { .. }
-            | ActionKind::RecoverTail { .. }
-            | ActionKind::SetFence { .. }
-            | ActionKind::Promote(_)
-            | ActionKind::Open { .. }
-            | ActionKind::Mark { .. }
-            | ActionKind::Tune { .. }
-            | ActionKind::Follow { .. } => within,
-        };
-        let attempt = self.attempt(action, within);
-        let done = match &action.kind {
-            ActionKind::Fence { drain, .. } => fence::perform(&attempt, drain.as_ref()).await,
-            ActionKind::Lift { min_replicas } => lift::perform(&attempt, *min_replicas).await,
-            ActionKind::Detach { promoted } => detach::perform(&attempt, *promoted).await,
-            ActionKind::SetFence { min_replicas, admit, refuse, to_commit } => {
-                quorum::perform(&attempt, *min_replicas, admit, refuse, *to_commit).await
-            }
-            ActionKind::Promote(promotion) => {
-                promote::perform(&attempt, promotion).await.map(Outcome::Promoted)
-            }
-            ActionKind::Open { min_replicas } => open::perform(&attempt, *min_replicas).await,
-            ActionKind::Mark { replid } => mark::perform(&attempt, replid).await,
-            ActionKind::Tune { from, to } => tune::perform(&attempt, *from, *to).await,
-            ActionKind::Kill { .. } | ActionKind::RecoverTail { .. } => Err(Fault::permanent(
-                "it is not done over the control connection",
-                "this is a mistake in Primacy: please report it",
-            )),
-            ActionKind::Follow { primary, evict } => follow::perform(&attempt, primary, *evict).await,
-        };
-        done.map_err(|fault| attempt.report(fault))
+    pub fn perform<'a>(
+        &'a self,
+        action: &'a Action,
+        within: Duration,
+    ) -> BoxFuture<'a, Result<Outcome, ActionError>> {
+        Box::pin(async move {
+            let within = match &action.kind {
+                ActionKind::Fence { within: fence, .. } => within.min(*fence),
+                ActionKind::Lift { .. }
+                | ActionKind::Detach { .. }
+                | ActionKind::Kill { .. }
+                | ActionKind::RecoverTail { .. }
+                | ActionKind::SetFence { .. }
+                | ActionKind::Promote(_)
+                | ActionKind::Open { .. }
+                | ActionKind::Mark { .. }
+                | ActionKind::Tune { .. }
+                | ActionKind::Follow { .. } => within,
+            };
+            let attempt = self.attempt(action, within);
+            let done = match &action.kind {
+                ActionKind::Fence { drain, .. } => fence::perform(&attempt, drain.as_ref()).await,
+                ActionKind::Lift { min_replicas } => lift::perform(&attempt, *min_replicas).await,
+                ActionKind::Detach { promoted } => detach::perform(&attempt, *promoted).await,
+                ActionKind::SetFence { min_replicas, admit, refuse, to_commit } => {
+                    quorum::perform(&attempt, *min_replicas, admit, refuse, *to_commit).await
+                }
+                ActionKind::Promote(promotion) => {
+                    promote::perform(&attempt, promotion).await.map(Outcome::Promoted)
+                }
+                ActionKind::Open { min_replicas } => open::perform(&attempt, *min_replicas).await,
+                ActionKind::Mark { replid } => mark::perform(&attempt, replid).await,
+                ActionKind::Tune { from, to } => tune::perform(&attempt, *from, *to).await,
+                ActionKind::Kill { .. } | ActionKind::RecoverTail { .. } => Err(Fault::permanent(
+                    "it is not done over the control connection",
+                    "this is a mistake in Primacy: please report it",
+                )),
+                ActionKind::Follow { primary, evict } => follow::perform(&attempt, primary, *evict).await,
+            };
+            done.map_err(|fault| attempt.report(fault))
+        })
     }
 }
 
@@ -138,14 +145,16 @@ impl ActionExecutor {
     ///
     /// # Errors
     /// As [`ActionExecutor::perform`].
-    pub async fn promote(
-        &self,
-        action: &Action,
-        promotion: &Promotion,
+    pub fn promote<'a>(
+        &'a self,
+        action: &'a Action,
+        promotion: &'a Promotion,
         within: Duration,
-    ) -> Result<PromotionResult, ActionError> {
-        let attempt = self.attempt(action, within);
-        promote::perform(&attempt, promotion).await.map_err(|fault| attempt.report(fault))
+    ) -> BoxFuture<'a, Result<PromotionResult, ActionError>> {
+        Box::pin(async move {
+            let attempt = self.attempt(action, within);
+            promote::perform(&attempt, promotion).await.map_err(|fault| attempt.report(fault))
+        })
     }
 
     fn attempt<'a>(&'a self, action: &'a Action, within: Duration) -> Attempt<'a> {

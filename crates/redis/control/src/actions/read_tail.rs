@@ -5,6 +5,7 @@
 use super::settings::Commands;
 use super::{ActionError, ActionExecutor, Attempt, Fault};
 use crate::link::Session;
+use futures::future::BoxFuture;
 use primacy_core::{Action, Address, Position};
 use primacy_runtime::{now, sleep};
 use redis::{Pipeline, Value};
@@ -18,24 +19,32 @@ impl ActionExecutor {
     ///
     /// # Errors
     /// When it does not answer, or is a primary that was not promoted from another history.
-    pub async fn reach(&self, action: &Action, within: Duration) -> Result<MemberReach, ActionError> {
-        let attempt = self.attempt(action, within);
-        reach(&attempt).await.map_err(|fault| attempt.report(fault))
+    pub fn reach<'a>(
+        &'a self,
+        action: &'a Action,
+        within: Duration,
+    ) -> BoxFuture<'a, Result<MemberReach, ActionError>> {
+        Box::pin(async move {
+            let attempt = self.attempt(action, within);
+            reach(&attempt).await.map_err(|fault| attempt.report(fault))
+        })
     }
 
     /// Points the member at `source` and waits until it has read up to `end`.
     ///
     /// # Errors
     /// When it does not get there in time, or reads another history.
-    pub async fn read_tail(
-        &self,
-        action: &Action,
-        source: &Address,
-        end: &Position,
+    pub fn read_tail<'a>(
+        &'a self,
+        action: &'a Action,
+        source: &'a Address,
+        end: &'a Position,
         within: Duration,
-    ) -> Result<(), ActionError> {
-        let attempt = self.attempt(action, within);
-        read(&attempt, source, end).await.map_err(|fault| attempt.report(fault))
+    ) -> BoxFuture<'a, Result<(), ActionError>> {
+        Box::pin(async move {
+            let attempt = self.attempt(action, within);
+            read(&attempt, source, end).await.map_err(|fault| attempt.report(fault))
+        })
     }
 }
 

@@ -12,6 +12,7 @@ use crate::inspect::inspect_beside_sentinel;
 use crate::sentinels::{self, ROLE_COMMANDS};
 use crate::users::{User, hash};
 use crate::{InspectError, TailAccess};
+use futures::future::BoxFuture;
 use primacy_core::view::{BootFence, MemberRole};
 use primacy_core::{Address, FencePolicy, GroupSpec};
 use std::collections::BTreeSet;
@@ -42,36 +43,42 @@ impl Adoption<'_> {
 
 impl Servers {
     /// Plans the adoption and changes no server. Adds to `record` what the steps will replace.
-    pub async fn plan_adoption(&self, adoption: &Adoption<'_>, record: &mut Record) -> Plan {
-        let servers = match self.survey().await {
-            Ok(servers) => servers,
-            Err(problems) => return Plan { problems, ..Plan::default() },
-        };
-        let mut plan = Plan::default();
-        let admin_line = adoption.admin_rules().map(|rules| format!("user {ADMIN} {}", rules.join(" ")));
-        for server in &servers {
-            if !adoption.controls(server) {
-                plan.problems.extend(self.check_server(server, adoption).await.err());
+    pub fn plan_adoption<'a>(
+        &'a self,
+        adoption: &'a Adoption<'_>,
+        record: &'a mut Record,
+    ) -> BoxFuture<'a, Plan> {
+        Box::pin(async move {
+            let servers = match self.survey().await {
+                Ok(servers) => servers,
+                Err(problems) => return Plan { problems, ..Plan::default() },
+            };
+            let mut plan = Plan::default();
+            let admin_line = adoption.admin_rules().map(|rules| format!("user {ADMIN} {}", rules.join(" ")));
+            for server in &servers {
+                if !adoption.controls(server) {
+                    plan.problems.extend(self.check_server(server, adoption).await.err());
+                }
+                plan.files.extend(edits::to_adopt(
+                    &self.spec,
+                    server,
+                    adoption.file_options,
+                    admin_line.as_deref(),
+                ));
+                if !server.is_adopted() {
+                    record.begin(&server.member.address, &server.settings);
+                }
             }
-            plan.files.extend(edits::to_adopt(
-                &self.spec,
-                server,
-                adoption.file_options,
-                admin_line.as_deref(),
-            ));
-            if !server.is_adopted() {
-                record.begin(&server.member.address, &server.settings);
+            if adoption.known.is_none() {
+                plan.problems.extend(check_roles(&servers).into_iter().chain(strangers(&servers)));
+                let primary = servers.first().filter(|server| server.replication.is_primary());
+                plan.primary = primary.map(|server| server.member.name.clone());
             }
-        }
-        if adoption.known.is_none() {
-            plan.problems.extend(check_roles(&servers).into_iter().chain(strangers(&servers)));
-            let primary = servers.first().filter(|server| server.replication.is_primary());
-            plan.primary = primary.map(|server| server.member.name.clone());
-        }
-        if let Err(problem) = self.add_steps(&mut plan, &servers, adoption, record).await {
-            plan.problems.push(problem);
-        }
-        plan
+            if let Err(problem) = self.add_steps(&mut plan, &servers, adoption, record).await {
+                plan.problems.push(problem);
+            }
+            plan
+        })
     }
 
     async fn check_server(&self, server: &Survey, adoption: &Adoption<'_>) -> Result<(), InspectError> {

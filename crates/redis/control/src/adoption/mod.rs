@@ -19,6 +19,7 @@ pub use edits::{FileCheck, FileState};
 pub use record::Record;
 
 use crate::{Access, InspectError};
+use futures::future::BoxFuture;
 use primacy_core::{GroupSpec, MemberName, MemberSpec};
 use server::Survey;
 use std::time::Duration;
@@ -92,16 +93,20 @@ impl Servers {
     ///
     /// # Errors
     /// What failed on which member. The step may be done in part.
-    pub async fn perform(&self, step: &Step) -> Result<(), String> {
-        self.work(&step.member, &step.work).await.map_err(|why| format!("{}: {why}", step.member.name))
+    pub fn perform<'a>(&'a self, step: &'a Step) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            self.work(&step.member, &step.work).await.map_err(|why| format!("{}: {why}", step.member.name))
+        })
     }
 
     /// Undoes a step, however much of it was done.
     ///
     /// # Errors
     /// What failed on which member.
-    pub async fn undo(&self, step: &Step) -> Result<(), String> {
-        self.work(&step.member, &step.undo).await.map_err(|why| format!("{}: {why}", step.member.name))
+    pub fn undo<'a>(&'a self, step: &'a Step) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            self.work(&step.member, &step.undo).await.map_err(|why| format!("{}: {why}", step.member.name))
+        })
     }
 }
 

@@ -12,6 +12,7 @@ use crate::conf::REPLICATION_USER_PREFIX;
 use crate::link::{self, DialError};
 use crate::users::User;
 use crate::{Access, InspectError};
+use futures::future::BoxFuture;
 use primacy_core::view::{FENCED_MIN_REPLICAS, MemberRole};
 use std::collections::BTreeMap;
 
@@ -60,12 +61,14 @@ impl ReleasedServer {
 
 impl Servers {
     /// Plans the release and changes no server. `record` has what is known of the time before Primacy.
-    pub async fn plan_release(&self, record: &Record) -> Plan {
-        let planned = async {
-            let servers = self.survey().await?;
-            self.release(&servers, primary(&servers)?, record).await.map_err(|problem| vec![problem])
-        };
-        planned.await.unwrap_or_else(|problems| Plan { problems, ..Plan::default() })
+    pub fn plan_release<'a>(&'a self, record: &'a Record) -> BoxFuture<'a, Plan> {
+        Box::pin(async move {
+            let planned = async {
+                let servers = self.survey().await?;
+                self.release(&servers, primary(&servers)?, record).await.map_err(|problem| vec![problem])
+            };
+            planned.await.unwrap_or_else(|problems| Plan { problems, ..Plan::default() })
+        })
     }
 
     async fn release(

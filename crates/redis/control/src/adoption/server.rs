@@ -9,6 +9,7 @@ use crate::link::{self, DialError, Session};
 use crate::reply::{self, RENAMED};
 use crate::users::User;
 use crate::{Access, ConfSecrets, InspectError, info, redis_conf, sentinels};
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use primacy_core::view::{BootFence, MemberRole};
 use primacy_core::{MemberName, MemberSpec};
@@ -85,14 +86,16 @@ impl Servers {
     ///
     /// # Errors
     /// What is different.
-    pub async fn check_primary(&self, primary: &MemberName) -> Result<(), String> {
-        let check = async |member: &MemberSpec| {
-            let (session, _) = self.connect(member).await.map_err(|error| error.to_string())?;
-            let role = self.replication(&session).await?;
-            let as_before = role.is_primary() == (member.name == *primary);
-            as_before.then_some(()).ok_or_else(|| format!("{} is {} now", member.name, role.describe()))
-        };
-        join_all(self.spec.members.iter().map(check)).await.into_iter().collect()
+    pub fn check_primary<'a>(&'a self, primary: &'a MemberName) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let check = async |member: &MemberSpec| {
+                let (session, _) = self.connect(member).await.map_err(|error| error.to_string())?;
+                let role = self.replication(&session).await?;
+                let as_before = role.is_primary() == (member.name == *primary);
+                as_before.then_some(()).ok_or_else(|| format!("{} is {} now", member.name, role.describe()))
+            };
+            join_all(self.spec.members.iter().map(check)).await.into_iter().collect()
+        })
     }
 
     /// Reads all servers, the primaries first.

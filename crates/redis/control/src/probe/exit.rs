@@ -8,6 +8,7 @@
 //! server reports. The same process id may exist on another host or in another container. A server in a container
 //! reports its id in there. A node outside finds it if both share the network, so that the port identifies it.
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use primacy_core::{Address, Moment};
 use primacy_runtime::{Task, now};
@@ -51,15 +52,17 @@ pub struct ServerProcess {
 ///
 /// # Errors
 /// When the process is not that server on this host, or this node may not kill it.
-pub async fn end_process(process: ServerProcess) -> Result<(), String> {
-    let ServerProcess { address, pid, uptime_s } = process;
-    let claim = Claim { address, pid, uptime_s, executable: String::new() };
-    let killed = primacy_runtime::blocking(move || {
-        let (_, pidfd) = open(&claim).ok_or_else(|| "it is not on this host".to_owned())?;
-        let sent = rustix::process::pidfd_send_signal(pidfd, rustix::process::Signal::KILL);
-        sent.map_err(|error| format!("it may not be killed ({error}): this node needs CAP_KILL"))
-    });
-    killed.await.unwrap_or_else(|cancelled| Err(cancelled.to_string()))
+pub fn end_process(process: ServerProcess) -> BoxFuture<'static, Result<(), String>> {
+    Box::pin(async move {
+        let ServerProcess { address, pid, uptime_s } = process;
+        let claim = Claim { address, pid, uptime_s, executable: String::new() };
+        let killed = primacy_runtime::blocking(move || {
+            let (_, pidfd) = open(&claim).ok_or_else(|| "it is not on this host".to_owned())?;
+            let sent = rustix::process::pidfd_send_signal(pidfd, rustix::process::Signal::KILL);
+            sent.map_err(|error| format!("it may not be killed ({error}): this node needs CAP_KILL"))
+        });
+        killed.await.unwrap_or_else(|cancelled| Err(cancelled.to_string()))
+    })
 }
 
 /// Whether the process is that server, and runs on this host outside any container: its paths are this node's.

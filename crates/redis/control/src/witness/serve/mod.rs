@@ -17,6 +17,7 @@ pub use access::TailAccess;
 use super::tail::{Read, Tail};
 use access::Caller;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_core::{GroupName, Moment};
@@ -87,38 +88,40 @@ impl TailServer {
     ///
     /// # Errors
     /// None at present: an error on one connection does not affect the others.
-    pub async fn serve(&self, listener: TcpListener) -> io::Result<()> {
-        let mut open = FuturesUnordered::new();
-        let mut by_address: BTreeMap<IpAddr, usize> = BTreeMap::new();
-        loop {
-            tokio::select! {
-                biased;
-                Some(address) = open.next(), if !open.is_empty() => {
-                    if let Some(left) = by_address.get_mut(&address).map(|count| *count - 1) {
-                        if left == 0 { by_address.remove(&address); } else { by_address.insert(address, left); }
-                    }
-                }
-                accepted = listener.accept() => match accepted {
-                    Ok((stream, peer)) => {
-                        let of_one = by_address.get(&peer.ip()).copied().unwrap_or(0);
-                        if open.len() >= CONNECTIONS_MAX || of_one >= OF_ONE_MAX {
-                            warn!(%peer, "too many connections to the tail server: one is closed");
-                            continue;
+    pub fn serve(&self, listener: TcpListener) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            let mut open = FuturesUnordered::new();
+            let mut by_address: BTreeMap<IpAddr, usize> = BTreeMap::new();
+            loop {
+                tokio::select! {
+                    biased;
+                    Some(address) = open.next(), if !open.is_empty() => {
+                        if let Some(left) = by_address.get_mut(&address).map(|count| *count - 1) {
+                            if left == 0 { by_address.remove(&address); } else { by_address.insert(address, left); }
                         }
-                        by_address.insert(peer.ip(), of_one + 1);
-                        let dialogue = primacy_runtime::spawn(dialogue::hold(self.clone(), stream));
-                        open.push(async move {
-                            let _ = dialogue.await;
-                            peer.ip()
-                        });
                     }
-                    Err(error) => {
-                        warn!("the tail server cannot accept a connection: {error}");
-                        primacy_runtime::sleep(ACCEPT_PAUSE).await;
-                    }
-                },
+                    accepted = listener.accept() => match accepted {
+                        Ok((stream, peer)) => {
+                            let of_one = by_address.get(&peer.ip()).copied().unwrap_or(0);
+                            if open.len() >= CONNECTIONS_MAX || of_one >= OF_ONE_MAX {
+                                warn!(%peer, "too many connections to the tail server: one is closed");
+                                continue;
+                            }
+                            by_address.insert(peer.ip(), of_one + 1);
+                            let dialogue = primacy_runtime::spawn(dialogue::hold(self.clone(), stream));
+                            open.push(async move {
+                                let _ = dialogue.await;
+                                peer.ip()
+                            });
+                        }
+                        Err(error) => {
+                            warn!("the tail server cannot accept a connection: {error}");
+                            primacy_runtime::sleep(ACCEPT_PAUSE).await;
+                        }
+                    },
+                }
             }
-        }
+        })
     }
 
     /// Serves one replica over an open stream, until either side ends it.
