@@ -289,7 +289,8 @@ fn the_pages_have_every_word_for_a_state() {
 #[test]
 fn the_page_has_every_metric() {
     let described = |kind| {
-        let (telemetry, before) = (read("crates/node/server/src/telemetry/mod.rs"), format!("describe_{kind}!("));
+        let (telemetry, before) =
+            (read("crates/node/engine/src/telemetry/mod.rs"), format!("describe_{kind}!("));
         quoted(&telemetry, &before).map(|name| (name.to_owned(), kind)).collect::<Vec<_>>()
     };
     let described = ["gauge", "counter", "histogram"].map(described).concat();
@@ -303,7 +304,7 @@ fn the_page_has_every_metric() {
     );
 
     let mut recorded = Set::new();
-    for source in sources("crates/node/server/src") {
+    for source in sources("crates/node/engine/src") {
         let literals = source.match_indices("\"primacy_");
         let literals = literals
             .filter(|(at, _)| !source[..*at].trim_end().rsplit(' ').next().unwrap().starts_with("describe_"));
@@ -314,7 +315,7 @@ fn the_page_has_every_metric() {
 
 #[test]
 fn the_page_has_every_path() {
-    let http = read("crates/node/server/src/api/http.rs");
+    let http = read("crates/node/api/src/http.rs");
     let in_code = quoted(&http, ".route(").map(|path| path.replace("{group}", "GROUP")).collect();
     let rows = &tables(&read("deploy/manual/monitoring.md"))["HTTP paths"];
     compare("monitoring.md", &rows.iter().map(|row| bare(&row[0]).to_owned()).collect(), &in_code);

@@ -17,84 +17,55 @@ pub(crate) const CHECK: Check = Check {
 };
 
 /// Each crate, and the crates of this workspace that it may depend on.
-const PERMITTED: &[(&str, &[&str])] = &[
-    ("core", &[]),
-    ("resp", &[]),
-    ("base2histogram", &[]),
-    ("canary-protocol", &[]),
-    ("canary", &["canary-protocol"]),
-    ("runtime", &["core"]),
-    ("wire", &["core"]),
-    ("tls", &["core"]),
-    ("show", &["core", "wire"]),
-    ("web", &["core", "runtime", "wire", "show"]),
-    ("storage", &["core", "runtime", "wire"]),
-    ("consensus", &["core", "runtime", "wire", "storage"]),
-    ("redis", &["core", "runtime", "resp", "tls"]),
-    ("relay", &["core", "runtime", "resp"]),
-    ("kafka", &["core", "runtime", "tls"]),
-    ("kafka-gate", &["core", "runtime", "relay", "kafka", "tls"]),
-    ("redis-gate", &["core", "runtime", "resp", "relay", "redis", "tls"]),
-    ("sentinel", &["core", "runtime", "resp"]),
-    ("config", &["core", "runtime", "tls", "redis", "kafka"]),
+const PERMITTED: &[(&str, &str)] = &[
+    ("base", ""),
+    ("core", "base"),
+    ("resp", ""),
+    ("base2histogram", ""),
+    ("canary-protocol", ""),
+    ("canary", "canary-protocol"),
+    ("runtime", "base"),
+    ("wire", "core"),
+    ("tls", "base"),
+    ("show", "core wire"),
+    ("web", "core runtime wire show"),
+    ("storage", "core runtime wire"),
+    ("consensus", "core runtime wire storage"),
+    ("redis", "core runtime resp tls"),
+    ("relay", "base runtime resp"),
+    ("kafka", "base runtime tls"),
+    ("kafka-mirror", "base runtime tls kafka"),
+    ("kafka-gate", "base runtime relay kafka tls"),
+    ("redis-gate", "core runtime resp relay redis tls"),
+    ("sentinel", "core runtime resp"),
+    ("config", "core runtime tls redis kafka"),
     (
         "node",
-        &[
-            "config",
-            "core",
-            "runtime",
-            "wire",
-            "tls",
-            "resp",
-            "consensus",
-            "redis",
-            "relay",
-            "kafka",
-            "kafka-gate",
-            "redis-gate",
-            "sentinel",
-            "canary-protocol",
-            "web",
-            "show",
-        ],
+        "config core runtime wire tls resp consensus redis relay kafka kafka-mirror kafka-gate redis-gate canary-protocol",
     ),
-    ("client", &["core", "wire", "tls"]),
-    ("testbed", &["core", "client"]),
-    ("wan", &["testbed"]),
-    ("sim", &["core", "resp"]),
-    (
-        "cluster-sim",
-        &["core", "runtime", "wire", "storage", "consensus", "resp", "redis", "config", "node", "sim"],
-    ),
-    ("cli", &["core", "client", "config", "node", "wire", "tls", "redis", "sentinel", "show", "testbed"]),
-    ("bench", &["testbed", "wan", "client", "core", "wire", "kafka", "cluster-sim", "web"]),
-    ("chaos", &["testbed", "wan", "client", "core", "wire", "tls"]),
-    (
-        "fuzz",
-        &[
-            "core",
-            "runtime",
-            "wire",
-            "storage",
-            "resp",
-            "redis",
-            "sentinel",
-            "kafka",
-            "kafka-gate",
-            "redis-gate",
-            "config",
-        ],
-    ),
-    ("xtask", &[]),
+    ("node-grpc", "base runtime"),
+    ("node-api", "node node-grpc config core runtime wire tls resp consensus redis kafka sentinel web show"),
+    ("client", "core wire tls"),
+    ("testbed", ""),
+    ("wan", "testbed"),
+    ("sim", "core resp"),
+    ("cluster-sim", "core runtime wire storage consensus resp redis config node node-api sim"),
+    ("cli", "core client config node node-api wire tls redis sentinel show testbed"),
+    ("bench", "testbed wan client core wire kafka kafka-mirror cluster-sim web"),
+    ("chaos", "testbed wan client core wire tls"),
+    ("fuzz", "core runtime wire storage resp redis sentinel kafka kafka-gate redis-gate config"),
+    ("features", ""),
+    ("xtask", ""),
 ];
 
-/// The prefix of the packages of this workspace. The name of the directory follows.
+/// The prefix of the packages of this workspace.
 const PREFIX: &str = "primacy-";
 
 /// Whether a crate may use a library of others, `dev` only in its tests.
 fn may_use(package: &str, library: &str, dev: bool) -> bool {
     match library {
-        _ if package == "core" && !dev => {
+        _ if package == "features" => true,
+        _ if matches!(package, "base" | "core") && !dev => {
             matches!(library, "thiserror" | "sha2" | "smol_str" | "jiff" | "humantime")
         }
         "sled" => package == "storage",
@@ -138,7 +109,9 @@ fn unmatched(names: &[&str]) -> Vec<String> {
 fn refusal(package: &str, dependency: &str, dev: bool) -> Option<String> {
     let permitted = match dependency.strip_prefix(PREFIX) {
         Some("testbed" | "wan") if dev => true,
-        Some(ours) => PERMITTED.iter().any(|(row, below)| *row == package && below.contains(&ours)),
+        Some(ours) => PERMITTED
+            .iter()
+            .any(|(row, below)| *row == package && below.split_whitespace().any(|name| name == ours)),
         None => may_use(package, dependency, dev),
     };
     let place = if dev { " in its tests" } else { "" };
@@ -163,8 +136,8 @@ mod tests {
     #[test]
     fn the_table_itself_points_down() {
         for (at, (name, permitted)) in PERMITTED.iter().enumerate() {
-            for below in *permitted {
-                let place = PERMITTED.iter().position(|(other, _)| other == below);
+            for below in permitted.split_whitespace() {
+                let place = PERMITTED.iter().position(|(other, _)| *other == below);
                 assert!(place.is_some_and(|place| place < at), "{name} -> {below}");
             }
         }

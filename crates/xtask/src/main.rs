@@ -12,6 +12,7 @@
 mod clippy;
 mod docs;
 mod edges;
+mod features;
 mod files;
 mod format;
 mod length;

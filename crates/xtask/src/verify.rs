@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use cargo_metadata::{Metadata, MetadataCommand};
 use clap::Args;
 
-use crate::{clippy, docs, edges, format, length, licences, test_files, words};
+use crate::{clippy, docs, edges, features, format, length, licences, test_files, words};
 
 /// One rule of the project.
 pub(crate) struct Check {
@@ -39,12 +39,13 @@ impl Report {
 }
 
 /// The checks, in the order in which they run.
-const CHECKS: [Check; 8] = [
+const CHECKS: [Check; 9] = [
     format::CHECK,
     words::CHECK,
     length::CHECK,
     test_files::CHECK,
     edges::CHECK,
+    features::CHECK,
     licences::CHECK,
     clippy::CHECK,
     docs::CHECK,
@@ -56,6 +57,9 @@ pub(crate) struct Options {
     /// Run this check alone; may be given more than once
     #[arg(long, value_name = "CHECK", value_parser = CHECKS.map(|check| check.name))]
     only: Vec<String>,
+    /// Leave this check out; may be given more than once
+    #[arg(long, value_name = "CHECK", value_parser = CHECKS.map(|check| check.name))]
+    without: Vec<String>,
     /// Print notes as well as failures
     #[arg(short, long)]
     verbose: bool,
@@ -65,8 +69,10 @@ pub(crate) struct Options {
 pub(crate) fn verify(options: &Options) -> Result<ExitCode> {
     // Without the dependencies and the network, so that it works when nothing else does.
     let workspace = MetadataCommand::new().no_deps().other_options(["--offline".to_owned()]).exec()?;
-    let chosen =
-        |check: &&Check| options.only.is_empty() || options.only.iter().any(|name| name == check.name);
+    let chosen = |check: &&Check| {
+        let is_in = |names: &[String]| names.iter().any(|name| name == check.name);
+        (options.only.is_empty() || is_in(&options.only)) && !is_in(&options.without)
+    };
     let mut failed = Vec::new();
     for check in CHECKS.iter().filter(chosen) {
         let started = Instant::now();

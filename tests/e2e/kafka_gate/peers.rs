@@ -79,7 +79,7 @@ async fn a_client_of_one_gate_is_sent_back_to_it_and_moves_when_it_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_consumer_of_librdkafka_finds_its_coordinator_at_another_gate() {
+async fn long_a_consumer_of_librdkafka_finds_its_coordinator_at_another_gate() {
     let d = deployment(|_| {}).await;
     let gate = d.gates(&[2]).unwrap();
     announced_by(&gate).await;
@@ -107,7 +107,7 @@ async fn a_consumer_of_librdkafka_finds_its_coordinator_at_another_gate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_java_consumer_moves_to_a_gate_that_was_away_when_it_started() {
+async fn long_a_java_consumer_moves_to_a_gate_that_was_away_when_it_started() {
     let mut d = deployment(|_| {}).await;
     // The third node keeps the majority, and its gate is unknown to the consumer.
     let file = d.nodes.node(3).unwrap().dir().join("node.toml");

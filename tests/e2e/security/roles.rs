@@ -71,7 +71,7 @@ fn routes() -> impl Iterator<Item = (Who, &'static str)> {
 
 #[test]
 fn the_table_has_every_route() {
-    let http = include_str!("../../../crates/node/server/src/api/http.rs").split(".route(\"").skip(1);
+    let http = include_str!("../../../crates/node/api/src/http.rs").split(".route(\"").skip(1);
     let http = http.chain(include_str!("../../../crates/ui/web/src/lib.rs").split(".route(\"").skip(1));
     let mut all: BTreeSet<String> = http.map(|rest| rest.split('"').next().unwrap().to_owned()).collect();
     for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../proto/primacy/v1")).unwrap() {
