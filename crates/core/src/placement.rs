@@ -28,6 +28,8 @@ use std::time::Duration;
 pub const STAYS: Duration = Duration::from_secs(10);
 /// How long the leader may fail to reach a primary that another node reaches.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a node may take to report to a new leader, besides three round trips.
+const FIRST_REPORTS_WITHIN: Duration = Duration::from_millis(250);
 
 /// The voter that should lead instead of this node; none if this node is in the right place or a group is in
 /// trouble.
@@ -56,6 +58,13 @@ pub fn better_leader(state: &State, view: &View, now: Moment) -> Option<NodeId> 
     state.groups.values().all(|group| is_calm(group, view, now)).then_some(best)
 }
 
+/// Whether this leader is so new that the first report of a voter may still be on its way. Until then it would refuse
+/// requests, and warn, only because the leadership has moved.
+pub fn awaits_first_reports(view: &View, now: Moment) -> bool {
+    now < view.leading_since.after(FIRST_REPORTS_WITHIN + 3 * view.times.rtt)
+        && (view.nodes.is_empty() || view.nodes.keys().any(|node| !view.heard.contains_key(node)))
+}
+
 /// Whether many groups have just changed their primary. Nodes and clients are then still catching up with this
 /// leader, although every transition has ended. No client waits for the first primary of a group.
 fn many_have_moved(state: &State, view: &View, now: Moment) -> bool {
@@ -67,7 +76,7 @@ fn many_have_moved(state: &State, view: &View, now: Moment) -> bool {
 
 /// A node that can act where this leader cannot. The leader misses a member that it has to open or to fence,
 /// and that node reaches all of them.
-fn in_its_place(state: &State, view: &View, now: Moment) -> Option<NodeId> {
+pub fn in_its_place(state: &State, view: &View, now: Moment) -> Option<NodeId> {
     if now < view.leading_since.after(PATIENCE) {
         return None;
     }

@@ -2,7 +2,7 @@
 
 use crate::common;
 use crate::rules::scene;
-use primacy_core::placement::{STAYS, better_leader};
+use primacy_core::placement::{STAYS, awaits_first_reports, better_leader};
 use primacy_core::view::{MemberRole, MemberStatus, Observation, Reach, View};
 use primacy_core::vouch::FULL_PACE_GROUPS;
 use primacy_core::{
@@ -77,6 +77,16 @@ fn add(
     }
     state.groups.insert(name.clone(), group);
     Ok(name)
+}
+
+#[test]
+fn a_new_leader_waits_for_the_first_reports_but_not_for_a_dead_node() -> Result {
+    let mut view = View { leading_since: NOW, ..view()? };
+    assert!(!awaits_first_reports(&view, NOW));
+    view.heard.remove(&NodeId(3));
+    assert!(awaits_first_reports(&view, NOW));
+    assert!(!awaits_first_reports(&view, NOW.after(Duration::from_secs(1))));
+    Ok(())
 }
 
 #[test]

@@ -1,12 +1,25 @@
 //! Some or all nodes are down. The primary accepts writes while its replicas are attached.
 
-use super::{ByGate, Scene, fence_is_whole, options};
-use crate::harness::{PATIENCE, transitions, writes_go_on};
+use super::{ByGate, Scene, far_apart, fence_is_whole, options, over_a_wan};
+use crate::harness::{GROUP, PATIENCE, at_rest, transitions, writes_go_on};
+use primacy_testbed::Deployment;
 use std::time::{Duration, Instant};
 
 const DOWN: Duration = Duration::from_secs(10);
 /// The longest pause of a client on a busy machine. A refused write would show as a failure.
 const GAP_MAX: Duration = Duration::from_secs(1);
+
+#[test]
+fn a_leader_that_has_just_moved_refuses_no_dry_run() {
+    over_a_wan(&[], async |wan| {
+        let d = Deployment::start_serving(far_apart(&wan)).await.unwrap();
+        at_rest(&d).await;
+        for node in ["3", "2", "1", "3"] {
+            d.cli(["cluster", "transfer", "--to", node]).await.unwrap().success().unwrap();
+            d.cli(["switchover", GROUP, "--dry-run"]).await.unwrap().success().unwrap();
+        }
+    });
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn long_alone_no_write_is_refused_while_nodes_are_down_and_come_back() {

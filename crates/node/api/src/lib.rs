@@ -42,6 +42,7 @@ use guard::Guard;
 use primacy_config::NodeConfig;
 use primacy_consensus::Consensus;
 use primacy_core::Moment;
+use primacy_core::placement::awaits_first_reports;
 use primacy_core::view::View;
 use primacy_node::Engine;
 use primacy_node::archive::Archivist;
@@ -49,14 +50,18 @@ use primacy_node::lead::Recovery;
 use primacy_node::observe::{ClusterView, Neighbours};
 use primacy_node::site::SiteServices;
 use primacy_runtime::watch::Receiver;
+use primacy_runtime::{now, sleep};
 use router::Router;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Semaphore;
 use trail::Trail;
 use versions::Versions;
 
 /// The most watch streams of a node.
 const WATCHERS_MAX: usize = 1_024;
+const VIEW_WITHIN: Duration = Duration::from_millis(250);
+const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 /// The gRPC services of an engine, without ports and without the admission of callers.
 pub fn routes(engine: &Engine) -> tonic::service::Routes {
@@ -123,6 +128,16 @@ impl Api {
     /// Writes refusals into the audit trail until it is dropped.
     async fn keep_trail(self: Arc<Self>) {
         self.trail.keep().await;
+    }
+
+    /// Returns at once, unless this node has only just begun to lead.
+    async fn wait_for_first_reports(&self) {
+        let awaits = || self.cluster_view.read(|view| awaits_first_reports(view, now()));
+        // The view begins a moment after the leadership.
+        let view_by = now().after(VIEW_WITHIN);
+        while awaits().unwrap_or_else(|| self.consensus.leadership().borrow().leading && now() < view_by) {
+            sleep(LOOK_EVERY).await;
+        }
     }
 
     fn with_view<R>(&self, at: Moment, f: impl Fn(&View) -> R) -> R {

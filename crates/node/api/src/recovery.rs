@@ -132,6 +132,7 @@ impl Api {
             GroupName::new(&request.subject)
                 .map_err(|e| primacy_wire::WireError::new("subject", e.to_string()))?;
         }
+        self.wait_for_first_reports().await;
         self.consensus.linearizable(requester.within).await.map_err(refuse::read)?;
         self.versions.require_audit(requester.within).await?;
         request.requested_by.clone_from(&requester.by);

@@ -226,6 +226,7 @@ macro_rules! at_leader {
                 $self.0.router.ask_leader(channel, &metadata, message, call).await
             }
             $crate::router::Route::Here => {
+                let _request = $self.0.cluster_view.begin_request();
                 let answer: Result<_, Status> = $here(message, &metadata).await;
                 answer.map(Response::new)
             }

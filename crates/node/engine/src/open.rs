@@ -93,9 +93,7 @@ impl Engine {
             let series = series.keep(config.node.id, dir, consensus.clone(), site.peers.clone());
             engine.tasks.add("series", spawn(series));
             engine.tasks.add("canary", spawn(crate::site::canary::run(site.clone())));
-            engine
-                .tasks
-                .add("gates", spawn(crate::site::sample_gates(site.clone(), neighbours.clone())));
+            engine.tasks.add("gates", spawn(crate::site::sample_gates(site.clone(), neighbours.clone())));
             engine.tasks.add("gates without a group", spawn(site.clone().close_gates_without_group()));
             engine.tasks.add("kafka_peers", spawn(site.clone().follow_kafka_peers()));
             engine.tasks.add("hooks", spawn(hooks::run(site, neighbours)));

@@ -203,6 +203,7 @@ impl Admin for AdminService {
             // Without a leader, this node answers with what it knows and sees itself, and says that there is no
             // leader.
             self.0.belongs()?;
+            self.0.wait_for_first_reports().await;
             self.0.status(group.as_ref())?
         };
         self.0.consensus.read(|state| {

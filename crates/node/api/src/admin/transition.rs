@@ -121,6 +121,8 @@ impl TransitionCall {
         };
         api.guard.permit_all(&requester.caller, AccessRole::Operator, &groups, action)?;
         let requester = &Requester { within: PROPOSE_WITHIN, ..requester.clone() };
+        let _request = api.cluster_view.begin_request();
+        api.wait_for_first_reports().await;
         let term = api.read_as_leader(requester).await?;
         let turn =
             if request.allow_data_loss && !dry_run { Some(api.turn(term, requester).await?) } else { None };

@@ -2,7 +2,7 @@
 
 use crate::observe::ClusterView;
 use primacy_consensus::Consensus;
-use primacy_core::placement::better_leader;
+use primacy_core::placement::{better_leader, in_its_place};
 use primacy_runtime::{now, sleep};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,9 @@ const HAND_OVER_WITHIN: Duration = Duration::from_secs(5);
 pub(crate) async fn place_leader(consensus: Consensus, cluster_view: Arc<ClusterView>) {
     loop {
         sleep(LOOK_EVERY).await;
-        let better = cluster_view.read(|view| consensus.read(|state| better_leader(state, view, now())));
+        // A transfer would leave the outcome of those requests unknown.
+        let rule = if cluster_view.has_requests() { in_its_place } else { better_leader };
+        let better = cluster_view.read(|view| consensus.read(|state| rule(state, view, now())));
         if let Some(to) = better.flatten() {
             info!(%to, "transferring leadership: that node is farther from the primaries, nearer to the next candidates, or reaches a primary that this node does not");
             // The consensus logs the result. A transfer that fails is tried again.

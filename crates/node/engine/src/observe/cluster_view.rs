@@ -78,6 +78,8 @@ pub struct ClusterView {
     wake: Notify,
     may_pause: AtomicBool,
     is_leaving: AtomicBool,
+    /// Each request that this node answers as the leader holds a copy.
+    requests: Arc<()>,
     pub(crate) kafka: ActiveClusters,
     /// For which members other nodes vouch.
     pub vouches: Arc<Vouches>,
@@ -115,6 +117,7 @@ impl ClusterView {
             wake: Notify::new(),
             may_pause: AtomicBool::new(true),
             is_leaving: AtomicBool::new(false),
+            requests: Arc::default(),
             kafka: ActiveClusters::default(),
             vouches: Arc::new(Vouches::new()),
         }
@@ -294,6 +297,15 @@ impl ClusterView {
         self.set_may_pause(true);
         self.vouches.set_leader_knows_them(true);
         self.wake.notify_one();
+    }
+
+    /// While the result lives, the leader does not move only for a better place.
+    pub fn begin_request(&self) -> impl Send + use<> {
+        self.requests.clone()
+    }
+
+    pub(crate) fn has_requests(&self) -> bool {
+        Arc::strong_count(&self.requests) > 1
     }
 
     /// This node no longer leads. The view that it had as the leader is dropped.

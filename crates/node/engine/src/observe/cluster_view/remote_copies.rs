@@ -39,11 +39,7 @@ impl ClusterView {
     }
 
     /// Takes in a node's reports of its copies, while this node leads.
-    pub fn report_remote_copies(
-        &self,
-        from: NodeId,
-        remote_copies: Vec<(GroupName, RemoteCopyReport)>,
-    ) {
+    pub fn report_remote_copies(&self, from: NodeId, remote_copies: Vec<(GroupName, RemoteCopyReport)>) {
         let mut view_state = self.lock();
         let Some(leader_state) = view_state.leader_state.as_mut() else { return };
         let mut news = false;
