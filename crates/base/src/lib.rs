@@ -12,6 +12,7 @@ mod lineage;
 mod loss;
 mod max_loss;
 mod name;
+mod ordered;
 mod time;
 
 pub use access::{AccessRole, Grant, GroupPattern, GroupPatternError, Identity, IdentityError, Scope, Token};
@@ -21,4 +22,5 @@ pub use lineage::{Lineage, Position};
 pub use loss::{Loss, LossBudget, LossBudgetError};
 pub use max_loss::{Estimate, LossTime, MaxLoss, MaxLossError};
 pub use name::{Epoch, GroupName, MemberName, NameError, NodeId, Revision, SiteName, Term};
+pub use ordered::CollectOrdered;
 pub use time::{Moment, WallTime};

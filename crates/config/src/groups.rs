@@ -8,8 +8,9 @@ use super::section::{
 use super::{FileSettings, Problem, Problems, settings};
 use primacy_core::apply::check_groups;
 use primacy_core::{
-    Address, CanaryMode, Durability, FailoverMode, FencePolicy, GroupKind, GroupName, GroupSpec, LossBudget,
-    MemberName, MemberSpec, OnNoSite, Policy, Probe, RedisSpec, Rejected, SiteName, State,
+    Address, CanaryMode, CollectOrdered, Durability, FailoverMode, FencePolicy, GroupKind, GroupName,
+    GroupSpec, LossBudget, MemberName, MemberSpec, OnNoSite, Policy, Probe, RedisSpec, Rejected, SiteName,
+    State,
 };
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -162,7 +163,7 @@ pub(super) fn names(value: &Value) -> Result<Vec<GroupName>, ValueError> {
 fn circles(groups: &[GroupSpec]) -> Option<Problem> {
     let mut waiting: Vec<&GroupSpec> = groups.iter().collect();
     loop {
-        let names: BTreeSet<&GroupName> = waiting.iter().map(|group| &group.name).collect();
+        let names: BTreeSet<&GroupName> = waiting.iter().map(|group| &group.name).collect_ordered();
         let before = waiting.len();
         waiting.retain(|group| group.policy.after.iter().any(|other| names.contains(other)));
         if waiting.len() == before {

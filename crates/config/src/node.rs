@@ -11,7 +11,7 @@ use super::sentinel::{self, SentinelSection};
 use super::timings;
 use super::tls::{self, TlsMode, TlsSection};
 use super::{Problem, Problems};
-use primacy_core::{GroupName, GroupSpec, NodeId, SiteName};
+use primacy_core::{CollectOrdered, GroupName, GroupSpec, NodeId, SiteName};
 use primacy_core::{Profile, Timings};
 use primacy_tls::NodeNames;
 use std::collections::{BTreeMap, BTreeSet};
@@ -256,7 +256,7 @@ impl NodeConfig {
 
     /// The site of each founding node.
     pub fn founding_sites(&self) -> BTreeMap<NodeId, SiteName> {
-        self.cluster.peers.iter().map(|p| (p.id, p.site.clone())).collect()
+        self.cluster.peers.iter().map(|p| (p.id, p.site.clone())).collect_ordered()
     }
 }
 
@@ -421,7 +421,7 @@ fn check_self(findings: &Findings, node: &NodeSection, cluster: &ClusterSection)
 }
 
 fn check_spread(warned: &Findings, cluster: &ClusterSection) {
-    let sites: BTreeSet<&SiteName> = cluster.peers.iter().map(|p| &p.site).collect();
+    let sites: BTreeSet<&SiteName> = cluster.peers.iter().map(|p| &p.site).collect_ordered();
     if sites.len() < 3 {
         let reason = format!("the founding nodes are at {} site(s)", sites.len());
         warned.add(

@@ -7,7 +7,7 @@
 //! This module must not know files, or how a volume is encoded.
 
 use crate::apply::AdminState;
-use crate::{ArchiveSeries, ArchiveState, Group, Journal, State, WallTime};
+use crate::{ArchiveSeries, ArchiveState, CollectOrdered, Group, Journal, State, WallTime};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -85,7 +85,7 @@ fn movable_entries(admin: &AdminState) -> (Vec<Movable>, bool) {
 fn movable_records(state: &State, wall: WallTime) -> (Vec<Movable>, bool) {
     let journal = &state.admin.journal;
     let changeable: BTreeSet<u64> =
-        state.groups.values().flat_map(|group| changeable_records(group, journal)).collect();
+        state.groups.values().flat_map(|group| changeable_records(group, journal)).collect_ordered();
     let settled = journal.records.iter().filter(|(key, _)| !changeable.contains(key));
     let mut movable: Vec<Movable> = settled
         .map(|(key, record)| Movable { key: *key, at: record.at, bytes: record.bytes.len() as u64 })

@@ -9,8 +9,8 @@
 use crate::detect::{self, Candidate, Tail};
 use crate::view::{FENCED_MIN_REPLICAS, MemberRole, MemberStatus, Reach, View};
 use crate::{
-    AccessFailure, Estimate, Group, Hindrance, Loss, MemberName, MemberSpec, Moment, NodeId, SiteName,
-    WriteObstacle,
+    AccessFailure, CollectOrdered, Estimate, Group, Hindrance, Loss, MemberName, MemberSpec, Moment, NodeId,
+    SiteName, WriteObstacle,
 };
 use std::collections::BTreeSet;
 
@@ -83,11 +83,11 @@ pub fn may_serve(group: &Group, view: &View, now: Moment) -> bool {
     let Some(primary) = &group.primary else { return false };
     let Some(at) = group.spec.member(&primary.member).map(|m| &m.address) else { return false };
     let refused: BTreeSet<&SiteName> =
-        refused_nodes(group, &primary.member, view, now).map(|(_, site, _)| site).collect();
+        refused_nodes(group, &primary.member, view, now).map(|(_, site, _)| site).collect_ordered();
     let seen = view.current(&group.spec.name, &primary.member, now);
     let (answered, without): (Vec<_>, Vec<_>) = seen.partition(|(_, _, seen)| seen.status().is_some());
     let unanswered: BTreeSet<&SiteName> =
-        without.into_iter().map(|(_, site, _)| site).filter(|site| !refused.contains(site)).collect();
+        without.into_iter().map(|(_, site, _)| site).filter(|site| !refused.contains(site)).collect_ordered();
     if !answered.is_empty() || refused.is_empty() || unanswered.len() >= view.site_quorum() {
         return false;
     }

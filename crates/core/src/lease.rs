@@ -7,7 +7,8 @@
 
 use crate::view::{View, WitnessGrant, WitnessReport, of_group};
 use crate::{
-    Epoch, FencePolicy, Group, MemberName, Moment, NodeId, Phase, Revision, State, Transition, sync_standby,
+    CollectOrdered, Epoch, FencePolicy, Group, MemberName, Moment, NodeId, Phase, Revision, State,
+    Transition, sync_standby,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -203,7 +204,7 @@ pub fn gates_shut(group: &Group, t: &Transition, view: &View, node: NodeId) -> b
 pub fn leased_nodes(group: &Group, view: &View, now: Moment) -> BTreeSet<NodeId> {
     let relies = |at: Moment| now < view.times.lease_over(at);
     let granted = of_group(&view.granted, &group.spec.name).filter(|(_, at)| relies(**at));
-    let mut leased_nodes: BTreeSet<NodeId> = granted.map(|((_, node), _)| *node).collect();
+    let mut leased_nodes: BTreeSet<NodeId> = granted.map(|((_, node), _)| *node).collect_ordered();
     if relies(view.leading_since) {
         leased_nodes.extend(view.nodes.keys().chain(view.learners.keys()));
     }

@@ -8,8 +8,8 @@
 use crate::detect::{self, Health, kafka};
 use crate::view::{SyncReport, View};
 use crate::{
-    Command, Estimate, Group, GroupSpec, LagBudget, Loss, LossTime, MemberName, MemberSpec, Moment,
-    SyncStage, SyncStandby, Transition, WallTime,
+    CollectOrdered, Command, Estimate, Group, GroupSpec, LagBudget, Loss, LossTime, MemberName, MemberSpec,
+    Moment, SyncStage, SyncStandby, Transition, WallTime,
 };
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -151,7 +151,8 @@ pub(crate) fn why_none(group: &Group, view: &View) -> Option<(String, &'static s
 
 /// Says beforehand that the loss of one site would leave no standby to wait for.
 pub fn stops_after_failover(spec: &GroupSpec) -> Option<String> {
-    let sites: BTreeSet<_> = spec.members.iter().filter(|m| m.priority > 0).map(|m| &m.site).collect();
+    let sites: BTreeSet<_> =
+        spec.members.iter().filter(|m| m.priority > 0).map(|m| &m.site).collect_ordered();
     (spec.has_sync_standby() && !spec.may_degrade() && sites.len() < 3).then(|| {
         "the loss of either site stops producers until it is back, also after a failover; add a cluster at a third \
          site, or set on_no_site = \"degrade\""

@@ -34,8 +34,8 @@ pub use turns::{TURN_COVERED, Turns};
 pub use unlinked::UnlinkedStandby;
 
 use crate::{
-    AccessFailure, ActionKey, Group, GroupName, Lineage, MemberName, Moment, NodeId, SiteName, State, Term,
-    WallTime,
+    AccessFailure, ActionKey, CollectOrdered, Group, GroupName, Lineage, MemberName, Moment, NodeId,
+    SiteName, State, Term, WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -307,7 +307,7 @@ impl View {
             p.kind == crate::PeriodKind::Outage && !p.gates_only && p.from < self.leading_since_wall
         });
         self.earlier_outages =
-            earlier.filter_map(|period| Some((period.group.clone()?, period.from))).collect();
+            earlier.filter_map(|period| Some((period.group.clone()?, period.from))).collect_ordered();
     }
 
     /// When the primary failed, for the record. A node that has started since has `seen` only a part of that.
@@ -449,7 +449,7 @@ impl View {
 
     /// The sites that have a voting node.
     pub fn sites(&self) -> BTreeSet<&SiteName> {
-        self.nodes.values().collect()
+        self.nodes.values().collect_ordered()
     }
 
     /// How many sites make a quorum.

@@ -7,7 +7,7 @@ use crate::screen::Screen;
 use crate::show::printable;
 use clap::Args;
 use primacy_config::{NodeConfig, Secret};
-use primacy_core::{Address, GroupName, SiteName, WallTime};
+use primacy_core::{Address, CollectOrdered, GroupName, SiteName, WallTime};
 use primacy_sentinel::import::{self, ImportError, MonitoredGroup, Sentinel};
 use primacy_tls::{Protocol, Tls};
 use sites::Sites;
@@ -162,7 +162,7 @@ fn add_file(sentinel: &mut Sentinel, copy: Option<&Path>) -> Result<(), Failure>
 /// A name for each group that Primacy takes and no other group has.
 fn names(groups: &[MonitoredGroup]) -> Vec<String> {
     let is_usable = |name: &str| GroupName::new(name).is_ok();
-    let mut taken: BTreeSet<String> = groups.iter().map(|group| group.name.clone()).collect();
+    let mut taken: BTreeSet<String> = groups.iter().map(|group| group.name.clone()).collect_ordered();
     let name = |group: &MonitoredGroup| {
         if is_usable(&group.name) {
             return group.name.clone();

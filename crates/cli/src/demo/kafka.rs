@@ -13,6 +13,7 @@ use super::timeline::Timeline;
 use crate::screen::units::{count, millis};
 use anyhow::{Context, Result, anyhow, ensure};
 use futures::future::try_join_all;
+use primacy_core::CollectOrdered;
 use primacy_testbed::kafka::{Application, Jvm, KafkaDeployment, KafkaDeploymentOptions, java, member};
 use primacy_testbed::programs::now_ms;
 use primacy_testbed::{KafkaCluster, KafkaVersion, Process, wait_for};
@@ -228,6 +229,6 @@ impl Demo {
             (!value.starts_with("canary "))
                 .then(|| ((partition, offset), (value.to_owned(), timestamp.to_owned())))
         };
-        Ok(std::fs::read_to_string(&log)?.lines().filter_map(record).collect())
+        Ok(std::fs::read_to_string(&log)?.lines().filter_map(record).collect_ordered())
     }
 }

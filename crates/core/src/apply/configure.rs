@@ -13,8 +13,8 @@ mod sentinel_name;
 use super::{Rejected, State};
 use crate::shared_clusters::{OWN_CLUSTER, SAME_BOOTSTRAP, is_same_cluster};
 use crate::{
-    Address, Block, BlockReason, Event, Group, GroupKind, GroupName, GroupSpec, MemberName, MemberSpec,
-    Phase, Revision,
+    Address, Block, BlockReason, CollectOrdered, Event, Group, GroupKind, GroupName, GroupSpec, MemberName,
+    MemberSpec, Phase, Revision,
 };
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -27,7 +27,7 @@ pub(super) fn apply(
     check_sound(state, groups, prune)?;
     let mut events = Vec::new();
     if prune {
-        let named: BTreeSet<&GroupName> = groups.iter().map(|g| &g.name).collect();
+        let named: BTreeSet<&GroupName> = groups.iter().map(|g| &g.name).collect_ordered();
         let gone: Vec<GroupName> = state.groups.keys().filter(|g| !named.contains(g)).cloned().collect();
         for group in gone {
             state.groups.remove(&group);

@@ -3,7 +3,7 @@
 //! The same request can do something else a minute later: `--prune` also removes a group that was added meanwhile. So a
 //! request waits together with a digest of its effect, and an approval holds only while that digest is the same.
 
-use crate::{GroupSpec, Loss, Settings, StartTransition, State};
+use crate::{CollectOrdered, GroupSpec, Loss, Settings, StartTransition, State};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -25,7 +25,7 @@ impl Effect {
     /// The effect of a configuration: each group that it changes, before and after.
     pub fn of_groups(state: &State, groups: &[GroupSpec], prune: bool) -> Effect {
         let mut next: BTreeMap<_, _> =
-            state.groups.keys().filter(|_| prune).map(|name| (name, None)).collect();
+            state.groups.keys().filter(|_| prune).map(|name| (name, None)).collect_ordered();
         next.extend(groups.iter().map(|spec| (&spec.name, Some(spec))));
         let pairs =
             next.into_iter().map(|(name, next)| (state.groups.get(name).map(|group| &group.spec), next));

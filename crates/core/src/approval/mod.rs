@@ -9,7 +9,7 @@ mod weakening;
 pub use effect::Effect;
 
 use crate::check::{Refusal, Request};
-use crate::{Approval, GroupName, GroupSpec, Identity, RunRequest, Settings, State};
+use crate::{Approval, CollectOrdered, GroupName, GroupSpec, Identity, RunRequest, Settings, State};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ pub fn is_needed_for_transition(state: &State, request: &Request) -> bool {
 /// The protected groups that a configuration removes or makes less safe, each with what must be approved.
 pub fn needed_for_groups(state: &State, groups: &[GroupSpec], prune: bool) -> Vec<(GroupName, String)> {
     let protected = state.groups.values().map(|group| &group.spec).filter(|spec| spec.policy.needs_approval);
-    let next: BTreeMap<_, _> = groups.iter().map(|spec| (&spec.name, spec)).collect();
+    let next: BTreeMap<_, _> = groups.iter().map(|spec| (&spec.name, spec)).collect_ordered();
     let why = |spec: &GroupSpec| match next.get(&spec.name) {
         None => prune.then(|| "the removal".to_owned()),
         Some(next) => Some(spec.weakened_by(next))

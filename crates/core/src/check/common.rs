@@ -3,7 +3,9 @@
 use super::{Checklist, Request};
 use crate::detect::{self, Candidate};
 use crate::view::View;
-use crate::{Cause, Estimate, Group, Loss, MemberName, MemberSpec, Moment, NodeId, Primary, SiteName};
+use crate::{
+    Cause, CollectOrdered, Estimate, Group, Loss, MemberName, MemberSpec, Moment, NodeId, Primary, SiteName,
+};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -63,7 +65,8 @@ pub(super) fn nodes_report(list: &mut Checklist, view: &View, now: Moment) {
     let heard = |id: &NodeId| view.is_heard(*id, now);
     let away: Vec<String> =
         view.nodes.iter().filter(|(id, _)| !heard(id)).map(|(id, site)| format!("n{id} ({site})")).collect();
-    let sites: BTreeSet<&SiteName> = view.nodes.iter().filter(|(id, _)| heard(id)).map(|(_, s)| s).collect();
+    let sites: BTreeSet<&SiteName> =
+        view.nodes.iter().filter(|(id, _)| heard(id)).map(|(_, s)| s).collect_ordered();
     let enough = sites.len() >= view.site_quorum();
     let detail = if away.is_empty() {
         format!("{} of {} nodes report", view.nodes.len(), view.nodes.len())
@@ -88,7 +91,7 @@ pub(super) fn reachable(
     now: Moment,
 ) {
     let sees = view.current(&group.spec.name, member, now).filter(|(_, _, o)| o.status().is_some());
-    let sites: BTreeSet<&SiteName> = sees.map(|(_, site, _)| site).collect();
+    let sites: BTreeSet<&SiteName> = sees.map(|(_, site, _)| site).collect_ordered();
     let detail = format!("{member} is reached from {} of {} sites", sites.len(), view.sites().len());
     list.check(check, sites.len() >= view.site_quorum(), detail);
 }

@@ -3,7 +3,7 @@
 //! The times are sums of what a failover waits for. deploy/manual/figures.md has measured ones beside them.
 
 use crate::view::{PROBE_EVERY, SafetyTimes};
-use crate::{Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, SiteName, Timings};
+use crate::{CollectOrdered, Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, SiteName, Timings};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ pub fn faults(
         .iter()
         .filter(|m| m.priority > 0)
         .map(|m| &m.site)
-        .collect::<BTreeSet<&SiteName>>()
+        .collect_ordered::<BTreeSet<&SiteName>>()
         .len();
     let [killed, frozen, (lost, remedy)] = waits(spec, standbys, sites, timings);
     let lost = if loses_leader {

@@ -3,7 +3,7 @@
 
 use super::{CURRENT_WITHIN, Health, Verdict, findings};
 use crate::view::{ConnectFailure, LinkEnd, MemberRole, Observation, Reach, View};
-use crate::{Evidence, Finding, Group, MemberName, Moment, NodeId, SiteName, hindered};
+use crate::{CollectOrdered, Evidence, Finding, Group, MemberName, Moment, NodeId, SiteName, hindered};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ fn dead(group: &Group, member: &MemberName, view: &View, now: Moment) -> Option<
     // Ignore death reports from nodes that never reached the current process.
     let last = last_met(group, member, view)?;
     votes.retain(|(_, _, o)| o.last_answer().is_none_or(|(_, met)| met.run_id == last));
-    let sites: BTreeSet<&SiteName> = votes.iter().map(|(_, site, _)| *site).collect();
+    let sites: BTreeSet<&SiteName> = votes.iter().map(|(_, site, _)| *site).collect_ordered();
     let seen_to_exit = votes.iter().any(|(_, _, o)| exited(o));
     if !seen_to_exit && sites.len() < view.site_quorum() {
         return None;

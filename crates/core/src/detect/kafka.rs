@@ -4,8 +4,8 @@
 use super::{Health, Verdict, candidates, current, of_primary, verdict};
 use crate::view::{ConnectFailure, MirrorEnding, MirrorMode, MirrorReport, Reach, View, of_group};
 use crate::{
-    Entrance, Epoch, Estimate, Finding, Group, LagBudget, Loss, LossTime, MemberName, MemberSpec,
-    MirrorEngine, Moment, NodeId, Primary, Transition, sync_standby,
+    CollectOrdered, Entrance, Epoch, Estimate, Finding, Group, LagBudget, Loss, LossTime, MemberName,
+    MemberSpec, MirrorEngine, Moment, NodeId, Primary, Transition, sync_standby,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -64,7 +64,7 @@ pub fn is_unavailable(group: &Group, member: &MemberName, view: &View, now: Mome
         }
         Reach::Up(_) | Reach::Down { .. } => None,
     });
-    sites.collect::<BTreeSet<_>>().len() >= view.site_quorum()
+    sites.collect_ordered::<BTreeSet<_>>().len() >= view.site_quorum()
 }
 
 /// The verdict `Restarted` if the active cluster answers without what it had. One node proves that a cluster was
@@ -75,7 +75,7 @@ pub(super) fn reset(group: &Group, primary: &Primary, view: &View, now: Moment) 
         Some((site, seen.at, status, status.as_cluster()?.reset.as_ref()?))
     });
     let found: Vec<_> = found.collect();
-    let sites: BTreeSet<_> = found.iter().map(|(site, ..)| site).collect();
+    let sites: BTreeSet<_> = found.iter().map(|(site, ..)| site).collect_ordered();
     let is_proven =
         sites.len() >= view.site_quorum() || found.iter().any(|(.., reset)| !reset.is_other_cluster);
     let all =

@@ -3,7 +3,7 @@
 use super::gates;
 use crate::detect::{self, Health};
 use crate::view::{Condition, Facts, MemberStatus, View};
-use crate::{Cause, Group, Hindrance, MemberName, Moment, Transition, WallTime, hindered};
+use crate::{Cause, CollectOrdered, Group, Hindrance, MemberName, Moment, Transition, WallTime, hindered};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
@@ -169,7 +169,7 @@ fn is_seen_by_quorum(
 ) -> bool {
     let seen = view.current(&group.spec.name, primary, now);
     let sites = seen.filter(|(_, _, seen)| fits(seen.status())).map(|(_, site, _)| site);
-    sites.collect::<BTreeSet<_>>().len() >= view.site_quorum()
+    sites.collect_ordered::<BTreeSet<_>>().len() >= view.site_quorum()
 }
 
 /// Why a primary that answers takes no writes, or not all of them.

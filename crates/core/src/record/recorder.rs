@@ -8,8 +8,8 @@ use crate::canary;
 use crate::run::{self, schedule};
 use crate::view::{Facts, retain_in_group};
 use crate::{
-    Cause, Draft, Group, GroupName, Journal, Moment, Period, PeriodKind, Policy, Record, Revision, State,
-    Transition, TransitionOutcome, WallTime,
+    Cause, CollectOrdered, Draft, Group, GroupName, Journal, Moment, Period, PeriodKind, Policy, Record,
+    Revision, State, Transition, TransitionOutcome, WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -81,7 +81,7 @@ impl Recorder {
         periods::mark_watched(facts, contact, draft);
         let troubled = draft.progress.open.iter().filter(|period| period.kind != PeriodKind::Managed);
         let open: BTreeSet<_> =
-            troubled.filter_map(|period| Some((period.group.clone()?, period.kind))).collect();
+            troubled.filter_map(|period| Some((period.group.clone()?, period.kind))).collect_ordered();
         let (mut present, mut due, mut outlooks) = (PresentPeriods::new(), Vec::new(), Vec::new());
         for (name, group) in &state.groups {
             let memory = self.groups.entry(name.clone()).or_default();
@@ -258,7 +258,7 @@ impl GroupMemory {
 fn follow_trends(group: &GroupName, outlook: Option<&Outlook>, trends: &mut Trends) {
     let links = outlook.into_iter().flat_map(|outlook| &outlook.links);
     let delays: BTreeMap<_, _> =
-        links.filter_map(|link| Some((&link.member, link.round_trip + link.processing?))).collect();
+        links.filter_map(|link| Some((&link.member, link.round_trip + link.processing?))).collect_ordered();
     retain_in_group(trends, group, |(_, member)| delays.contains_key(member));
     for (member, delay) in delays {
         trends.entry((group.clone(), member.clone())).or_default().add(delay.as_micros() as u64);

@@ -14,7 +14,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
 use kafka_protocol::messages::{
     ApiKey, BrokerId, DescribeLogDirsResponse, ListGroupsResponse, ListTransactionsResponse,
 };
-use primacy_base::{Moment, NodeId};
+use primacy_base::{CollectOrdered, Moment, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::RangeInclusive;
@@ -175,7 +175,7 @@ impl Peers {
             let broker = peer.as_broker(*peer.peer_ports.get(&name)?);
             Some((broker.node_id, broker))
         });
-        brokers.collect::<BTreeMap<_, _>>().into_values().collect()
+        brokers.collect_ordered::<BTreeMap<_, _>>().into_values().collect()
     }
 
     fn living(&self, now: Moment) -> impl Iterator<Item = &Arc<GateAddresses>> {

@@ -3,6 +3,7 @@
 use crate::calls::{OFFSETS_TOPIC, describe_transaction};
 use crate::{Cluster, Patterns, batch};
 use futures::future::BoxFuture;
+use primacy_base::CollectOrdered;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -124,7 +125,7 @@ impl Hold {
             Some(((Arc::from(*topic), *partition), end))
         };
         let wanted: Vec<_> = fetched.iter().map(end).collect();
-        let ends: Ends = wanted.iter().flatten().cloned().collect();
+        let ends: Ends = wanted.iter().flatten().cloned().collect_ordered();
         let answer = if ends.is_empty() {
             CopyAnswer::default()
         } else {

@@ -8,7 +8,7 @@ use super::caller::quoted;
 use metrics::gauge;
 use parking_lot::Mutex;
 use primacy_config::TlsSection;
-use primacy_core::{Identity, State, WallTime};
+use primacy_core::{CollectOrdered, Identity, State, WallTime};
 use primacy_runtime::{sleep, wall};
 use primacy_tls::Certificate;
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,7 +65,8 @@ impl Clients {
                 "{one} and {other} share the identity {name} and its roles; if they are two persons, set tls.client_name"
             )
         });
-        let former: BTreeSet<&String> = seen.values().filter_map(|seen| seen.former.as_ref()).collect();
+        let former: BTreeSet<&String> =
+            seen.values().filter_map(|seen| seen.former.as_ref()).collect_ordered();
         let former = former.into_iter().filter(|former| has_grant(state, former)).map(|former| {
             let word = quoted(former);
             format!(

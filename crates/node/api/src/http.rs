@@ -17,7 +17,8 @@ use axum::{Json, Router};
 use metrics::gauge;
 use primacy_core::detect::{self, Health};
 use primacy_core::{
-    AccessRole, Block, BlockReason, Group, GroupName, GroupState, Hindrance, MemberSpec, Scope,
+    AccessRole, Block, BlockReason, CollectOrdered, Group, GroupName, GroupState, Hindrance, MemberSpec,
+    Scope,
 };
 use primacy_node::telemetry;
 use primacy_node_grpc::{Origin, Silence};
@@ -245,7 +246,7 @@ async fn ready(State(api): Node, Path(group): Path<String>, Query(query): Query<
         api.consensus.read(|state| {
             let group = state.groups.get(&GroupName::new(&group).ok()?)?;
             let judge = |m: &MemberSpec| (m.name.to_string(), detect::why_unready(group, &m.name, view, at));
-            Some(group.spec.members.iter().filter(is_meant).map(judge).collect::<BTreeMap<_, _>>())
+            Some(group.spec.members.iter().filter(is_meant).map(judge).collect_ordered::<BTreeMap<_, _>>())
         })
     });
     let Some(members) = members else {

@@ -9,7 +9,9 @@ use futures::stream::FuturesUnordered;
 use metrics::gauge;
 use primacy_config::SentinelSection;
 use primacy_core::view::View;
-use primacy_core::{AccessRole, GroupName, Moment, Revision, Scope, State, Token, confirmation};
+use primacy_core::{
+    AccessRole, CollectOrdered, GroupName, Moment, Revision, Scope, State, Token, confirmation,
+};
 use primacy_node::observe::voters;
 use primacy_node_grpc::{ClientConnection, Origin, Silence};
 use primacy_runtime::{now, spawn, timeout, watch};
@@ -106,7 +108,7 @@ impl Cluster for Listener {
     }
 
     fn nodes(&self) -> Nodes {
-        let sites: BTreeSet<_> = voters(&self.api.consensus).into_values().collect();
+        let sites: BTreeSet<_> = voters(&self.api.consensus).into_values().collect_ordered();
         let (me, others) = (self.api.config.node.id, self.api.neighbours.sentinels());
         Nodes { me, address: self.config.announce.clone(), others, quorum: sites.len() / 2 + 1 }
     }

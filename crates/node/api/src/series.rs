@@ -2,7 +2,7 @@
 
 use super::Api;
 use super::caller::Caller;
-use primacy_core::{AccessRole, GroupName, Scope};
+use primacy_core::{AccessRole, CollectOrdered, GroupName, Scope};
 use primacy_runtime::wall;
 use primacy_wire::v1::series_server::Series;
 use primacy_wire::{Refusal, WireError, v1};
@@ -44,7 +44,7 @@ impl Api {
         caller: &Caller,
         request: v1::ReadSeriesRequest,
     ) -> Result<v1::ReadSeriesResponse, Refusal> {
-        let groups: BTreeSet<String> = request.groups.into_iter().collect();
+        let groups: BTreeSet<String> = request.groups.into_iter().collect_ordered();
         if groups.len() > GROUPS_MAX {
             return Err(WireError::new("groups", format!("a request names at most {GROUPS_MAX}")).into());
         }

@@ -8,8 +8,8 @@ use futures::{StreamExt, stream};
 use primacy_consensus::ProvenNode;
 use primacy_core::lease;
 use primacy_core::{
-    Act, ActOutcome, Action, ActionKind, Epoch, GroupName, Identity, Loss, MemberName, Moment, NodeId,
-    Position,
+    Act, ActOutcome, Action, ActionKind, CollectOrdered, Epoch, GroupName, Identity, Loss, MemberName,
+    Moment, NodeId, Position,
 };
 use primacy_node::observe::LeaseAsk;
 use primacy_node::site::{self, ClientFilter, RescueRequest, TailError};
@@ -259,7 +259,7 @@ impl Site for SiteService {
             asks.push(LeaseAsk { group, epoch, witness, on_witness, sync_since, closed_before, mirrors });
         }
         let wait = Duration::from_micros(request.wait_us).min(RENEW_WAIT_MAX);
-        if asks.iter().map(|ask| &ask.group).collect::<BTreeSet<_>>().len() < asks.len() {
+        if asks.iter().map(|ask| &ask.group).collect_ordered::<BTreeSet<_>>().len() < asks.len() {
             return Err(WireError::new("asks", "a group is named twice; ask once for each").into());
         }
         self.promoted_within(asks.clone(), wait).await;

@@ -11,7 +11,7 @@ use crate::context::{Core, Identity};
 use crate::{HaltReason, Peer};
 use futures::future::join_all;
 use openraft::errors::{InitializeError, RaftError};
-use primacy_core::NodeId;
+use primacy_core::{CollectOrdered, NodeId};
 use primacy_storage::NodeInfo;
 use primacy_wire::v1;
 use std::collections::BTreeMap;
@@ -172,7 +172,7 @@ async fn found(core: &Core) {
     let peers = core.config().founding.iter();
     let members: BTreeMap<u64, NodeInfo> = peers
         .map(|peer| (peer.id.0, NodeInfo { site: peer.site.to_string(), address: peer.address.clone() }))
-        .collect();
+        .collect_ordered();
     match core.raft.initialize(members).await {
         Ok(()) => tracing::info!(node = %core.node(), "founds the cluster"),
         // A leader has contacted this node in the meantime.

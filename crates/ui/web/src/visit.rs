@@ -8,7 +8,7 @@ use crate::{Committed, Visitor, Web, login};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
-use primacy_core::{AccessRole, Scope};
+use primacy_core::{AccessRole, CollectOrdered, Scope};
 use primacy_wire::ANSWER_BYTES_MAX;
 use primacy_wire::v1::access_client::AccessClient;
 use primacy_wire::v1::admin_client::AdminClient;
@@ -66,7 +66,7 @@ impl Visit {
 
     pub(crate) fn sites(&self) -> Vec<&str> {
         let mut sites: BTreeSet<_> =
-            self.snapshot.cluster.nodes.iter().map(|node| node.site.as_str()).collect();
+            self.snapshot.cluster.nodes.iter().map(|node| node.site.as_str()).collect_ordered();
         sites.extend(self.groups().flat_map(|group| &group.spec.members).map(|member| member.site.as_str()));
         sites.into_iter().collect()
     }

@@ -1,7 +1,10 @@
 //! What a group of Redis servers must be.
 
 use super::{invalid, of, of_member};
-use crate::{Durability, FencePolicy, GroupSpec, MemberSpec, Probe, RedisSpec, Rejected, SiteName, State};
+use crate::{
+    CollectOrdered, Durability, FencePolicy, GroupSpec, MemberSpec, Probe, RedisSpec, Rejected, SiteName,
+    State,
+};
 use std::collections::BTreeSet;
 
 /// The smallest and the largest tail that a witness may keep, in bytes. It is kept in memory.
@@ -52,7 +55,7 @@ fn check_moved(known: &GroupSpec, spec: &GroupSpec) -> Result<(), Rejected> {
 /// With all members at one site, a primary that is cut off cannot be told from a dead one: the replicas that
 /// keep it open are cut off with it.
 fn check_far_replica(spec: &GroupSpec) -> Result<(), Rejected> {
-    let sites: BTreeSet<&SiteName> = spec.members.iter().map(|m| &m.site).collect();
+    let sites: BTreeSet<&SiteName> = spec.members.iter().map(|m| &m.site).collect_ordered();
     let Some(site) = sites.first().filter(|_| sites.len() == 1) else { return Ok(()) };
     let reason = format!(
         "all members are at site {site}: a primary there that is cut off with them stays open, and is never proven shut"

@@ -1,13 +1,13 @@
 //! The names that clients of Sentinel ask for. Each must lead to one group.
 
 use super::{invalid, of};
-use crate::{GroupName, GroupSpec, Rejected, State};
+use crate::{CollectOrdered, GroupName, GroupSpec, Rejected, State};
 use std::collections::{BTreeMap, BTreeSet};
 
 const BYTES_MAX: usize = 1_024;
 
 pub(super) fn check(state: &State, groups: &[GroupSpec], prune: bool) -> Result<(), Rejected> {
-    let listed: BTreeSet<&GroupName> = groups.iter().map(|spec| &spec.name).collect();
+    let listed: BTreeSet<&GroupName> = groups.iter().map(|spec| &spec.name).collect_ordered();
     let kept = state.groups.values().map(|g| &g.spec).filter(|spec| !prune && !listed.contains(&spec.name));
     let mut owners: BTreeMap<&str, &GroupName> = BTreeMap::new();
     for spec in kept.chain(groups).filter(|spec| spec.is_redis()) {

@@ -4,6 +4,7 @@
 //! write leaves out the items that the version before has, and says where they stand there.
 
 use super::Progress;
+use crate::CollectOrdered;
 use std::collections::BTreeMap;
 
 /// A run of items that a list takes from its version before.
@@ -91,7 +92,7 @@ where
     L: Default + IntoIterator<Item = T> + Extend<T>,
 {
     let mut known: BTreeMap<_, _> =
-        before.into_iter().enumerate().map(|(from, item)| (key(&item), (from, item))).collect();
+        before.into_iter().enumerate().map(|(from, item)| (key(&item), (from, item))).collect_ordered();
     let mut kept: Vec<KeptItems> = Vec::new();
     for (at, item) in std::mem::take(list).into_iter().enumerate() {
         let from = known.remove(&key(&item)).filter(|(_, known)| *known == item).map(|(from, _)| from);

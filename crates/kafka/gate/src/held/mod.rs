@@ -13,6 +13,7 @@ use crate::requests::Request;
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{ApiKey, EndTxnResponse, ListOffsetsResponse};
+use primacy_base::CollectOrdered;
 use primacy_kafka::Cluster;
 use primacy_kafka::hold::{CopyQuestion, Ends, Hold, Waiter};
 use std::sync::Arc;
@@ -110,7 +111,7 @@ async fn limit_offsets(body: &mut ListOffsetsResponse, hold: &Hold) {
         found.map(move |found| ((name.clone(), found.partition_index), found))
     });
     let held: Vec<_> = held.collect();
-    let ends: Ends = held.iter().map(|(place, found)| (place.clone(), found.offset)).collect();
+    let ends: Ends = held.iter().map(|(place, found)| (place.clone(), found.offset)).collect_ordered();
     if ends.is_empty() {
         return;
     }

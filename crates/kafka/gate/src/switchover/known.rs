@@ -5,7 +5,7 @@
 
 use super::{FORGOTTEN_AFTER, IDS_MAX};
 use crate::ids::{self, ProducerTag};
-use primacy_base::{Epoch, Moment};
+use primacy_base::{CollectOrdered, Epoch, Moment};
 use primacy_kafka::handover::ProducerEpoch;
 use std::collections::{BTreeSet, HashMap};
 
@@ -62,7 +62,7 @@ impl KnownProducers {
     }
 
     pub(super) fn ids(&self) -> BTreeSet<String> {
-        self.0.keys().map(|producer| producer.id.clone()).collect()
+        self.0.keys().map(|producer| producer.id.clone()).collect_ordered()
     }
 
     /// Removes all aliases, and returns those of an epoch.

@@ -5,6 +5,7 @@ use crate::link::{Cluster, LinkError};
 use futures::future::BoxFuture;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+use primacy_base::CollectOrdered;
 use std::collections::BTreeMap;
 
 /// One limit of some clients.
@@ -42,7 +43,7 @@ pub fn quotas<'a>(
             let parts = entry.entity.into_iter();
             let entity: BTreeMap<_, _> = parts
                 .map(|part| (part.entity_type.to_string(), part.entity_name.map(|name| name.to_string())))
-                .collect();
+                .collect_ordered();
             let values = entry.values.into_iter();
             found
                 .extend(values.map(|value| {

@@ -6,6 +6,7 @@ use super::login::Login;
 use crate::Security;
 use futures::future::BoxFuture;
 use kafka_protocol::messages::ApiVersionsRequest;
+use primacy_base::CollectOrdered;
 use primacy_runtime::{Stream, Unsent};
 use rustls_pki_types::ServerName;
 use std::collections::BTreeMap;
@@ -71,5 +72,5 @@ pub fn secure<'a>(
 async fn negotiate(wire: &RawConnection, within: Duration) -> Result<BTreeMap<i16, (i16, i16)>, LinkError> {
     let answer = wire.call_version(&ApiVersionsRequest::default(), 2, within).await?;
     LinkError::check(answer.error_code, format!("asking {} for its versions", wire.address()))?;
-    Ok(answer.api_keys.into_iter().map(|k| (k.api_key, (k.min_version, k.max_version))).collect())
+    Ok(answer.api_keys.into_iter().map(|k| (k.api_key, (k.min_version, k.max_version))).collect_ordered())
 }

@@ -7,6 +7,7 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use primacy_base::CollectOrdered;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
@@ -124,7 +125,7 @@ pub(super) fn read(answer: MetadataResponse) -> Result<Topology, LinkError> {
     let is_hidden =
         |t: &&MetadataResponseTopic| t.error_code == ResponseError::TopicAuthorizationFailed.code();
     let hidden = answer.topics.iter().filter(is_hidden).filter_map(|t| Some(t.name.as_ref()?.to_string()));
-    let hidden = hidden.collect();
+    let hidden = hidden.collect_ordered();
     // A topic that is being deleted, or that our user may not see, has an error instead of partitions.
     let topics = answer.topics.into_iter().filter(|t| t.error_code == 0 || t.error_code == 5);
     Ok(Topology {

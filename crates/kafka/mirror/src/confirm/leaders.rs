@@ -6,6 +6,7 @@
 use super::copies::LogId;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use primacy_base::CollectOrdered;
 use primacy_kafka::calls::TopicPartition;
 use primacy_kafka::link::{Cluster, Topology};
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,7 +42,7 @@ impl Leaders {
             let leader = self.0.lock().entry(id).or_default().clone();
             async move { timeout(WITHIN, leader.logs(source, id, places)).await.unwrap_or_default() }
         });
-        join_all(asking).await.into_iter().flatten().collect()
+        join_all(asking).await.into_iter().flatten().collect_ordered()
     }
 }
 

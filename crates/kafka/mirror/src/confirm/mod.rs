@@ -16,7 +16,7 @@ use copies::Copies;
 use futures::future::BoxFuture;
 use leaders::Leaders;
 use parking_lot::Mutex;
-use primacy_base::LagBudget;
+use primacy_base::{CollectOrdered, LagBudget};
 use primacy_kafka::calls::{OffsetSpec, TopicPartition, ends, oldest_transaction};
 use primacy_kafka::hold::{CopyAnswer, CopyQuestion, Ends, Hold, PRESENT_END, Waiter};
 use primacy_kafka::link::{LinkError, TopicSelection};
@@ -195,7 +195,7 @@ impl Confirmer {
             .places(|name, _| self.hold.has_topic(name))
             .into_iter()
             .map(|place| (place, PRESENT_END))
-            .collect())
+            .collect_ordered())
     }
 
     /// Replaces each [`PRESENT_END`] with an offset.

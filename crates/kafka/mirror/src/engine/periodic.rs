@@ -8,6 +8,7 @@ use crate::metadata::retention::RenewalIntervals;
 use crate::prepare::PrepareRequest;
 use futures::FutureExt;
 use futures::future::{BoxFuture, OptionFuture};
+use primacy_base::CollectOrdered;
 use primacy_kafka::calls::{CommittedOffset, OffsetSpec, TopicPartition, commit, ends};
 use primacy_kafka::link::{LinkError, TopicSelection};
 use primacy_kafka::progress::saved::SavedProgress;
@@ -113,7 +114,7 @@ impl PeriodicTasks {
             let committed = CommittedOffset { offset: part.acked, metadata: saved.metadata() };
             Some((part.place.clone(), committed))
         });
-        due.collect()
+        due.collect_ordered()
     }
 
     /// Makes the next save cover all partitions.

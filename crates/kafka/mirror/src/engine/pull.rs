@@ -4,6 +4,7 @@
 use super::partition::PartitionState;
 use crate::context::Context;
 use kafka_protocol::messages::ApiKey;
+use primacy_base::CollectOrdered;
 use primacy_kafka::calls::TopicPartition;
 use primacy_kafka::hold::Hold;
 use primacy_kafka::link::{LinkError, TrafficClass};
@@ -98,7 +99,7 @@ impl FetchSession {
     ) -> PendingFetch {
         let place = |part: usize| -> Option<&TopicPartition> { parts.get(part).map(|p| &p.place) };
         let asked: BTreeMap<usize, Position> =
-            wanted.iter().filter_map(|part| Some((*part, parts.get(*part)?.wanted()))).collect();
+            wanted.iter().filter_map(|part| Some((*part, parts.get(*part)?.wanted()))).collect_ordered();
         let mut changed: BTreeMap<&str, Vec<(i32, Position)>> = BTreeMap::new();
         for (part, from) in asked.iter().filter(|(part, from)| self.told.get(part) != Some(from)) {
             if let Some((topic, partition)) = place(*part) {

@@ -4,6 +4,7 @@ use super::partition::{PartitionState, Phase};
 use super::push::ProduceQueue;
 use super::{COPYING, Engine, MirroredTopic, READING, WRITING};
 use crate::{MirrorLag, MirrorMode, PartitionStatus, Progress, TopicState, TopicStatus};
+use primacy_base::CollectOrdered;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -55,7 +56,7 @@ pub(super) fn publish(engine: &mut Engine, now: Instant) {
     let size = meter.record_bytes();
     let topics = engine.topics.iter().filter(|(name, _)| engine.is_at_source(name));
     let topics = topics.map(|(name, topic)| (name.to_string(), describe(topic, parts, size, now)));
-    let topics: BTreeMap<_, _> = topics.collect();
+    let topics: BTreeMap<_, _> = topics.collect_ordered();
     let lag = topics
         .values()
         .flat_map(|t| t.partitions.values())

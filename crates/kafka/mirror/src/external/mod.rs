@@ -12,6 +12,7 @@ mod messages;
 
 use futures::future::BoxFuture;
 use messages::{Checkpoint, OffsetSync, alias_in_heartbeat};
+use primacy_base::CollectOrdered;
 use primacy_kafka::batch;
 use primacy_kafka::calls::{OffsetSpec, ReadError, Reader, TopicPartition, ends};
 use primacy_kafka::link::{Cluster, LinkError, TopicSelection, Topology};
@@ -227,7 +228,7 @@ impl External {
 /// The topics whose names have an alias between this prefix and suffix, by alias.
 fn named(topology: &Topology, before: &str, after: &str) -> BTreeMap<String, String> {
     let of = |name: &String| Some((name.strip_prefix(before)?.strip_suffix(after)?.to_owned(), name.clone()));
-    topology.topics.keys().filter_map(of).collect()
+    topology.topics.keys().filter_map(of).collect_ordered()
 }
 
 /// Chooses the topic of a cluster: the one with its alias. If that is not known, the only topic, or the one

@@ -13,6 +13,7 @@ use super::metadata::topics::{is_compacted_at_source, is_compacted_on_standby, s
 use super::records::Records;
 use super::{Gaps, TopicState, Unaligned};
 use futures::StreamExt;
+use primacy_base::CollectOrdered;
 use primacy_kafka::batch::Producer;
 use primacy_kafka::calls::{OffsetSpec, ReadError, Reader, TopicPartition, ends};
 use primacy_kafka::link::LinkError;
@@ -96,7 +97,7 @@ pub(super) async fn run(
         }
     };
     let empty = places.iter().filter(|place| known.target_log_end.get(*place) == Some(&0));
-    let topics: BTreeSet<&str> = empty.map(|(topic, _)| &**topic).collect();
+    let topics: BTreeSet<&str> = empty.map(|(topic, _)| &**topic).collect_ordered();
     for topic in &topics {
         known.note_if_empty(&context, &survey, topic);
     }

@@ -8,7 +8,9 @@ use crate::trail::{Operation, Requester};
 use primacy_config::{Problem, problem_of};
 use primacy_core::apply::check_groups;
 use primacy_core::approval::Effect;
-use primacy_core::{AccessRole, Command, GroupName, GroupSpec, SiteName, State, Term, approval};
+use primacy_core::{
+    AccessRole, CollectOrdered, Command, GroupName, GroupSpec, SiteName, State, Term, approval,
+};
 use primacy_runtime::wall;
 use primacy_wire::v1::waiting_request::Request;
 use primacy_wire::{Refusal, WireError, v1};
@@ -26,7 +28,7 @@ impl Api {
         request: v1::ApplyGroupsRequest,
     ) -> Result<v1::ApplyGroupsResponse, Status> {
         let (prune, dry_run) = (request.prune, request.dry_run);
-        let listed: BTreeSet<&str> = request.groups.iter().map(|group| group.name.as_str()).collect();
+        let listed: BTreeSet<&str> = request.groups.iter().map(|group| group.name.as_str()).collect_ordered();
         let kept = |state: &State| {
             state.groups.keys().filter(|name| !prune && !listed.contains(name.as_str())).count()
         };
@@ -134,7 +136,7 @@ impl Api {
     /// New members at sites without a node: no node there could observe them. A site may have lost its node since.
     fn unknown_sites(&self, groups: &[GroupSpec]) -> Vec<Problem> {
         let nodes = self.consensus.membership().nodes;
-        let sites: BTreeSet<&SiteName> = nodes.values().map(|n| &n.site).collect();
+        let sites: BTreeSet<&SiteName> = nodes.values().map(|n| &n.site).collect_ordered();
         let listed: Vec<&str> = sites.iter().map(|s| s.as_str()).collect();
         let mut problems = Vec::new();
         for group in groups {
@@ -170,7 +172,8 @@ fn within_limit(groups: usize) -> Result<(), Refusal> {
 }
 
 fn add_notes(changes: &mut [v1::Change], notes: impl IntoIterator<Item = (GroupName, String)>) {
-    let mut lines: BTreeMap<&str, _> = changes.iter_mut().map(|c| (c.group.as_str(), &mut c.lines)).collect();
+    let mut lines: BTreeMap<&str, _> =
+        changes.iter_mut().map(|c| (c.group.as_str(), &mut c.lines)).collect_ordered();
     for (group, note) in notes {
         if let Some(lines) = lines.get_mut(group.as_str()) {
             lines.push(note);
@@ -196,7 +199,7 @@ fn unreleased(state: &State, groups: &[GroupSpec], prune: bool) -> Vec<(GroupNam
 /// Names in `after` that no group has. An evacuation would not wait for them.
 fn unknown_predecessors(state: &State, groups: &[GroupSpec], prune: bool) -> Vec<Problem> {
     let kept = state.groups.keys().filter(|_| !prune);
-    let known: BTreeSet<&GroupName> = groups.iter().map(|group| &group.name).chain(kept).collect();
+    let known: BTreeSet<&GroupName> = groups.iter().map(|group| &group.name).chain(kept).collect_ordered();
     let of = |group: &GroupSpec| {
         let unknown = group.policy.after.iter().find(|name| !known.contains(name))?;
         Some(Problem {

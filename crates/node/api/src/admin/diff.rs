@@ -1,8 +1,8 @@
 //! Describes what an apply would change, in readable lines.
 
 use primacy_core::{
-    FailoverMode, FencePolicy, Group, GroupKind, GroupName, GroupSpec, LossBudget, MemberSpec, MirrorSpec,
-    OnNoSite, Probe, RedisSpec, State,
+    CollectOrdered, FailoverMode, FencePolicy, Group, GroupKind, GroupName, GroupSpec, LossBudget,
+    MemberSpec, MirrorSpec, OnNoSite, Probe, RedisSpec, State,
 };
 use primacy_wire::v1;
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ pub(super) fn changes(state: &State, wanted: &[GroupSpec], prune: bool) -> Vec<v
 }
 
 pub(super) fn by_name(groups: &[GroupSpec]) -> BTreeMap<&GroupName, &GroupSpec> {
-    groups.iter().map(|group| (&group.name, group)).collect()
+    groups.iter().map(|group| (&group.name, group)).collect_ordered()
 }
 
 fn change(spec: &GroupSpec, kind: v1::ChangeKind, lines: Vec<String>) -> v1::Change {

@@ -9,7 +9,9 @@ use futures::StreamExt;
 use futures::stream;
 use primacy_config::{NAME_CERTIFICATE, Problem, RedisAccess};
 use primacy_core::view::BootFence;
-use primacy_core::{Address, FencePolicy, GroupName, GroupSpec, MemberName, MemberSpec, State};
+use primacy_core::{
+    Address, CollectOrdered, FencePolicy, GroupName, GroupSpec, MemberName, MemberSpec, State,
+};
 use primacy_node::credentials::{access_for, tail_access};
 use primacy_redis::{Access, BootFault, InspectError, Inspection, TailAccess, inspect};
 use std::collections::BTreeMap;
@@ -31,7 +33,7 @@ pub(super) fn known(state: &State) -> CommittedMembers {
             .map(move |m| ((name.clone(), m.name.clone()), (m.address.clone(), fence)))
             .collect::<Vec<_>>()
     };
-    state.groups.values().flat_map(|group| of(&group.spec)).collect()
+    state.groups.values().flat_map(|group| of(&group.spec)).collect_ordered()
 }
 
 /// The result of the inspections.

@@ -6,7 +6,8 @@ use crate::caller::quoted;
 use crate::trail::{Operation, Requester};
 use primacy_core::approval::Effect;
 use primacy_core::{
-    AccessRole, AdminCommand, Grant, Identity, LossBudget, Retention, Settings, Token, WallTime, approval,
+    AccessRole, AdminCommand, CollectOrdered, Grant, Identity, LossBudget, Retention, Settings, Token,
+    WallTime, approval,
 };
 use primacy_runtime::wall;
 use primacy_wire::v1::waiting_request::Request;
@@ -193,7 +194,7 @@ fn differences(before: &Settings, next: &Settings) -> Vec<String> {
 /// A person who loses a role still knows the tokens that they have created. Programs may depend on those.
 fn tokens_left<'a>(before: &'a Settings, next: &'a Settings) -> impl Iterator<Item = String> + 'a {
     let revoked: BTreeSet<String> =
-        before.grants.difference(&next.grants).map(|grant| grant.identity.to_string()).collect();
+        before.grants.difference(&next.grants).map(|grant| grant.identity.to_string()).collect_ordered();
     next.tokens.iter().filter(move |(_, token)| revoked.contains(&token.created_by)).map(|(name, token)| {
         let (identity, by) = (quoted(&format!("token:{name}")), &token.created_by);
         format!(

@@ -11,7 +11,8 @@ use primacy_core::plan::{self, Away, Failback, Wait};
 use primacy_core::record::Outlook;
 use primacy_core::view::{Facts, MemberRole, MemberStatus, View, of_group};
 use primacy_core::{
-    Durability, FencePolicy, Group, GroupName, GroupState, MemberSpec, Moment, Primary, Revision, SiteName,
+    CollectOrdered, Durability, FencePolicy, Group, GroupName, GroupState, MemberSpec, Moment, Primary,
+    Revision, SiteName,
 };
 use primacy_runtime::{now, wall};
 use primacy_wire::{Refusal, v1};
@@ -200,7 +201,7 @@ impl GroupView<'_> {
     /// The sites with a current observation of the member: those that had an answer, or those that had none.
     fn sites(&self, m: &MemberSpec, answered: bool) -> BTreeSet<&SiteName> {
         let seen = self.view.current(&self.group.spec.name, &m.name, self.at);
-        seen.filter(|(_, _, o)| o.status().is_some() == answered).map(|(_, site, _)| site).collect()
+        seen.filter(|(_, _, o)| o.status().is_some() == answered).map(|(_, site, _)| site).collect_ordered()
     }
 
     /// The last answer of the member, however old.
@@ -227,7 +228,7 @@ impl GroupView<'_> {
     fn notes(&self, verdicts: &[(&MemberSpec, Verdict)]) -> Vec<String> {
         let spec = &self.group.spec;
         let mut notes = Vec::new();
-        let sites: BTreeSet<&SiteName> = spec.members.iter().map(|m| &m.site).collect();
+        let sites: BTreeSet<&SiteName> = spec.members.iter().map(|m| &m.site).collect_ordered();
         if sites.len() < 2 {
             notes.push("all members are at one site: its loss leaves no member to fail over to".to_owned());
         }

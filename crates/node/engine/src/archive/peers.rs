@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use futures::future::join_all;
 use primacy_consensus::Member;
 use primacy_consensus::archive::{ChainLink, Volume};
-use primacy_core::{ArchiveSeries, ArchiveState, NodeId};
+use primacy_core::{ArchiveSeries, ArchiveState, CollectOrdered, NodeId};
 use primacy_runtime::{blocking, timeout};
 use primacy_wire::v1::archive_client::ArchiveClient;
 use primacy_wire::{Refusal, v1};
@@ -50,7 +50,7 @@ impl Archivist {
             Some((id, answer.ok()?.ok()?.into_inner().volumes))
         };
         let asked: Vec<_> = self.consensus.membership().nodes.into_iter().map(ask).collect();
-        join_all(asked).await.into_iter().flatten().collect()
+        join_all(asked).await.into_iter().flatten().collect_ordered()
     }
 
     /// Lets a node store a volume durably.

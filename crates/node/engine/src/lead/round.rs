@@ -19,7 +19,9 @@ use metrics::{counter, gauge, histogram};
 use primacy_consensus::{CommitResult, Consensus, ProposeError};
 use primacy_core::plan::{self, Plan, Step, StepKind};
 use primacy_core::view::GroupKey;
-use primacy_core::{Action, ActionKey, ActionVerb, Command, GroupName, Moment, NodeId, Revision, Term};
+use primacy_core::{
+    Action, ActionKey, ActionVerb, CollectOrdered, Command, GroupName, Moment, NodeId, Revision, Term,
+};
 use primacy_redis::ActionExecutor;
 use primacy_runtime::{now, wall, yield_now};
 use std::collections::{BTreeMap, BTreeSet};
@@ -220,7 +222,11 @@ impl<'a> Round<'a> {
         self.starts.note_round_trip(self.lead.neighbours.round_trip_max());
         self.lead.cluster_view.set_nodes(voters(&self.lead.consensus), learners(&self.lead.consensus));
         let heard = self.lead.cluster_view.read(|view| {
-            view.nodes.keys().copied().filter(|node| view.is_heard(*node, at)).collect::<BTreeSet<_>>()
+            view.nodes
+                .keys()
+                .copied()
+                .filter(|node| view.is_heard(*node, at))
+                .collect_ordered::<BTreeSet<_>>()
         });
         // An idle group has no timer for a node that falls silent.
         if let Some(heard) = heard.filter(|heard| *heard != self.heard) {

@@ -17,8 +17,8 @@ use primacy_core::view::{
     SafetyTimes, View, WitnessGrant, WitnessReport,
 };
 use primacy_core::{
-    ActionKey, Epoch, GroupName, MemberName, Moment, NodeId, RepliesOn, SiteName, State, Term, WallTime,
-    lease,
+    ActionKey, CollectOrdered, Epoch, GroupName, MemberName, Moment, NodeId, RepliesOn, SiteName, State,
+    Term, WallTime, lease,
 };
 use reports::Reports;
 use std::collections::{BTreeMap, BTreeSet};
@@ -470,12 +470,24 @@ impl ViewState {
 
 /// The voting nodes and their sites.
 pub fn voters(consensus: &Consensus) -> BTreeMap<NodeId, SiteName> {
-    consensus.membership().nodes.into_iter().filter(|(_, m)| m.voter).map(|(id, m)| (id, m.site)).collect()
+    consensus
+        .membership()
+        .nodes
+        .into_iter()
+        .filter(|(_, m)| m.voter)
+        .map(|(id, m)| (id, m.site))
+        .collect_ordered()
 }
 
 /// The nodes that do not vote, and their sites.
 pub fn learners(consensus: &Consensus) -> BTreeMap<NodeId, SiteName> {
-    consensus.membership().nodes.into_iter().filter(|(_, m)| !m.voter).map(|(id, m)| (id, m.site)).collect()
+    consensus
+        .membership()
+        .nodes
+        .into_iter()
+        .filter(|(_, m)| !m.voter)
+        .map(|(id, m)| (id, m.site))
+        .collect_ordered()
 }
 
 mod canaries;

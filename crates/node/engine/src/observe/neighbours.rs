@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use primacy_config::NodeConfig;
 use primacy_consensus::{Consensus, Peer};
 use primacy_core::record::{ClusterTimes, SiteDelay, Trend};
-use primacy_core::{Moment, NodeId, SiteName};
+use primacy_core::{CollectOrdered, Moment, NodeId, SiteName};
 use primacy_runtime::{addresses_of, blocking, interval, now, timeout};
 use primacy_wire::v1;
 use primacy_wire::v1::site_client::SiteClient;
@@ -128,7 +128,7 @@ impl Neighbours {
             knows_producer_tags: true,
             hooks: known.hooks.clone(),
             gates: Vec::new(),
-            file_problems: known.file_problems.values().cloned().collect(),
+            file_problems: known.file_problems.values().cloned().collect_ordered(),
         }
     }
 
@@ -144,7 +144,7 @@ impl Neighbours {
     /// What each node has last said about itself, this one included.
     pub fn facts(&self) -> BTreeMap<NodeId, v1::NodeFacts> {
         let mut facts: BTreeMap<_, _> =
-            self.known.lock().facts.iter().map(|(id, (facts, _))| (*id, facts.clone())).collect();
+            self.known.lock().facts.iter().map(|(id, (facts, _))| (*id, facts.clone())).collect_ordered();
         facts.insert(self.config.node.id, self.own_facts());
         facts
     }

@@ -7,7 +7,7 @@ use super::report::ReceiverTime;
 use crate::peers::Peers;
 use primacy_consensus::Consensus;
 use primacy_core::vouch::Vouch;
-use primacy_core::{GroupName, MemberName, NodeId, SiteName};
+use primacy_core::{CollectOrdered, GroupName, MemberName, NodeId, SiteName};
 use primacy_runtime::{now, sleep, spawn};
 use primacy_wire::v1::site_client::SiteClient;
 use primacy_wire::{v1, vouch};
@@ -97,7 +97,7 @@ impl Vouches {
         let mut streams = BTreeMap::new();
         loop {
             let others = consensus.membership().nodes.into_values().filter(|node| node.site != site);
-            let addresses: BTreeSet<String> = others.map(|node| node.address).collect();
+            let addresses: BTreeSet<String> = others.map(|node| node.address).collect_ordered();
             streams.retain(|address, _| addresses.contains(address));
             for address in addresses {
                 streams

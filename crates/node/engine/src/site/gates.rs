@@ -33,7 +33,7 @@ use entrance::{Listeners, Relay};
 use metrics::gauge;
 use parking_lot::Mutex;
 use primacy_config::NodeConfig;
-use primacy_core::{Group, GroupName, Moment, Phase, RepliesOn};
+use primacy_core::{CollectOrdered, Group, GroupName, Moment, Phase, RepliesOn};
 use primacy_redis_gate::Stage;
 use primacy_relay::{NewScanner, RelayMode, Upstream};
 pub(crate) use sample::sample_gates;
@@ -83,7 +83,7 @@ impl Gates {
             .partition(|open| node.gates.iter().any(|gate| gate.is_same_gate(&open.config)));
         let new =
             || node.gates.iter().filter(|gate| !kept.iter().any(|open| gate.is_same_gate(&open.config)));
-        let mut listeners: Listeners = removed.iter().flat_map(|gate| gate.listeners()).collect();
+        let mut listeners: Listeners = removed.iter().flat_map(|gate| gate.listeners()).collect_ordered();
         let addresses: Vec<_> = new().flat_map(|gate| gate.broker_addresses().chain([gate.listen])).collect();
         for address in addresses {
             if let Entry::Vacant(place) = listeners.entry(address) {

@@ -14,7 +14,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use primacy_core::{Epoch, GroupName, MemberName, Moment, NodeId, Revision, WallTime};
+use primacy_core::{CollectOrdered, Epoch, GroupName, MemberName, Moment, NodeId, Revision, WallTime};
 use primacy_runtime::{now, sleep, timeout};
 use primacy_wire::v1;
 use primacy_wire::v1::site_client::SiteClient;
@@ -236,7 +236,7 @@ impl LeaseRequests {
         }
         self.lacking.append(&mut self.new);
         if at >= self.renew_at {
-            self.lacking = self.wanted.keys().cloned().collect();
+            self.lacking = self.wanted.keys().cloned().collect_ordered();
         }
         if self.lacking.len() == self.wanted.len() {
             self.renew_at = at.after(services.config.cluster.timings.lease_renew);

@@ -24,8 +24,9 @@ use parking_lot::{Mutex, MutexGuard};
 use primacy_core::shared_clusters::foreign_patterns;
 use primacy_core::view::{MirrorEnding, MirrorReport};
 use primacy_core::{
-    Address, Entrance, Epoch, ForeignPatterns, GapPolicy, Group, GroupName, KafkaSpec, LagBudget, MemberName,
-    MirrorEngine, MirrorSpec, Moment, OnNoSite, Revision, State, SyncStage, Transition,
+    Address, CollectOrdered, Entrance, Epoch, ForeignPatterns, GapPolicy, Group, GroupName, KafkaSpec,
+    LagBudget, MemberName, MirrorEngine, MirrorSpec, Moment, OnNoSite, Revision, State, SyncStage,
+    Transition,
 };
 use primacy_kafka::{ClusterAccess, Continuity, Patterns};
 use primacy_kafka_mirror::external::ExternalPlan;
@@ -164,7 +165,7 @@ impl SiteServices {
                 };
                 mirrored_to(group).into_iter().filter_map(of_member).collect::<Vec<_>>()
             };
-            state.groups.values().flat_map(of).collect::<BTreeMap<Key, MirrorTarget>>()
+            state.groups.values().flat_map(of).collect_ordered::<BTreeMap<Key, MirrorTarget>>()
         });
         let delays = wanted.iter().map(|((group, _), wanted)| (group, wanted.job.spec.delete_after_ms));
         self.mirrors.deleted.sweep(&self.config.node.data_dir, delays, at);

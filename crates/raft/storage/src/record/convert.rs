@@ -5,7 +5,7 @@ use super::{Fault, Key};
 use crate::proposal::{EncodedCommand, Proposal};
 use crate::{Entry, LogId, Membership, NodeInfo, Payload, SnapshotMeta, StoredMembership, Vote, log_id};
 use bytes::Bytes;
-use primacy_core::NodeId;
+use primacy_core::{CollectOrdered, NodeId};
 use primacy_wire::v1;
 use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
@@ -172,7 +172,7 @@ fn membership_from(name: impl Into<String>, stored: v1::StoredMembership) -> Res
         .nodes
         .into_iter()
         .map(|node| (node.id, NodeInfo { site: node.site, address: node.address }))
-        .collect();
+        .collect_ordered();
     let configs: Vec<BTreeSet<u64>> =
         stored.configs.into_iter().map(|voters| voters.ids.into_iter().collect()).collect();
     if configs.is_empty() && nodes.is_empty() {

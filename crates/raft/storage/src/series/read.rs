@@ -2,6 +2,7 @@
 
 use super::{SeriesStore, frame};
 use crate::StorageError;
+use primacy_core::CollectOrdered;
 use primacy_core::series::{Figure, Point};
 use primacy_wire::v1;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +24,7 @@ impl SeriesStore {
         seconds: Range<u64>,
         points_max: u64,
     ) -> Result<Vec<v1::GroupSeries>, StorageError> {
-        let places: BTreeMap<&str, usize> = groups.iter().map(String::as_str).zip(0..).collect();
+        let places: BTreeMap<&str, usize> = groups.iter().map(String::as_str).zip(0..).collect_ordered();
         let mut series: Vec<Vec<Bucket>> = groups.iter().map(|_| vec![]).collect();
         self.with(|frames| {
             let slots: Vec<_> = frames.inventory.overlapping(seconds).map(|(slot, _)| slot).collect();

@@ -14,7 +14,7 @@ use crate::users::{User, hash};
 use crate::{InspectError, TailAccess};
 use futures::future::BoxFuture;
 use primacy_core::view::{BootFence, MemberRole};
-use primacy_core::{Address, FencePolicy, GroupSpec};
+use primacy_core::{Address, CollectOrdered, FencePolicy, GroupSpec};
 use std::collections::BTreeSet;
 
 /// The leader sets these when it is safe: the first stops writes, the second could end an idle link.
@@ -130,7 +130,7 @@ impl Servers {
             }
         }
         let watchers = servers.iter().flat_map(|server| sentinels::watchers(&server.clients));
-        let watching: BTreeSet<&str> = watchers.map(|watcher| watcher.user).collect();
+        let watching: BTreeSet<&str> = watchers.map(|watcher| watcher.user).collect_ordered();
         for server in servers {
             for user in watching.iter().copied().filter(|user| *user != DEFAULT).chain([DEFAULT]) {
                 plan.steps.extend(limit(server, user, record).await?);

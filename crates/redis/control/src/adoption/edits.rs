@@ -8,7 +8,7 @@ use crate::boot::faults::{applications, duplicates, lifted};
 use crate::boot::files::{Files, Line, quoted};
 use crate::users::{User, hash, is_about_commands};
 use primacy_core::view::BootFence;
-use primacy_core::{GroupSpec, MemberName};
+use primacy_core::{CollectOrdered, GroupSpec, MemberName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -270,7 +270,8 @@ fn release_users(edits: &mut Edits<'_>, files: &Files, after: &ReleasedServer, c
     if let Some((acl, None)) = &files.acl {
         edits.unseen(acl, format!("the aclfile cannot be read; remove the users {control} and primacy-*"));
     }
-    let twice: BTreeSet<_> = duplicates(files).into_iter().map(|line| (&line.file, line.number)).collect();
+    let twice: BTreeSet<_> =
+        duplicates(files).into_iter().map(|line| (&line.file, line.number)).collect_ordered();
     for line in files.users().unwrap_or_default() {
         let Some((name, rules)) = line.user() else { continue };
         let commands = after.commands.get(name).map_or("", String::as_str);

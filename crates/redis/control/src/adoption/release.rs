@@ -13,6 +13,7 @@ use crate::link::{self, DialError};
 use crate::users::User;
 use crate::{Access, InspectError};
 use futures::future::BoxFuture;
+use primacy_core::CollectOrdered;
 use primacy_core::view::{FENCED_MIN_REPLICAS, MemberRole};
 use std::collections::BTreeMap;
 
@@ -218,7 +219,7 @@ fn earlier_settings(
         });
         (name, known.unwrap_or_else(|| lines::default_of(name, &server.server).to_owned()))
     };
-    server.settings.keys().copied().map(earlier).collect()
+    server.settings.keys().copied().map(earlier).collect_ordered()
 }
 
 /// The value in the operator's own lines. Where lines of Primacy were appended or `CONFIG REWRITE` has copied

@@ -6,6 +6,7 @@
 use super::files::{Files, Line};
 use crate::conf::REPLICATION_USER_PREFIX;
 use crate::users::{User, hash};
+use primacy_core::CollectOrdered;
 use primacy_core::view::{BootFence, FENCED_MIN_REPLICAS};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -119,7 +120,7 @@ fn no_start(files: &Files) -> Vec<String> {
     let twice = duplicates(files);
     if !twice.is_empty() {
         let names: BTreeSet<&str> =
-            twice.iter().filter_map(|line| line.user()).map(|(name, _)| name).collect();
+            twice.iter().filter_map(|line| line.user()).map(|(name, _)| name).collect_ordered();
         let names = Vec::from_iter(names).join(", ");
         faults.push(format!(
             "\"Duplicate user\", because its files define {names} twice; remove {}",

@@ -8,6 +8,7 @@ use crate::screen::table::Tone;
 use crate::screen::units::plural;
 use crate::vocabulary::{RunKind, RunOutcome};
 use crate::{Stamp, ms};
+use primacy_core::CollectOrdered;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -126,7 +127,7 @@ pub fn verdicts(report: &RecoveryReport) -> Vec<Verdict<'_>> {
         .collect();
     drills.sort_by_key(|run| run.ended_at);
     let last: BTreeMap<&str, &RunReport> =
-        drills.into_iter().map(|run| (run.subject.as_str(), run)).collect();
+        drills.into_iter().map(|run| (run.subject.as_str(), run)).collect_ordered();
     let mut all: Vec<_> = report
         .groups
         .iter()

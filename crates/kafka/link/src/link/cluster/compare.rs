@@ -7,6 +7,7 @@
 //! answer that is older than an earlier one is refused.
 
 use super::{ASK, Cluster, ClusterState, Connection, LinkError, TopicSelection, Topology, TrafficClass, ask};
+use primacy_base::CollectOrdered;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -137,7 +138,9 @@ impl ClusterState {
 fn epochs(topology: &Topology) -> Epochs {
     // Brokers that were updated from old versions may know no ids.
     let topics = topology.topics.values().filter(|topic| !topic.id.is_nil());
-    topics.flat_map(|t| t.partitions.iter().map(|(number, p)| ((t.id, *number), p.leader_epoch))).collect()
+    topics
+        .flat_map(|t| t.partitions.iter().map(|(number, p)| ((t.id, *number), p.leader_epoch)))
+        .collect_ordered()
 }
 
 fn is_older(epochs: &Epochs, others: &Epochs) -> bool {

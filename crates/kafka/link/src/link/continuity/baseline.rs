@@ -8,8 +8,8 @@
 
 use crate::calls::TopicPartition;
 use crate::link::Topology;
-use primacy_base::Moment;
 use primacy_base::Reset;
+use primacy_base::{CollectOrdered, Moment};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::time::Duration;
@@ -187,7 +187,7 @@ impl Baseline {
 
     /// Forgets the topics that were deleted.
     fn compare_topics(&mut self, seen: &ClusterSample<'_>) {
-        let listed: BTreeSet<Uuid> = seen.topology.topics.values().map(|topic| topic.id).collect();
+        let listed: BTreeSet<Uuid> = seen.topology.topics.values().map(|topic| topic.id).collect_ordered();
         let is_current = !self.is_set_back
             && !self.is_metadata_shorter
             && (seen.metadata_end.is_some() || self.metadata.is_none());

@@ -4,6 +4,7 @@
 //! survives the mirror's node. Readers that do not fit are on further *pages*, each in a consumer group of its own.
 
 use futures::future::try_join_all;
+use primacy_base::CollectOrdered;
 use primacy_kafka::calls::{CommittedOffset, TopicPartition, commit, committed};
 use primacy_kafka::link::{Cluster, LinkError, Topology};
 use primacy_kafka::progress::own_name;
@@ -144,7 +145,7 @@ impl StoredPairings {
         let of_topic = |(name, topic): (&String, &primacy_kafka::link::Topic)| {
             Some((name.clone(), self.pairing(name).filter(|pairing| pairing.id == topic.id)?))
         };
-        topology.topics.iter().filter_map(of_topic).collect()
+        topology.topics.iter().filter_map(of_topic).collect_ordered()
     }
 
     /// Writes those pairings that differ from the stored ones.

@@ -12,6 +12,7 @@ use super::memory::lists;
 use crate::context::{Context, list};
 use crate::metadata::Occasion;
 use crate::metadata::topics::{SOURCE, STANDBY};
+use primacy_base::CollectOrdered;
 use primacy_kafka::OWN_PREFIX;
 use primacy_kafka::calls::{Quota, alter_quotas, quotas};
 use primacy_kafka::link::LinkError;
@@ -47,7 +48,7 @@ async fn make_equal(
     let prefix = format!("{}:quotas:", context.own_name());
     let noted =
         source.keys().chain(target.keys()).filter_map(|quota| client_id(quota)?.strip_prefix(&prefix));
-    let known: BTreeSet<&str> = noted.flat_map(|list| list.split('-')).collect();
+    let known: BTreeSet<&str> = noted.flat_map(|list| list.split('-')).collect_ordered();
     let is_copied = |quota: &&Quota| {
         is_of_clients(context, quota)
             && (occasion == Occasion::Switchover || quota.entity.values().any(Option::is_some))
@@ -58,7 +59,7 @@ async fn make_equal(
         key: "consumer_byte_rate".to_owned(),
     };
     let notes = lists(copied.clone().map(|(quota, _)| quota.fingerprint())).map(|list| (note(list), 1.0));
-    let wanted: Quotas = copied.map(|(quota, value)| (quota.clone(), *value)).chain(notes).collect();
+    let wanted: Quotas = copied.map(|(quota, value)| (quota.clone(), *value)).chain(notes).collect_ordered();
     let is_ours = |quota: &&Quota| {
         client_id(quota).is_some_and(|id| id.starts_with(&prefix))
             || is_copied(quota)
@@ -80,7 +81,7 @@ async fn make_equal(
 
 /// Names the quotas that are not the same on both clusters.
 fn compare(context: &Context, source: &Quotas, target: &Quotas) -> Option<String> {
-    let all: BTreeSet<&Quota> = source.keys().chain(target.keys()).collect();
+    let all: BTreeSet<&Quota> = source.keys().chain(target.keys()).collect_ordered();
     let differing = all.into_iter().filter(|q| is_of_clients(context, q) && source.get(q) != target.get(q));
     let named = list(differing.map(|Quota { entity, key }| {
         let parts =

@@ -6,6 +6,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use primacy_base::CollectOrdered;
 use primacy_kafka::calls::{WITHIN, text};
 use primacy_kafka::link::{Cluster, LinkError};
 use std::collections::BTreeMap;
@@ -61,7 +62,7 @@ pub(super) async fn alter(
     while !changes.is_empty() {
         let next = changes.iter_mut().filter_map(|(topic, left)| Some((topic.clone(), left.pop_first()?)));
         let next: BTreeMap<String, Changes> =
-            next.map(|(topic, change)| (topic, BTreeMap::from([change]))).collect();
+            next.map(|(topic, change)| (topic, BTreeMap::from([change]))).collect_ordered();
         changes.retain(|_, left| !left.is_empty());
         for (topic, why) in ask(context, &next).await? {
             let change = next.get(&topic).and_then(|change| change.first_key_value());

@@ -14,6 +14,7 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest};
+use primacy_base::CollectOrdered;
 use primacy_kafka::calls::{WITHIN, text, topic_name};
 use primacy_kafka::link::{Cluster, LinkError, Topic};
 use std::collections::{BTreeMap, BTreeSet};
@@ -137,7 +138,7 @@ fn grown(survey: &Survey, meant: &[&String]) -> BTreeMap<String, i32> {
         let target = count(survey.target.topics.get(*name)?);
         (target < source).then(|| ((*name).clone(), source))
     });
-    grown.collect()
+    grown.collect_ordered()
 }
 
 /// Creates topics with the settings that they have at the source. Returns the names of those that exist now.
@@ -292,7 +293,7 @@ fn lifted(context: &Context) -> BTreeSet<Arc<str>> {
     let mut refused = context.refused_by_limit.lock();
     // The status is published a little later than the refusal.
     refused.retain(|topic, at| at.elapsed() < SETTINGS_EVERY || is_behind(topic));
-    refused.keys().cloned().collect()
+    refused.keys().cloned().collect_ordered()
 }
 
 /// The differences, each with the topics that have it.

@@ -6,6 +6,7 @@
 //! standby's default would accept or keep other records. Lift limits while records are copied that were
 //! written under other limits.
 
+use primacy_base::CollectOrdered;
 use std::collections::BTreeMap;
 
 /// These settings belong to a cluster: they name its brokers, or say what it may lose when they fail.
@@ -64,7 +65,7 @@ pub(super) type Changes = BTreeMap<String, Option<String>>;
 /// What is set on a topic itself, without the settings that belong to its cluster.
 pub(super) fn own(settings: &Settings) -> TopicOverrides {
     let own = settings.iter().filter(|(name, setting)| setting.is_own && !OF_CLUSTER.contains(&&***name));
-    own.map(|(name, setting)| (name.clone(), setting.value.clone())).collect()
+    own.map(|(name, setting)| (name.clone(), setting.value.clone())).collect_ordered()
 }
 
 /// What to set on the standby's topic, which has this number of replicas. The texts name each difference from
@@ -152,7 +153,7 @@ pub(super) fn changes(wanted: &TopicOverrides, actual: &TopicOverrides) -> Chang
     let set = wanted.iter().filter(|(name, value)| actual.get(*name) != Some(*value));
     let set = set.map(|(name, value)| (name.clone(), Some(value.clone())));
     let unset = actual.keys().filter(|name| !wanted.contains_key(*name)).map(|name| (name.clone(), None));
-    set.chain(unset).collect()
+    set.chain(unset).collect_ordered()
 }
 
 #[cfg(test)]

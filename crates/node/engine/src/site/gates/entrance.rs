@@ -7,7 +7,7 @@ use crate::telemetry::Totals;
 use metrics::gauge;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_config::GateConfig;
-use primacy_core::{Group, GroupName, Moment};
+use primacy_core::{CollectOrdered, Group, GroupName, Moment};
 use primacy_kafka_gate::KafkaGate;
 use primacy_redis_gate::{ReadReason, RedisGate};
 use primacy_relay::{Gate, GateOptions, GateStats, RelayMode, Upstream};
@@ -65,7 +65,8 @@ impl Entrance {
     /// Opens a gate without an upstream. `listeners` has its addresses.
     pub(super) fn open(config: &GateConfig, listeners: &Listeners) -> Result<Entrance, StartError> {
         let addresses = config.broker_addresses().chain([config.listen]);
-        let own: Listeners = addresses.filter_map(|at| Some((at, listeners.get(&at)?.clone()))).collect();
+        let own: Listeners =
+            addresses.filter_map(|at| Some((at, listeners.get(&at)?.clone()))).collect_ordered();
         let take = |address| {
             let listener = own.get(&address).ok_or_else(|| io::ErrorKind::NotFound.into());
             let copy = listener.and_then(|listener| TcpListener::from_std(listener.try_clone()?));

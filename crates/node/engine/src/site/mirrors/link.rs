@@ -8,7 +8,9 @@ use crate::site::SiteServices;
 use futures::FutureExt;
 use futures::future::{BoxFuture, select_all};
 use parking_lot::Mutex;
-use primacy_core::{Epoch, GroupName, KafkaSpec, MemberName, Moment, NodeId, ProducerAnswers, sync_standby};
+use primacy_core::{
+    CollectOrdered, Epoch, GroupName, KafkaSpec, MemberName, Moment, NodeId, ProducerAnswers, sync_standby,
+};
 use primacy_kafka::Patterns;
 use primacy_kafka::hold::{CopyAnswer, CopyQuestion, Ends, Hold, StandbyLink, Waiter};
 use primacy_runtime::{now, sleep, timeout};
@@ -216,5 +218,5 @@ fn to_wire(ends: &Ends) -> Vec<v1::PartitionEnd> {
 fn from_wire(ends: Vec<v1::PartitionEnd>) -> Ends {
     ends.into_iter()
         .map(|v1::PartitionEnd { topic, partition, end }| ((topic.into(), partition), end))
-        .collect()
+        .collect_ordered()
 }
