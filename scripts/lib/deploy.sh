@@ -64,7 +64,7 @@ lint_deploy() {
     local status=0 values scratch version
     scratch=$(mktemp -d) || return 1
     version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
-    shellcheck -x scripts/{package,lib/deploy.sh} deploy/package/{after,before}-* deploy/compose/*.sh \
+    shellcheck -x scripts/{package,test,lib/{deploy.sh,run-tests,selection.sh}} deploy/package/{after,before}-* deploy/compose/*.sh \
         crates/cli/src/command/init/setup.sh tests/deploy/{run,sandbox,kubernetes} || status=1
     docker-compose --file deploy/compose/compose.yaml --profile kafka config --quiet || status=1
     if ! grep -q "^appVersion: $version$" "$CHART/Chart.yaml" || ! grep -q "primacy:$version}" deploy/compose/compose.yaml; then

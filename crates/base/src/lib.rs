@@ -22,5 +22,5 @@ pub use lineage::{Lineage, Position};
 pub use loss::{Loss, LossBudget, LossBudgetError};
 pub use max_loss::{Estimate, LossTime, MaxLoss, MaxLossError};
 pub use name::{Epoch, GroupName, MemberName, NameError, NodeId, Revision, SiteName, Term};
-pub use ordered::CollectOrdered;
+pub use ordered::{CollectOrdered, Ordered};
 pub use time::{Moment, WallTime};

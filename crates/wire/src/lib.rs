@@ -14,6 +14,7 @@ mod convert;
 mod error;
 pub mod gate;
 pub mod mirror;
+pub mod note;
 pub mod refusal;
 pub mod remote_copy;
 pub mod rescue;

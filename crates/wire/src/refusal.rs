@@ -8,6 +8,7 @@
 //! This module must not know who asks or how the answer is shown.
 
 use crate::WireError;
+use primacy_core::check::Rule;
 use primacy_core::{Rejected, Term, apply::Compacted};
 use std::collections::HashMap;
 use tonic::{Code, Status};
@@ -246,10 +247,11 @@ impl From<&Rejected> for Refusal {
 /// others `Rule`.
 impl From<primacy_core::check::Refusal> for Refusal {
     fn from(refusal: primacy_core::check::Refusal) -> Refusal {
-        let (code, message) = (refusal.code.to_owned(), refusal.message);
-        match refusal.code {
-            "unknown_group" | "unknown_member" | "unknown_site" => Refusal::NotFound { code, message },
-            _ => Refusal::Rule { code, message },
+        let (code, message) = (refusal.code.to_string(), refusal.message);
+        if matches!(refusal.code, Rule::UnknownGroup | Rule::UnknownMember | Rule::UnknownSite) {
+            Refusal::NotFound { code, message }
+        } else {
+            Refusal::Rule { code, message }
         }
     }
 }

@@ -4,6 +4,7 @@ use crate::exit::Failure;
 use crate::show::access::{ChangedReport, GrantReport, grants_text};
 use clap::{Args, Subcommand, ValueEnum};
 use primacy_client::ClientError;
+use primacy_core::check::Rule;
 use primacy_core::{GroupPattern, Identity, LossBudget, Token, WallTime};
 use primacy_wire::v1;
 use std::io::Write;
@@ -190,7 +191,7 @@ async fn token(args: TokenArgs, mut request: v1::ChangeSettingsRequest, ask: &As
     // A token that waits for an approval can never be shown again either.
     let changes = match &answer {
         Ok(answer) => answer.lines.clone(),
-        Err(ClientError::Refused { rule, .. }) if rule == "approval_required" => vec![],
+        Err(ClientError::Refused { rule, .. }) if rule == Rule::ApprovalRequired.word() => vec![],
         Err(error) => return Err(failure_of(error)),
     };
     if ask.screen.json() {

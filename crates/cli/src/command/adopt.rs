@@ -8,6 +8,7 @@ use clap::Args;
 use primacy_config::Secret;
 use primacy_core::{GroupName, GroupSpec};
 use primacy_redis::adoption::{Adoption, Plan, Servers};
+use primacy_wire::note::Note;
 use primacy_wire::v1;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -127,8 +128,10 @@ async fn carry_out<'a>(
             applied.as_ref().map_or_else(|failure| failure.exit == Exit::Unknown, |a| a.problems.is_empty());
         let lines = adoption::accepted(applied?)?.changes.into_iter().flat_map(|change| change.lines);
         // The report has its own words for Sentinels and for files.
-        let notes = lines.filter(|line| !line.contains("Sentinel at") && !line.contains("unproven"));
-        report.notes.extend(notes.filter_map(|line| line.strip_prefix("note: ").map(str::to_owned)));
+        report.notes.extend(lines.filter_map(|line| match Note::read(&line)? {
+            Note::Sentinel(_) | Note::FenceUnproven(_) => None,
+            Note::Other(text) => Some(text.to_owned()),
+        }));
         if plan.primary.is_some() { until(serves, group, journal, ask).await } else { Ok(()) }
     };
     let Err(cause) = tried.await else {
@@ -195,7 +198,7 @@ async fn take_back(servers: &Servers, plan: &Plan, ask: &Ask) -> Result<(), Stri
         plan.primary.as_ref().ok_or("the group stays, because the servers had no primary before")?;
     let stays = |why: &str| format!("the group stays in the cluster: {}", why.trim_end());
     servers.check_primary(primary).await.map_err(|why| stays(&why))?;
-    adoption::remove_group(ask, &servers.spec.name, false)
+    adoption::remove_group(ask, &servers.spec.name, adoption::Removal::Commit)
         .await
         .map_err(|failure| stays(&failure.message))?;
     servers.check_primary(primary).await.map_err(|why| format!("the group is removed, and {why}"))

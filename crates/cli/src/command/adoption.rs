@@ -167,8 +167,14 @@ pub(super) fn accepted(report: ApplyReport) -> Result<ApplyReport, Failure> {
     )))
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Removal {
+    DryRun,
+    Commit,
+}
+
 /// Removes one group from the cluster, by applying all others as they are. Returns whether it was there.
-pub(super) async fn remove_group(ask: &Ask, group: &GroupName, dry_run: bool) -> Result<bool, Failure> {
+pub(super) async fn remove_group(ask: &Ask, group: &GroupName, removal: Removal) -> Result<bool, Failure> {
     let all = ask
         .client
         .admin()
@@ -185,7 +191,7 @@ pub(super) async fn remove_group(ask: &Ask, group: &GroupName, dry_run: bool) ->
         return Err(Failure::failed(format!("removing {group} would change the group {} too", other.group))
             .remedy("try again, with the version of the nodes and the role admin for all groups"));
     }
-    if !own.is_empty() && !dry_run {
+    if !own.is_empty() && removal == Removal::Commit {
         accepted(apply(ask, others, ApplyOptions { prune: true, dry_run: false }).await?)?;
     }
     Ok(!own.is_empty())

@@ -30,7 +30,7 @@ pub(crate) struct ReleaseArgs {
 pub(crate) async fn run(ReleaseArgs { of }: ReleaseArgs, ask: &Ask) -> Result<(), Failure> {
     let spec = of.spec_in_cluster(ask).await?.map_or_else(|| of.spec_in_file(), Ok)?;
     let servers = of.servers(spec, ask)?;
-    let is_known = adoption::remove_group(ask, &of.group, true).await?;
+    let is_known = adoption::remove_group(ask, &of.group, adoption::Removal::DryRun).await?;
     let plan = servers.plan_release(&of.read_record()?).await;
     let mut report = AdoptionReport::new(of.group.as_str(), of.dry_run, &plan);
     let Some(primary) = plan.primary.as_ref().and_then(|name| servers.spec.member(name)) else {
@@ -79,11 +79,13 @@ async fn carry_out(
     let mut journal = Journal::start(servers)?;
     if is_known {
         report.outcome = AdoptionOutcome::Failed;
-        adoption::remove_group(ask, &servers.spec.name, false).await.map_err(|failure| {
-            failure.remedy(
+        adoption::remove_group(ask, &servers.spec.name, adoption::Removal::Commit).await.map_err(
+            |failure| {
+                failure.remedy(
                 "when the group is removed, its primary may refuse writes until you run this command again",
             )
-        })?;
+            },
+        )?;
     }
     let tried = async {
         // The first step opens the primary, and a failover may have replaced it since the plan.

@@ -8,7 +8,7 @@ mod weakening;
 
 pub use effect::Effect;
 
-use crate::check::{Refusal, Request};
+use crate::check::{Refusal, Request, Rule};
 use crate::{Approval, CollectOrdered, GroupName, GroupSpec, Identity, RunRequest, Settings, State};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -57,7 +57,7 @@ pub fn first_person(settings: &Settings, by: &Identity) -> Result<String, Refusa
     let key = format!("the key of node {node}");
     let who = if matches!(by, Identity::Node(_)) { key } else { format!("{by}, which {key} has created,") };
     Err(Refusal {
-        code: "approval_required",
+        code: Rule::ApprovalRequired,
         message: format!(
             "it needs two persons, and {who} is none; request it with your client certificate, or add --emergency REASON"
         ),
@@ -76,7 +76,7 @@ pub fn is_emergency_run(
 ) -> Result<bool, Refusal> {
     match groups.iter().find(|group| request.ungraceful && is_protected(state, group)) {
         Some(group) if !has_reason => Err(Refusal {
-            code: "approval_required",
+            code: Rule::ApprovalRequired,
             message: format!(
                 "{group} has approvals = 2; have its failover approved first, or add --emergency REASON"
             ),
@@ -98,7 +98,7 @@ pub fn second_person(
     let author = first_person(settings, &approval.requested_by)?;
     let second = by.filter(|identity| matches!(identity, Identity::Client(name) if *name != author));
     second.cloned().ok_or_else(|| Refusal {
-        code: "second_person",
+        code: Rule::SecondPerson,
         message: format!("a user other than {author} must approve it, with a client certificate"),
     })
 }

@@ -1,6 +1,6 @@
 //! The conditions that hold for groups of every kind.
 
-use super::{Checklist, Request};
+use super::{Checklist, Request, Rule};
 use crate::detect::{self, Candidate};
 use crate::view::View;
 use crate::{
@@ -53,9 +53,9 @@ pub(super) fn moves(
     let already = group.primary.as_ref().is_some_and(|p| p.member == *to);
     if already {
         let why = if passed_over.is_empty() { String::new() } else { format!("; {passed_over}") };
-        list.check("already_primary", false, format!("{to} is the primary already{why}"));
+        list.check(Rule::AlreadyPrimary, false, format!("{to} is the primary already{why}"));
     } else if !passed_over.is_empty() {
-        list.check("preferred", true, passed_over);
+        list.check(Rule::Preferred, true, passed_over);
     }
     !already
 }
@@ -78,13 +78,13 @@ pub(super) fn nodes_report(list: &mut Checklist, view: &View, now: Moment) {
             view.sites().len()
         )
     };
-    list.check("nodes_report", enough, detail);
+    list.check(Rule::NodesReport, enough, detail);
 }
 
 /// Fails unless a quorum of sites reaches the member.
 pub(super) fn reachable(
     list: &mut Checklist,
-    check: &'static str,
+    check: Rule,
     group: &Group,
     member: &MemberName,
     view: &View,

@@ -4,7 +4,7 @@
 //! candidate answers.
 
 use super::common::{moves, nodes_report, reachable, target};
-use super::{CheckResults, Checklist, Request, no_transition};
+use super::{CheckResults, Checklist, Planning, Request, Rule, no_transition};
 use crate::detect;
 use crate::plan::{Context, Origin, start_endpoint};
 use crate::{MemberName, MemberSpec, NodeId, Primary, lease};
@@ -12,7 +12,7 @@ use crate::{MemberName, MemberSpec, NodeId, Primary, lease};
 pub(super) fn switchover(c: &Context<'_>, primary: &Primary, request: &Request) -> CheckResults {
     let mut list = Checklist::default();
     let chosen = switchover_to(&mut list, c, primary, request);
-    let origin = origin(request, true);
+    let origin = origin(request, Planning::Planned);
     list.finish(|| Some(start_endpoint(c, Some(primary), chosen?, origin)))
 }
 
@@ -23,20 +23,20 @@ pub(super) fn switchover_to<'a>(
     primary: &Primary,
     request: &Request,
 ) -> Option<&'a MemberSpec> {
-    no_transition(list, c.group, true);
+    no_transition(list, c.group, Planning::Planned);
     nodes_report(list, c.view, c.now);
     gates_hear(list, c);
     let candidates = detect::candidates(c.group, c.view, c.now);
     let to = target(c.group, primary, request, &candidates, c.view);
     let chosen = candidate(list, c, request, Some(primary), to)?;
-    reachable(list, "candidate_reachable", c.group, &chosen.name, c.view, c.now);
+    reachable(list, Rule::CandidateReachable, c.group, &chosen.name, c.view, c.now);
     Some(chosen)
 }
 
 pub(super) fn failover(c: &Context<'_>, primary: Option<&Primary>, request: &Request) -> CheckResults {
     let mut list = Checklist::default();
     let chosen = failover_to(&mut list, c, primary, request);
-    let origin = origin(request, false);
+    let origin = origin(request, Planning::Unplanned);
     list.finish(|| Some(start_endpoint(c, primary, chosen?, origin)))
 }
 
@@ -47,15 +47,15 @@ pub(super) fn failover_to<'a>(
     primary: Option<&Primary>,
     request: &Request,
 ) -> Option<&'a MemberSpec> {
-    no_transition(list, c.group, true);
+    no_transition(list, c.group, Planning::Planned);
     if let Some(primary) = primary {
         let left = lease::over_at(c.group, c.view).since(c.now).as_millis();
         let detail = format!("the gates to {} close, or their leases end within {left} ms", primary.member);
-        list.check("fence_unproven", true, detail);
+        list.check(Rule::FenceUnproven, true, detail);
     } else {
         let shut = detect::nothing_leads(c.group, c.view, c.now);
         let detail = if shut { "no gate is open" } else { "some gates may be open; try again" };
-        list.check("fence_unproven", shut, detail);
+        list.check(Rule::FenceUnproven, shut, detail);
     }
     let candidates = detect::candidates(c.group, c.view, c.now);
     let to = match (&request.to, primary) {
@@ -65,10 +65,10 @@ pub(super) fn failover_to<'a>(
     candidate(list, c, request, primary, to)
 }
 
-pub(super) fn origin(request: &Request, planned: bool) -> Origin {
+pub(super) fn origin(request: &Request, planning: Planning) -> Origin {
     Origin {
         cause: request.cause,
-        planned,
+        planned: planning == Planning::Planned,
         requested_by: Some(request.requested_by.clone()),
         reason: request.reason.clone(),
         loss_accepted: false,
@@ -90,7 +90,7 @@ fn gates_hear(list: &mut Checklist, c: &Context<'_>) {
             away.join(", ")
         )
     };
-    list.check("gates", away.is_empty(), detail);
+    list.check(Rule::Gates, away.is_empty(), detail);
 }
 
 fn candidate<'a>(
@@ -105,7 +105,7 @@ fn candidate<'a>(
         let others = group.spec.members.iter().filter(|m| primary.is_none_or(|p| p.member != m.name));
         let why = others.filter_map(|m| Some(format!("{} {}", m.name, unfit(c, m)?)));
         let why = why.collect::<Vec<_>>().join("; ");
-        list.check("candidate", false, format!("name a member that answers with --to; {why}"));
+        list.check(Rule::Candidate, false, format!("name a member that answers with --to; {why}"));
         return None;
     };
     if !moves(list, group, request, to, c.view, c.now) {
@@ -114,7 +114,7 @@ fn candidate<'a>(
     let member = group.spec.member(to)?;
     let unfit = unfit(c, member);
     let detail = unfit.as_ref().map_or_else(|| format!("{to} answers"), |why| format!("{to} {why}"));
-    list.check("candidate", unfit.is_none(), detail);
+    list.check(Rule::Candidate, unfit.is_none(), detail);
     Some(member)
 }
 

@@ -58,25 +58,24 @@ pub fn faults(
         .len();
     let [killed, frozen, (lost, remedy)] = waits(spec, standbys, sites, timings);
     let lost = if loses_leader {
-        (lost + election(timings, true), format!("{remedy}; let a node at another site lead"))
+        (lost + election(timings, loses_leader), format!("{remedy}; let a node at another site lead"))
     } else {
         (lost, remedy.to_owned())
     };
     let owned = |(time, remedy): (Duration, &str)| (time, remedy.to_owned());
-    let forecast = |(fault, (waited, remedy)): (&'static str, (Duration, String))| {
-        let never = match (spec.failover, fault) {
-            (_, "site lost") if sites < 2 => Some("add a member at another site"),
-            (FailoverMode::Manual, _) => Some("set failover = \"automatic\""),
-            (FailoverMode::Automatic, _) => None,
-        };
+    let by_hand = (spec.failover == FailoverMode::Manual).then_some("set failover = \"automatic\"");
+    let at_one_site = (sites < 2).then_some("add a member at another site");
+    let forecast = |fault, (waited, remedy): (Duration, String), never: Option<&str>| {
         let ms = never
             .is_none()
             .then(|| (waited + switchover(&spec.kind, rtt) + first_reply(spec, rtt)).as_millis() as u64);
         Forecast { fault, ms, remedy: never.map_or(remedy, str::to_owned) }
     };
-    [("process killed", owned(killed)), ("process frozen", owned(frozen)), ("site lost", lost)]
-        .map(forecast)
-        .into()
+    vec![
+        forecast("process killed", owned(killed), by_hand),
+        forecast("process frozen", owned(frozen), by_hand),
+        forecast("site lost", lost, at_one_site.or(by_hand)),
+    ]
 }
 
 /// How long a failover waits after a killed process, a frozen one and a lost site, and what would shorten each wait.

@@ -4,7 +4,7 @@
 
 use super::common::amount;
 use super::endpoint::{failover_to, origin, switchover_to};
-use super::{CheckResults, Checklist, Refusal, Request};
+use super::{CheckResults, Checklist, Planning, Refusal, Request, Rule};
 use crate::detect::kafka;
 use crate::plan::{Context, start_endpoint};
 use crate::view::{MirrorItem, MirrorReport};
@@ -24,15 +24,15 @@ pub(super) fn switchover(
     let mut list = Checklist::default();
     let chosen = switchover_to(&mut list, c, primary, request);
     if let Some(to) = chosen {
-        healthy(&mut list, c, "active_healthy", &primary.member);
-        healthy(&mut list, c, "candidate_healthy", &to.name);
+        healthy(&mut list, c, Rule::ActiveHealthy, &primary.member);
+        healthy(&mut list, c, Rule::CandidateHealthy, &to.name);
         if let Some(report) = live_mirror(&mut list, c, &to.name) {
             copied(&mut list, c, &to.name, report);
             unchanged(&mut list, c, &to.name, report, request.allow_differences);
         }
     }
     Ok(list.finish(|| {
-        let start = start_endpoint(c, Some(primary), chosen?, origin(request, true));
+        let start = start_endpoint(c, Some(primary), chosen?, origin(request, Planning::Planned));
         Some(StartTransition { lost: Loss::Records(0), ..start })
     }))
 }
@@ -48,7 +48,7 @@ pub(super) fn failover(
             return Ok(super::endpoint::failover(c, None, request));
         }
         let message = format!("group {name} has no active cluster yet; `primacy status {name}` says why");
-        return Err(Refusal { code: "no_primary", message });
+        return Err(Refusal { code: Rule::NoPrimary, message });
     };
     behind_gates(c)?;
     let best = || kafka::best_standby(c.group, c.view, c.now).map(|(member, _)| member.name.clone());
@@ -71,16 +71,16 @@ pub(super) fn failover(
             amount(estimate),
             mirror.max_lag
         );
-        list.check("loss_over_budget", within || request.allow_data_loss, detail);
+        list.check(Rule::LossOverBudget, within || request.allow_data_loss, detail);
         let report = chosen.and_then(|to| kafka::mirror(c.group, &to.name, c.view));
         let changes = report.map(|(_, report)| [differences(c, report), report.notes.clone()].concat());
         if let Some(changes) = changes.filter(|changes| !changes.is_empty()) {
-            list.check("differences", true, changes.join("; "));
+            list.check(Rule::Differences, true, changes.join("; "));
         }
-        list.check("rejoin", true, cost_of_rejoin(c, &primary.member, mirror.rejoin));
+        list.check(Rule::Rejoin, true, cost_of_rejoin(c, &primary.member, mirror.rejoin));
     }
     Ok(list.finish(|| {
-        let start = start_endpoint(c, Some(primary), chosen?, origin(request, false));
+        let start = start_endpoint(c, Some(primary), chosen?, origin(request, Planning::Unplanned));
         let Estimate { lost, time: lost_time } = estimate?;
         Some(StartTransition { lost, lost_time, loss_accepted: request.allow_data_loss, ..start })
     }))
@@ -104,10 +104,10 @@ fn cost_of_rejoin(c: &Context<'_>, active: &MemberName, rejoin: Rejoin) -> Strin
 fn behind_gates(c: &Context<'_>) -> Result<(), Refusal> {
     let is_switching = c.group.transition.as_ref().is_some_and(|t| t.phase.refuses_writes());
     let why = kafka::why_no_gates(c.group, c.view, c.now).filter(|_| !is_switching);
-    why.map_or(Ok(()), |message| Err(Refusal { code: "kafka_stays", message }))
+    why.map_or(Ok(()), |message| Err(Refusal { code: Rule::KafkaStays, message }))
 }
 
-fn healthy(list: &mut Checklist, c: &Context<'_>, check: &'static str, member: &MemberName) {
+fn healthy(list: &mut Checklist, c: &Context<'_>, check: Rule, member: &MemberName) {
     let answer =
         c.view.freshest(&c.group.spec.name, member).filter(|(at, _)| c.now.since(*at) <= kafka::FRESH);
     let Some(cluster) = answer.and_then(|(_, status)| status.as_cluster()) else {
@@ -126,7 +126,7 @@ fn live_mirror<'a>(list: &mut Checklist, c: &Context<'a>, to: &MemberName) -> Op
             "an external mirror cannot be drained; stop the producers, wait for it, and run: primacy failover \
              {name} --allow-data-loss"
         );
-        list.check("mirror", false, detail);
+        list.check(Rule::Mirror, false, detail);
         return None;
     }
     let live = kafka::mirror(c.group, to, c.view).filter(|(_, report)| kafka::is_live(report, c.now));
@@ -134,7 +134,7 @@ fn live_mirror<'a>(list: &mut Checklist, c: &Context<'a>, to: &MemberName) -> Op
         Some((node, _)) => format!("n{node} mirrors to {to}"),
         None => format!("no node mirrors to {to} at the moment; `primacy status {name}` says why"),
     };
-    list.check("mirror", live.is_some(), detail);
+    list.check(Rule::Mirror, live.is_some(), detail);
     live.map(|(_, report)| report)
 }
 
@@ -152,13 +152,13 @@ fn copied(list: &mut Checklist, c: &Context<'_>, to: &MemberName, report: &Mirro
     });
     let problem = report.topics.iter().find_map(|topic| why("topic", topic)).or(verifying).or(left_out);
     let fine = || format!("all {} are aligned or translated", report.topic_count);
-    list.check("topics", problem.is_none(), problem.unwrap_or_else(fine));
+    list.check(Rule::Topics, problem.is_none(), problem.unwrap_or_else(fine));
 
     let lag = format!("{to} lacks {} records, {} ms", report.lag.records, report.backlog_ms);
     let late = report.backlog_ms > LAG_MAX_MS;
     let remedy =
         format!("; try again when `primacy status {}` shows at most {LAG_MAX_MS} ms", c.group.spec.name);
-    list.check("lag", !late, if late { lag + &remedy } else { lag });
+    list.check(Rule::Lag, !late, if late { lag + &remedy } else { lag });
 
     let problem = report.groups.iter().find_map(|group| why("group", group));
     let problem = problem.map(|problem| format!("{problem}; or leave the group out of `groups`"));
@@ -169,10 +169,14 @@ fn copied(list: &mut Checklist, c: &Context<'_>, to: &MemberName, report: &Mirro
         })
     });
     let fine = || format!("the offsets of all {} are copied", report.group_count);
-    list.check("groups", problem.is_none(), problem.unwrap_or_else(fine));
+    list.check(Rule::Groups, problem.is_none(), problem.unwrap_or_else(fine));
 
     let fine = || format!("no ACL of clients is known to be missing on {to}");
-    list.check("rights", report.missing_rights.is_none(), report.missing_rights.clone().unwrap_or_else(fine));
+    list.check(
+        Rule::Rights,
+        report.missing_rights.is_none(),
+        report.missing_rights.clone().unwrap_or_else(fine),
+    );
 }
 
 /// Names what clients would find changed on `to`, and what stays behind.
@@ -189,9 +193,9 @@ fn unchanged(
         (false, true) => format!("accepted on {to}: {}", found.join("; ")),
         (false, false) => format!("on {to}: {}; or accept that with --allow-differences", found.join("; ")),
     };
-    list.check("differences", found.is_empty() || is_accepted, detail);
+    list.check(Rule::Differences, found.is_empty() || is_accepted, detail);
     if !report.notes.is_empty() {
-        list.check("left_behind", true, report.notes.join("; "));
+        list.check(Rule::LeftBehind, true, report.notes.join("; "));
     }
 }
 

@@ -6,10 +6,12 @@ pub mod forecast;
 mod kafka;
 mod lost_host;
 mod redis;
+mod rule;
 mod seen;
 
 pub use lost_host::{WouldBlock, blocks_under_load, lost_host};
 pub(crate) use redis::switchover as redis_switchover;
+pub use rule::Rule;
 pub use seen::unchanged_since;
 
 use crate::plan::Context;
@@ -24,7 +26,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Check {
     /// Its name, for tables and programs.
-    pub name: &'static str,
+    pub name: Rule,
     /// Whether it holds.
     pub passed: bool,
     /// What was found.
@@ -36,7 +38,7 @@ pub struct Check {
 #[error("{message}")]
 pub struct Refusal {
     /// The rule's name.
-    pub code: &'static str,
+    pub code: Rule,
     /// Why, and what to do.
     pub message: String,
 }
@@ -49,7 +51,11 @@ impl Refusal {
     pub fn may_pass(&self) -> bool {
         matches!(
             self.code,
-            "nodes_report" | "primary_serves" | "primary_reachable" | "candidate_reachable" | "lag"
+            Rule::NodesReport
+                | Rule::PrimaryServes
+                | Rule::PrimaryReachable
+                | Rule::CandidateReachable
+                | Rule::Lag
         )
     }
 }
@@ -96,7 +102,7 @@ pub fn switchover(
     let (group, primary) = group_and_primary(state, request)?;
     let Some(primary) = primary else {
         let message = format!("group {0} has no primary yet; `primacy status {0}` says why", request.group);
-        return Err(Refusal { code: "no_primary", message });
+        return Err(Refusal { code: Rule::NoPrimary, message });
     };
     let c = context(group, view, now, wall);
     match group.spec.kind {
@@ -135,7 +141,7 @@ struct Checklist {
 
 impl Checklist {
     /// Adds one. `detail` says what was found, whether or not it passed.
-    fn check(&mut self, name: &'static str, passed: bool, detail: impl Into<String>) {
+    fn check(&mut self, name: Rule, passed: bool, detail: impl Into<String>) {
         let detail = detail.into();
         if !passed && self.refusal.is_none() {
             self.refusal = Some(Refusal { code: name, message: detail.clone() });
@@ -144,7 +150,7 @@ impl Checklist {
     }
 
     fn finish(self, start: impl FnOnce() -> Option<StartTransition>) -> CheckResults {
-        let refusal = Refusal { code: "candidate", message: "no member can be promoted".to_owned() };
+        let refusal = Refusal { code: Rule::Candidate, message: "no member can be promoted".to_owned() };
         let start = match self.refusal {
             Some(refusal) => Err(refusal),
             None => start().ok_or(refusal),
@@ -160,21 +166,29 @@ fn group_and_primary<'a>(
 ) -> Result<(&'a Group, Option<&'a Primary>), Refusal> {
     let Some(group) = state.groups.get(&request.group) else {
         let message = format!("there is no group {}; `primacy groups` lists them", request.group);
-        return Err(Refusal { code: "unknown_group", message });
+        return Err(Refusal { code: Rule::UnknownGroup, message });
     };
     if let Some(to) = request.to.as_ref().filter(|to| group.spec.member(to).is_none()) {
         let message = format!("group {0} has no member {to}; `primacy status {0}` lists them", request.group);
-        return Err(Refusal { code: "unknown_member", message });
+        return Err(Refusal { code: Rule::UnknownMember, message });
     }
     Ok((group, group.primary.as_ref()))
 }
 
+/// Whether a transition begins by stopping a primary that still serves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Planning {
+    Planned,
+    Unplanned,
+}
+
 /// Fails if another transition is running. An unplanned transition may replace one whose promotion is
 /// committed: the new primary can fail before it accepts writes.
-fn no_transition(list: &mut Checklist, group: &Group, planned: bool) {
+fn no_transition(list: &mut Checklist, group: &Group, planning: Planning) {
     let consent = group.waits_for_consent();
-    let in_the_way =
-        |phase: Phase| phase.refuses_writes() && (planned || !(consent || phase == Phase::Redirect));
+    let in_the_way = |phase: Phase| {
+        phase.refuses_writes() && (planning == Planning::Planned || !(consent || phase == Phase::Redirect))
+    };
     let under_way = group.transition.as_ref().filter(|t| in_the_way(t.phase));
     let detail = match under_way {
         None => "no other transition is under way".to_owned(),
@@ -182,7 +196,7 @@ fn no_transition(list: &mut Checklist, group: &Group, planned: bool) {
             format!("transition {} to {} is in phase {}; wait until it has ended", t.epoch, t.to, t.phase)
         }
     };
-    list.check("transition_in_progress", under_way.is_none(), detail);
+    list.check(Rule::TransitionInProgress, under_way.is_none(), detail);
 }
 
 fn context<'a>(group: &'a Group, view: &'a View, now: Moment, wall: WallTime) -> Context<'a> {

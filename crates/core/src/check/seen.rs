@@ -1,6 +1,6 @@
 //! A request holds only for the primaries that its author has seen.
 
-use super::Refusal;
+use super::{Refusal, Rule};
 use crate::{Epoch, GroupName, State};
 
 /// Checks that no transition of the groups has begun after the epoch `seen`. Without one, nothing is checked.
@@ -16,6 +16,6 @@ pub fn unchanged_since(state: &State, groups: &[GroupName], seen: Option<Epoch>)
         let message = format!(
             "{name} has changed since you saw it, and is at epoch {epoch} now; look again, and decide anew"
         );
-        Err(Refusal { code: "stale_epoch", message })
+        Err(Refusal { code: Rule::StaleEpoch, message })
     })
 }

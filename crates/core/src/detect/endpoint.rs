@@ -9,8 +9,6 @@ use crate::view::View;
 use crate::{Evidence, Finding, Group, MemberName, MemberSpec, Moment, NodeId, Proof, Transition, lease};
 use std::time::Duration;
 
-/// Stands in a proof for the error code of a refused write where gates are the fence.
-const GATES_CLOSED: &str = "GATES_CLOSED";
 /// A health check may be slow, so an answer counts for this long while the verdict is `Up`.
 const ANSWER_GOOD_FOR: Duration = Duration::from_secs(1);
 
@@ -61,7 +59,7 @@ pub fn gates_shut(group: &Group, t: &Transition, view: &View, now: Moment) -> Re
     }
     let begun = view.phase_since.get(&group.spec.name).copied().unwrap_or(view.leading_since);
     let acknowledged = lease::leased_nodes(group, view, begun).iter().all(shut);
-    let proof = || Proof::Acknowledged { code: GATES_CLOSED.to_owned() };
+    let proof = || Proof::Acknowledged { code: Proof::GATES_CLOSED.to_owned() };
     Ok(if acknowledged { proof() } else { waited_out(group, t, view, now) })
 }
 

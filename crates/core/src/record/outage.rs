@@ -61,8 +61,15 @@ pub(super) enum Writes {
     },
 }
 
+#[derive(Clone, Copy)]
+enum Certainty {
+    Proven,
+    Suspected,
+}
+
 impl Writes {
-    fn fail(reason: String, remedy: Option<String>, since: Option<WallTime>, is_certain: bool) -> Writes {
+    fn fail(reason: String, remedy: Option<String>, since: Option<WallTime>, certainty: Certainty) -> Writes {
+        let is_certain = matches!(certainty, Certainty::Proven);
         Writes::Fail { cause: OutageCause { reason, remedy, gates_only: false }, since, is_certain }
     }
 }
@@ -95,7 +102,7 @@ pub(super) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
             blocked.reason.to_string(),
             Some(blocked.reason.remedy(name)),
             Some(since),
-            true,
+            Certainty::Proven,
         );
     }
     if let Some(t) = group.transition.as_ref().filter(|t| t.phase.refuses_writes()) {
@@ -108,21 +115,21 @@ pub(super) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
     if matches!(verdict.health, Health::Suspected | Health::Silent) && refuses_nodes() {
         return gates::writes(facts, group);
     }
-    let down = |state: &str, is_certain| {
+    let down = |state: &str, certainty| {
         let Some(pause) = &group.paused else {
-            return Writes::fail(format!("{primary} {state}"), None, since, is_certain);
+            return Writes::fail(format!("{primary} {state}"), None, since, certainty);
         };
         let why = pause.reason.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
         let reason = format!("{primary} {state}, and {} has paused the group{why}", pause.by);
-        Writes::fail(reason, Some(format!("primacy resume {name}")), since, is_certain)
+        Writes::fail(reason, Some(format!("primacy resume {name}")), since, certainty)
     };
     match verdict.health {
         Health::Dead | Health::Silent | Health::Restarted | Health::Demoted => {
-            down(&format!("is {}", verdict.health.word()), true)
+            down(&format!("is {}", verdict.health.word()), Certainty::Proven)
         }
-        Health::Busy => down("works on one command", false),
+        Health::Busy => down("works on one command", Certainty::Suspected),
         Health::Suspected if is_seen_by_quorum(group, primary, view, now, |status| status.is_none()) => {
-            down("does not answer", false)
+            down("does not answer", Certainty::Suspected)
         }
         Health::Suspected | Health::Unseen => Writes::Unknown,
         Health::Up => refusal(facts, group, primary).unwrap_or_else(|| gates::writes(facts, group)),
@@ -148,7 +155,7 @@ fn in_transition(group: &Group, t: &Transition, wall: WallTime) -> Writes {
     if t.cause == Cause::Initial || (is_planned(t) && !misses(group.spec.policy.rto_ms, wall.since(since))) {
         return Writes::Unknown;
     }
-    Writes::fail(words(t), None, Some(since), false)
+    Writes::fail(words(t), None, Some(since), Certainty::Suspected)
 }
 
 /// A transition as the reason of an outage.
@@ -181,17 +188,27 @@ fn refusal(
     let name = &group.spec.name;
     if let Some(hindrance @ Hindrance::RefusesWrites(_)) = hindered::hindrance(group, view, now) {
         let remedy = hindrance.remedy(name, primary);
-        return Some(Writes::fail(format!("{primary} {hindrance}"), Some(remedy), None, false));
+        return Some(Writes::fail(
+            format!("{primary} {hindrance}"),
+            Some(remedy),
+            None,
+            Certainty::Suspected,
+        ));
     }
     let (_, status) = view.answer(name, primary, now)?;
     if status.is_primary() && status.is_fenced() {
-        return Some(Writes::fail(format!("{primary} is fenced"), None, None, false));
+        return Some(Writes::fail(format!("{primary} is fenced"), None, None, Certainty::Suspected));
     }
     if is_seen_by_quorum(group, primary, view, now, |status| status.is_some_and(|s| s.condition.writes_wait))
     {
         let remedy = Some(format!("run CLIENT UNPAUSE on {primary}, and find what has sent CLIENT PAUSE"));
         let since = Some(wall.before(Condition::WRITE_WITHIN));
-        return Some(Writes::fail(format!("{primary} keeps writes waiting"), remedy, since, false));
+        return Some(Writes::fail(
+            format!("{primary} keeps writes waiting"),
+            remedy,
+            since,
+            Certainty::Suspected,
+        ));
     }
     let clusters = view.current(name, primary, now).filter_map(|(_, _, seen)| seen.status()?.as_cluster());
     // One node may be cut off from some brokers.
@@ -204,10 +221,15 @@ fn refusal(
             format!("most partitions of {primary} do not answer"),
             remedy,
             Some(since),
-            false,
+            Certainty::Suspected,
         ));
     }
     (best.leaderless.count > 0).then(|| {
-        Writes::fail(format!("{} of {primary} have no leader", best.leaderless.words()), remedy, None, false)
+        Writes::fail(
+            format!("{} of {primary} have no leader", best.leaderless.words()),
+            remedy,
+            None,
+            Certainty::Suspected,
+        )
     })
 }

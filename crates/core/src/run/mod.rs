@@ -16,7 +16,7 @@ pub use planning::plan;
 pub use runner::{Effect, Runner, Trial};
 pub use window::Window;
 
-use crate::check::Refusal;
+use crate::check::{Refusal, Rule};
 use crate::view::Facts;
 use crate::{
     Draft, GroupName, Journal, PeriodKind, Progress, Record, Run, RunKind, RunRequest, RunStep, StepState,
@@ -37,7 +37,7 @@ pub fn start(mut run: Run, draft: &mut Draft) -> Result<Run, Refusal> {
     if let Some(other) = &draft.progress.run {
         let message =
             format!("{} {} is under way; wait until it has ended", other.request.kind.word(), other.id);
-        return Err(Refusal { code: "run_in_progress", message });
+        return Err(Refusal { code: Rule::RunInProgress, message });
     }
     run.id = draft.next_number();
     if let Some(group) = run.request.drilled_group() {

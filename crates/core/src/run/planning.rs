@@ -1,6 +1,6 @@
 //! The steps of a drill, an evacuation or a return, and what is checked before.
 
-use crate::check::{self, Refusal, Request, forecast};
+use crate::check::{self, Refusal, Request, Rule, forecast};
 use crate::detect::{self, Health};
 use crate::view::Facts;
 use crate::{
@@ -52,7 +52,7 @@ pub(super) fn transition(
     };
     let planned = check::switchover(state, view, &request, now, wall).and_then(|checked| checked.start);
     let forced = |refusal: Refusal| {
-        if !run.forces(undoes) || refusal.code == "transition_in_progress" {
+        if !run.forces(undoes) || refusal.code == Rule::TransitionInProgress {
             return Err(refusal);
         }
         check::failover(state, view, &Request { allow_data_loss: true, ..request }, now, wall)?.start
@@ -73,9 +73,10 @@ impl Planner<'_> {
         let (facts, name) = (self.facts, &self.request.subject);
         let Some(group) = self.request.drilled_group().and_then(|name| facts.state.groups.get(&name)) else {
             let message = format!("there is no group {name}; `primacy groups` lists them");
-            return Err(Refusal { code: "unknown_group", message });
+            return Err(Refusal { code: Rule::UnknownGroup, message });
         };
-        let no_primary = || Refusal { code: "primary_serves", message: format!("{name} has no primary yet") };
+        let no_primary =
+            || Refusal { code: Rule::PrimaryServes, message: format!("{name} has no primary yet") };
         let home = group.primary_member().ok_or_else(no_primary)?;
         let obstacle = |member: &MemberSpec| {
             let health = detect::verdict(group, &member.name, facts.view, facts.now).health;
@@ -112,7 +113,7 @@ impl Planner<'_> {
         if !has_node && !groups().flat_map(|group| &group.spec.members).any(is_there) {
             let message =
                 format!("no member and no node is at a site {site:?}; `primacy status` shows the sites");
-            return Err(Refusal { code: "unknown_site", message });
+            return Err(Refusal { code: Rule::UnknownSite, message });
         }
         let leaving = groups().filter(|group| group.primary_member().is_some_and(is_there));
         let moves: Vec<_> = leaving.map(|group| (group, standbys_outside(self.facts, group, site))).collect();

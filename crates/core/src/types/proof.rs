@@ -116,6 +116,9 @@ pub enum Proof {
 }
 
 impl Proof {
+    /// The code of [`Proof::Acknowledged`] if gates have closed, and no server has refused a write.
+    pub const GATES_CLOSED: &str = "GATES_CLOSED";
+
     /// One word for tables and records.
     pub fn word(&self) -> &'static str {
         match self {

@@ -44,7 +44,7 @@ fn a_failover_needs_a_fence_unless_the_group_asks_for_none() {
     scene.silent("east", ago(1_500));
     let fence = |scene: &Scene| {
         let checked = scene.failover(None, true);
-        let fence = checked.checks.into_iter().find(|c| c.name == "fence_unproven").unwrap();
+        let fence = checked.checks.into_iter().find(|c| c.name.word() == "fence_unproven").unwrap();
         let proof = checked.start.ok().and_then(|start| start.proof).map(|p| p.word());
         (fence.passed, fence.detail, proof)
     };
@@ -174,7 +174,7 @@ fn a_switchover_needs_a_member_that_follows_the_primary() {
     scene.answers("north", NOW, |s| {
         (s.replid, s.offset_bytes, s.role) = ("h0".to_owned(), 1_000, link(true));
     });
-    assert_eq!(scene.switchover("north").start.unwrap_err().code, "link_up");
+    assert_eq!(scene.switchover("north").start.unwrap_err().code.word(), "link_up");
 }
 
 #[test]
@@ -191,7 +191,7 @@ fn a_failback_says_why_it_passes_over_a_preferred_member() {
         assert_eq!(outcome(failback(&scene)), format!("east is the primary already; {why}"));
         scene.group.spec.members[2].priority = 200;
         let checked = failback(&scene);
-        let said = checked.checks.iter().find(|check| check.name == "preferred").unwrap();
+        let said = checked.checks.iter().find(|check| check.name.word() == "preferred").unwrap();
         assert_eq!((said.passed, said.detail.as_str()), (true, why));
         assert_eq!(outcome(checked), "to west");
     }

@@ -104,7 +104,7 @@ fn the_command_moves_a_group_with_a_dead_home_only_to_a_higher_priority() {
         members.swap(0, 2);
         let request = Request { cause: Cause::Failback, ..scene.request(None, false) };
         let checked = switchover(&scene.state(), &scene.view, &request, NOW, WALL).unwrap();
-        checked.start.map(|start| start.to).map_err(|refusal| refusal.code)
+        checked.start.map(|start| start.to).map_err(|refusal| refusal.code.word())
     };
     assert_eq!((target(50), target(51)), (Err("already_primary"), Ok(member("west"))));
 }

@@ -66,7 +66,7 @@ impl Scene {
 }
 
 fn refusal(checked: CheckResults) -> &'static str {
-    checked.start.map_or_else(|refusal| refusal.code, |_| "none")
+    checked.start.map_or_else(|refusal| refusal.code.word(), |_| "none")
 }
 
 fn cluster(status: &mut MemberStatus) -> &mut primacy_core::view::ClusterStatus {
@@ -136,7 +136,7 @@ fn no_other_cluster_becomes_active_unless_clients_come_through_gates() {
         let mut scene = lost(LagBudget::Any);
         change(&mut scene);
         let refused = switchover(&scene.state(), &scene.view, &scene.request(None, false), NOW, WALL);
-        assert_eq!(refused.unwrap_err().code, "kafka_stays");
+        assert_eq!(refused.unwrap_err().code.word(), "kafka_stays");
         assert!(
             scene.steps()[0].starts_with("block") && scene.why().contains("nothing could lead its clients")
         );

@@ -7,6 +7,7 @@
 use super::refuse;
 use primacy_config::Problem;
 use primacy_consensus::Consensus;
+use primacy_core::check::Rule;
 use primacy_core::{
     AdminCommand, Entrance, FailoverMode, GapPolicy, GroupName, GroupSpec, MirrorSpec, NodeId, Policy,
     Rejoin, check,
@@ -247,7 +248,7 @@ impl Versions {
         };
         let message =
             format!("n{node} runs a version that makes no other Kafka cluster active; upgrade it first");
-        Err(check::Refusal { code: "kafka_stays", message })
+        Err(check::Refusal { code: Rule::KafkaStays, message })
     }
 
     /// Refuses to make the failover of a Kafka group automatic until every node is known to accept that.

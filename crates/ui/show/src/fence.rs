@@ -1,5 +1,6 @@
 //! The fence quorum of a primary, as `status` shows it.
 
+use crate::remark::Remark;
 use crate::screen::units::{bytes, count, millis, plural};
 use primacy_wire::v1;
 use serde::Serialize;
@@ -57,7 +58,7 @@ impl FenceReport {
     }
 
     /// The fence quorum, the connection of the witness, and the remote copy.
-    pub fn lines(&self) -> Vec<String> {
+    pub fn lines(&self) -> Vec<Remark> {
         let witness = self.witness_node.map(|node| format!("witness n{node}"));
         let all: Vec<String> = self.replicas.iter().cloned().chain(witness).collect();
         let mut lines = Vec::new();
@@ -67,11 +68,14 @@ impl FenceReport {
                 None => String::new(),
                 Some(_) => format!("; lease {}", self.lease_words()),
             };
-            lines.push(format!(
-                "fence: {attached} of {} attached ({}), {} must be{lease}",
-                all.len(),
-                all.join(", "),
-                self.min_replicas
+            lines.push(Remark::new(
+                "fence",
+                format!(
+                    "{attached} of {} attached ({}), {} must be{lease}",
+                    all.len(),
+                    all.join(", "),
+                    self.min_replicas
+                ),
             ));
         }
         lines.extend(self.witness_node.zip(self.witness.as_ref()).map(|(node, witness)| witness.line(node)));
@@ -80,22 +84,25 @@ impl FenceReport {
         } else {
             "has the stream at another site"
         };
-        lines.extend(self.copy_node.map(|node| format!("remote copy: n{node} {copy_node}")));
+        lines.extend(self.copy_node.map(|node| Remark::new("remote copy", format!("n{node} {copy_node}"))));
         lines
     }
 }
 
 impl WitnessStatusReport {
-    fn line(&self, node: u64) -> String {
+    fn line(&self, node: u64) -> Remark {
         let attached = if self.attached { "attached" } else { "not attached" };
         let copies = match self.copies {
             0 => String::new(),
             n => format!(", {} thrown away", plural(n, "full sync")),
         };
-        format!(
-            "witness: n{node} {attached}, at offset {}, keeps the last {}{copies}",
-            count(self.end_bytes),
-            bytes(self.tail_bytes)
+        Remark::new(
+            "witness",
+            format!(
+                "n{node} {attached}, at offset {}, keeps the last {}{copies}",
+                count(self.end_bytes),
+                bytes(self.tail_bytes)
+            ),
         )
     }
 }

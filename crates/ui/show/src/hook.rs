@@ -2,6 +2,7 @@
 
 use super::Stamp;
 use super::group::REASON_WIDTH;
+use crate::remark::Remark;
 use crate::screen::table::wrapped;
 use crate::screen::units::{ago, plural};
 use crate::vocabulary::HookState;
@@ -42,7 +43,7 @@ impl HookReport {
         Some(wrapped(&words, REASON_WIDTH))
     }
 
-    pub fn line(&self, now_us: u64) -> String {
+    pub fn line(&self, now_us: u64) -> Remark {
         let HookReport { name, node, member, epoch, state, .. } = self;
         let (attempts, since) = (plural(u64::from(self.attempts), "attempt"), ago(now_us, self.since.0));
         let remedy = if *state == HookState::Failed {
@@ -50,6 +51,9 @@ impl HookReport {
         } else {
             String::new()
         };
-        format!("hook {name} on n{node}: {state} for {member} (epoch {epoch}), {attempts}, {since}{remedy}")
+        Remark::new(
+            format!("hook {name} on n{node}"),
+            format!("{state} for {member} (epoch {epoch}), {attempts}, {since}{remedy}"),
+        )
     }
 }

@@ -25,6 +25,7 @@ pub mod pages;
 pub mod period;
 pub mod primary;
 pub mod recovery;
+pub mod remark;
 pub mod run;
 pub mod screen;
 pub mod status;

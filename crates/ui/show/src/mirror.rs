@@ -1,5 +1,6 @@
 //! Kafka clusters and the mirrors between them: the kind of synchronisation, its progress, and the lag.
 
+use crate::remark::Remark;
 use crate::screen::units::{bytes, count, millis, plural};
 use primacy_core::view::{Alignment, MirrorReport};
 use primacy_wire::v1;
@@ -10,6 +11,13 @@ use serde::{Serialize, Serializer};
 const BAR_WIDTH: u64 = 24;
 /// The most topics and groups to list.
 const ITEMS_SHOWN: usize = 5;
+
+/// Whether progress is also shown as a bar, as on a terminal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bar {
+    Drawn,
+    Omitted,
+}
 
 /// The last answer of a Kafka cluster.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -111,15 +119,18 @@ impl KafkaReport {
         })
     }
 
-    pub fn line(&self, member: &str) -> String {
-        format!(
-            "cluster {member}: {}, {}, {}, {}, {}, id {}",
-            self.state,
-            plural(self.brokers, "broker"),
-            plural(self.topics, "topic"),
-            plural(self.partitions, "partition"),
-            plural(self.end_records, "record"),
-            self.cluster_id
+    pub fn line(&self, member: &str) -> Remark {
+        Remark::new(
+            format!("cluster {member}"),
+            format!(
+                "{}, {}, {}, {}, {}, id {}",
+                self.state,
+                plural(self.brokers, "broker"),
+                plural(self.topics, "topic"),
+                plural(self.partitions, "partition"),
+                plural(self.end_records, "record"),
+                self.cluster_id
+            ),
         )
     }
 }
@@ -130,16 +141,16 @@ fn listed(partitions: Option<Partitions>) -> PartitionsReport {
 
 impl MirrorLinkReport {
     /// The lines below the members, with a progress bar on a terminal.
-    pub fn lines(&self, member: &str, bar: bool) -> Vec<String> {
-        let mut lines = vec![format!("mirror to {member}: {}", self.words(bar))];
+    pub fn lines(&self, member: &str, bar: Bar) -> Vec<Remark> {
+        let mut lines = vec![Remark::new(format!("mirror to {member}"), self.words(bar))];
         for (what, items) in [("topic", &self.topics), ("group", &self.groups)] {
             let behind = items.iter().filter(|item| item.lag.records > 0).take(ITEMS_SHOWN);
-            lines.extend(behind.map(|item| format!("  {what} {}: {}", item.name, item.lag.words())));
+            lines.extend(behind.map(|item| Remark::new(format!("  {what} {}", item.name), item.lag.words())));
         }
         lines
     }
 
-    fn words(&self, bar: bool) -> String {
+    fn words(&self, bar: Bar) -> String {
         let at =
             if self.running { format!("by n{}", self.node) } else { format!("stopped, n{} last", self.node) };
         let age = match self.sample_age_ms {
@@ -229,10 +240,10 @@ impl MirrorLinkReport {
         }
     }
 
-    fn progress(&self, bar: bool) -> String {
+    fn progress(&self, bar: Bar) -> String {
         let done = self.done_records.min(self.total_records);
         let part = |of: u64| (done * of).checked_div(self.total_records).unwrap_or(of);
-        let drawn = if bar {
+        let drawn = if bar == Bar::Drawn {
             let filled = part(BAR_WIDTH);
             let (full, empty) = ("#".repeat(filled as usize), "-".repeat((BAR_WIDTH - filled) as usize));
             format!("[{full}{empty}] ")
@@ -367,7 +378,7 @@ pub(crate) mod tests {
         expect![[r"
             mirror to west: live by n3, 340 records behind (33 KiB, 40 ms), sample 12 ms old, 2,013 records/s; 2 topics in all, 1 topic is not copied: orders; earlier owners are detected
               topic orders: 340 records behind (33 KiB, 40 ms)"]]
-        .assert_eq(&mirror.lines("west", false).join("\n"));
+        .assert_eq(&crate::remark::lines(&mirror.lines("west", Bar::Omitted)));
         mirror.topics = vec![mirror.topics[0].clone(); MirrorReport::ITEMS_MAX];
         let many = "at least 20 topics are not copied: orders, orders, orders, orders, orders, ...";
         assert_eq!(mirror.not_copied().as_deref(), Some(many));
@@ -375,10 +386,10 @@ pub(crate) mod tests {
 
     #[test]
     fn each_mode_shows_its_progress() {
-        let full = mirror("full").lines("west", true);
-        let plain = mirror("incremental").lines("west", false);
+        let full = mirror("full").lines("west", Bar::Drawn);
+        let plain = mirror("incremental").lines("west", Bar::Omitted);
         let shut = Some("primacy-mirror-2".into());
-        let live = MirrorLinkReport { writes_as: shut, ..mirror("live") }.lines("west", true);
+        let live = MirrorLinkReport { writes_as: shut, ..mirror("live") }.lines("west", Bar::Drawn);
         let still = MirrorLinkReport {
             running: false,
             lag: LagReport::default(),
@@ -394,8 +405,8 @@ pub(crate) mod tests {
             topics: vec![],
             ..mirror("connecting")
         };
-        let all = [full, plain, live, still.lines("west", false), silent.lines("west", false)];
-        let all = all.concat().join("\n");
+        let all = [full, plain, live, still.lines("west", Bar::Omitted), silent.lines("west", Bar::Omitted)];
+        let all = crate::remark::lines(&all.concat());
         expect![[r"
             mirror to west: full copy by n3, [############------------] 50 %, 1,200,000 of 2,400,000 records, 90 MiB/s, about 32 s left; 340 records behind (33 KiB, 40 ms), sample 12 ms old; 2 topics aligned; earlier owners are detected
               topic orders: 340 records behind (33 KiB, 40 ms)

@@ -1,6 +1,7 @@
 //! What a fault would cost a group now.
 
 use super::{Stamp, ms};
+use crate::remark::Remark;
 use crate::screen::table::wrapped;
 use crate::screen::units::{bytes, millis, plural};
 use crate::vocabulary::Fault;
@@ -151,20 +152,21 @@ impl OutlookReport {
         problems.map(|problem| wrapped(problem, 60)).chain(drill).chain(waits).collect()
     }
 
-    pub fn lines(&self) -> Vec<String> {
+    pub fn lines(&self) -> Vec<Remark> {
         let faults: Vec<String> = self
             .forecasts
             .iter()
             .map(|f| format!("{} {}{}", f.fault, if f.ms.is_none() { "needs " } else { "" }, f.words()))
             .collect();
-        let recovery = format!(
-            "recovery would take: {}; {} at risk",
-            faults.join(", "),
-            AtRiskReport::words(self.at_risk)
+        let recovery = Remark::new(
+            "recovery would take",
+            format!("{}; {} at risk", faults.join(", "), AtRiskReport::words(self.at_risk)),
         );
         [recovery]
             .into_iter()
-            .chain(self.links.iter().map(|link| format!("delay to {}: {}", link.member, link.words())))
+            .chain(
+                self.links.iter().map(|link| Remark::new(format!("delay to {}", link.member), link.words())),
+            )
             .collect()
     }
 

@@ -1,5 +1,7 @@
 //! The status of the nodes, the groups and their members.
 
+mod remarks;
+
 use super::Stamp;
 use super::away::AwayReport;
 use super::cluster::ClusterReport;
@@ -7,12 +9,12 @@ use super::fence::FenceReport;
 use super::group::{GroupReport, REASON_WIDTH};
 use super::hook::HookReport;
 use super::member::MemberReport;
-use super::mirror::MirrorLinkReport;
+use super::mirror::{Bar, MirrorLinkReport};
 use super::outlook::OutlookReport;
 use super::transition::TransitionReport;
+use crate::remark;
 use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right, wrapped};
-use crate::screen::units::{ago, millis};
 use crate::vocabulary::{GroupKind, Health, Role};
 use primacy_core::Transition;
 use primacy_wire::{WireError, v1};
@@ -89,7 +91,10 @@ impl StatusReport {
             for group in &self.groups {
                 text.push('\n');
                 text += &screen.text(&group.members_table());
-                text += &group.remarks(now_us, screen.tty);
+                let remarks = group.remarks(now_us, if screen.tty { Bar::Drawn } else { Bar::Omitted });
+                if !remarks.is_empty() {
+                    text.extend(["\n", &remark::lines(&remarks), "\n"]);
+                }
             }
         }
         text
@@ -260,59 +265,6 @@ impl GroupStatusReport {
             table.row(member.cells());
         }
         table
-    }
-
-    /// What does not belong to one member: the fence, the transition under way, the pause and the notes.
-    pub fn remarks(&self, now_us: u64, tty: bool) -> String {
-        let under_way = self.transition.iter().map(|transition| {
-            let phases: Vec<&str> = transition.phases.iter().map(|phase| phase.name.as_str()).collect();
-            let passed = if phases.is_empty() {
-                "no phase passed yet".to_owned()
-            } else {
-                phases.join(", ") + " passed"
-            };
-            let started = ago(now_us, transition.started_at.0);
-            format!(
-                "transition to {} under way ({}), started {started}: {passed}",
-                transition.to, transition.cause
-            )
-        });
-        let blocked = self
-            .blocked
-            .iter()
-            .map(|blocked| format!("blocked since {} ({}): {}", blocked.since, blocked.code, blocked.reason));
-        let waits = self.wait.iter().map(|wait| {
-            let left =
-                wait.left_ms.map(|ms| format!(", at most {} more", millis(ms as f64))).unwrap_or_default();
-            format!("has waited {}{left}: {}", millis(wait.for_ms as f64), wait.reason)
-        });
-        let paused = self.paused.iter().map(|paused| {
-            let why = paused.reason.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-            format!("paused by {} {}{why}", paused.by, ago(now_us, paused.at.0))
-        });
-        let notes = self.notes.iter().map(|note| format!("note: {note}"));
-        // The count is that of the primary's last answer.
-        let is_lost = self.primary().is_some_and(MemberReport::is_lost);
-        let fence = self.fence.iter().flat_map(|fence| {
-            FenceReport { attached: fence.attached.filter(|_| !is_lost), ..fence.clone() }.lines()
-        });
-        let of_member = |member: &MemberReport| {
-            let cluster = member.cluster.iter().map(|cluster| cluster.line(&member.member));
-            let mirror = member.mirror.iter().flat_map(|mirror| mirror.lines(&member.member, tty));
-            cluster.chain(mirror).collect::<Vec<_>>()
-        };
-        let kafka = self.members.iter().flat_map(of_member);
-        let lines: Vec<String> = fence
-            .chain(kafka)
-            .chain(under_way)
-            .chain(waits)
-            .chain(blocked)
-            .chain(paused)
-            .chain(self.hooks.iter().map(|hook| hook.line(now_us)))
-            .chain(self.outlook.iter().flat_map(OutlookReport::lines))
-            .chain(notes)
-            .collect();
-        if lines.is_empty() { String::new() } else { format!("\n{}\n", lines.join("\n")) }
     }
 }
 
@@ -533,7 +485,7 @@ mod tests {
     fn no_replica_counts_as_attached_to_a_dead_primary() {
         let mut status = report().groups.remove(0);
         status.members[0].health = "dead".into();
-        assert!(status.remarks(NOW_US, false).contains("fence: ? of 3 attached"));
+        assert!(remark::lines(&status.remarks(NOW_US, Bar::Omitted)).contains("fence: ? of 3 attached"));
     }
 
     #[test]
@@ -575,7 +527,7 @@ mod tests {
             fence: ? of 3 attached (north-a, west-a, witness n1), 2 must be; lease over
             witness: n1 not attached, at offset 88,231,904, keeps the last 64 MiB, 2 full syncs thrown away
             remote copy: n3 has the stream at another site"]]
-        .assert_eq(&weak.lines().join("\n"));
+        .assert_eq(&remark::lines(&weak.lines()));
         let none = FenceReport {
             replicas: vec![],
             witness_node: None,

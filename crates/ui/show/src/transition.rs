@@ -5,6 +5,7 @@ use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right, wrapped};
 use crate::screen::units::{ago, bytes, millis, plural};
 use crate::vocabulary::{TransitionCause, TransitionState};
+use primacy_core::check::Rule;
 use primacy_core::{Loss, OrphanedPartition, PhaseRecord, Proof, Transition};
 use primacy_wire::v1;
 use serde::Serialize;
@@ -191,7 +192,7 @@ pub enum ProgressReport {
 }
 
 /// The check that names the member that a failback would prefer. It is always shown, although it never fails.
-const PREFERRED: &str = "preferred";
+const PREFERRED: &str = Rule::Preferred.word();
 
 /// One line with the result. Adds a line for each failed check, or for all of them with `all`.
 pub fn checks_text(checks: &[CheckReport], all: bool, screen: Screen) -> String {
@@ -251,7 +252,7 @@ pub fn history_text(transitions: &[TransitionReport], now_us: u64, screen: Scree
 /// The evidence that the old primary accepts no more writes, one finding a line.
 fn proof_lines(proof: &Proof) -> Vec<String> {
     match proof {
-        Proof::Acknowledged { code } if code == "GATES_CLOSED" => {
+        Proof::Acknowledged { code } if code == Proof::GATES_CLOSED => {
             vec![format!("every gate to it confirmed that it is closed ({code})")]
         }
         Proof::Acknowledged { code } => vec![format!("it refused a write ({code})")],

@@ -95,14 +95,21 @@ impl Concern {
     }
 }
 
+/// The page of a group has its buttons elsewhere.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Buttons {
+    Shown,
+    Omitted,
+}
+
 /// Empty for a group that needs nothing.
-pub(crate) fn group_notice(visit: &Visit, group: &GroupView, has_links: bool) -> Markup {
+pub(crate) fn group_notice(visit: &Visit, group: &GroupView, buttons: Buttons) -> Markup {
     let Some(concern) = &group.concern else { return html! {} };
     let name = group.name().as_str();
     let body = html! {
         ul.evidence { @for finding in &concern.findings { li { (prose(finding)) } } }
         @if let Some(remedy) = &concern.remedy { p { strong { "What to do: " } (prose(remedy)) } }
-        @if has_links {
+        @if buttons == Buttons::Shown {
             div.buttons {
                 @for verb in &concern.actions {
                     (action::button(visit, *verb, name, Scope::Group(group.name())))
@@ -136,7 +143,7 @@ pub(crate) fn of_cluster(visit: &Visit) -> (String, Tone, Markup) {
         _ => ("Every group is serving".to_owned(), Tone::Good),
     };
     let notices = html! {
-        @for group in groups.iter().take(GROUPS_MAX) { (group_notice(visit, group, true)) }
+        @for group in groups.iter().take(GROUPS_MAX) { (group_notice(visit, group, Buttons::Shown)) }
         @if groups.len() > GROUPS_MAX {
             p {
                 a href="?state=needs+attention#groups" {

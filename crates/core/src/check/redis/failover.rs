@@ -1,7 +1,7 @@
 //! Failover by an operator. It is unplanned and may lose data, but it always needs a fence.
 
 use crate::check::common::amount;
-use crate::check::{CheckResults, Checklist, Request, no_transition};
+use crate::check::{CheckResults, Checklist, Planning, Request, Rule, no_transition};
 use crate::detect::{self, Candidate, Health, Until, Verdict};
 use crate::plan::{Context, Origin, never_fenced, start};
 use crate::view::View;
@@ -14,11 +14,11 @@ pub(crate) fn failover(c: &Context<'_>, primary: Option<&Primary>, request: &Req
     let (group, view, now) = (c.group, c.view, c.now);
     let Some(primary) = primary else { return first_by_hand(group, view, request, now, c.wall) };
     let mut list = Checklist::default();
-    no_transition(&mut list, group, false);
+    no_transition(&mut list, group, Planning::Unplanned);
     // A blocked failover may continue: the new primary refuses writes until the unseen member is fenced.
     let unseen = never_fenced(c).filter(|_| !group.waits_for_consent());
     if let Some(member) = unseen {
-        list.check("fence_unproven", false, may_be_open(member.name.as_str()));
+        list.check(Rule::FenceUnproven, false, may_be_open(member.name.as_str()));
     }
     let verdict = detect::verdict(group, &primary.member, view, now);
     let proof = fence(&mut list, group, primary, &verdict, view, now);
@@ -90,7 +90,7 @@ fn fence(
             (false, why, None)
         }
     };
-    list.check("fence_unproven", passed, detail);
+    list.check(Rule::FenceUnproven, passed, detail);
     proof
 }
 
@@ -111,7 +111,7 @@ fn choose<'a>(
     let candidates = detect::candidates(group, view, now);
     let wanted = |c: &Candidate<'_>| request.to.as_ref().is_none_or(|to| c.member.name == *to);
     if let Some(candidate) = candidates.into_iter().find(wanted) {
-        list.check("candidate", true, format!("{} can be promoted", candidate.member.name));
+        list.check(Rule::Candidate, true, format!("{} can be promoted", candidate.member.name));
         return Some(Choice { candidate, certain: true });
     }
     // A primary that restarted or was demoted may be chosen as well.
@@ -139,7 +139,7 @@ fn choose<'a>(
             (false, format!("no member can be promoted: {why}; name one with --to, and --allow-data-loss"))
         }
     };
-    list.check("candidate", passed, detail);
+    list.check(Rule::Candidate, passed, detail);
     any.map(|candidate| Choice { candidate, certain: false })
 }
 
@@ -166,7 +166,7 @@ fn loss(list: &mut Checklist, group: &Group, request: &Request, lost: Estimate) 
     } else {
         format!("would lose {}, the budget is {budget}; --allow-data-loss accepts it", amount(lost))
     };
-    list.check("loss_over_budget", within || request.allow_data_loss, detail);
+    list.check(Rule::LossOverBudget, within || request.allow_data_loss, detail);
 }
 
 fn may_be_open(members: &str) -> String {
@@ -179,10 +179,10 @@ fn may_be_open(members: &str) -> String {
 /// The first primary, chosen by an operator because the members do not show which one it should be.
 fn first_by_hand(group: &Group, view: &View, request: &Request, now: Moment, wall: WallTime) -> CheckResults {
     let mut list = Checklist::default();
-    no_transition(&mut list, group, false);
+    no_transition(&mut list, group, Planning::Unplanned);
     let named = request.to.is_some();
     list.check(
-        "first_primary",
+        Rule::FirstPrimary,
         named,
         match &request.to {
             Some(to) => format!("{to} becomes the first primary"),
@@ -195,7 +195,7 @@ fn first_by_hand(group: &Group, view: &View, request: &Request, now: Moment, wal
     let shut = open.is_empty() || group.spec.fence() == FencePolicy::None;
     let detail =
         if shut { "every other member can be fenced".to_owned() } else { may_be_open(&open.join(", ")) };
-    list.check("fence_unproven", shut, detail);
+    list.check(Rule::FenceUnproven, shut, detail);
     let held = others().filter_map(|m| {
         let (_, status) = view.answer(&group.spec.name, &m.name, now)?;
         let role = if status.is_primary() { "primary" } else { "replica" };
@@ -203,12 +203,12 @@ fn first_by_hand(group: &Group, view: &View, request: &Request, now: Moment, wal
     });
     let held: String = held.collect();
     let accepted = format!("what the other members hold is discarded: --allow-data-loss accepts it{held}");
-    list.check("loss_over_budget", request.allow_data_loss, accepted);
+    list.check(Rule::LossOverBudget, request.allow_data_loss, accepted);
     let chosen = request.to.as_ref().and_then(|to| of_any_history(group, to, view, now));
     if let Some(to) = &request.to {
         let usable = chosen.is_some();
         let detail = if usable { "answers" } else { "does not answer, is loading, or has priority 0" };
-        list.check("candidate", usable, format!("{to} {detail}"));
+        list.check(Rule::Candidate, usable, format!("{to} {detail}"));
     }
     list.finish(|| {
         let to = chosen?.member.name.clone();

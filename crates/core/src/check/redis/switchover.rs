@@ -1,7 +1,7 @@
 //! A switchover is planned and loses nothing, so it starts only if all these conditions hold.
 
 use crate::check::common::{moves, nodes_report, reachable, target};
-use crate::check::{CheckResults, Checklist, Request, no_transition};
+use crate::check::{CheckResults, Checklist, Planning, Request, Rule, no_transition};
 use crate::detect::{self, Candidate, Health};
 use crate::plan::{Context, Origin, start};
 use crate::view::{MemberRole, View};
@@ -13,7 +13,7 @@ const LAG_MAX_BYTES: u64 = 8 << 20;
 pub(crate) fn switchover(c: &Context<'_>, primary: &Primary, request: &Request) -> CheckResults {
     let (group, view, now) = (c.group, c.view, c.now);
     let mut list = Checklist::default();
-    no_transition(&mut list, group, true);
+    no_transition(&mut list, group, Planning::Planned);
     nodes_report(&mut list, view, now);
     primary_serves(&mut list, group, primary, view, now);
     let candidates = detect::candidates(group, view, now);
@@ -45,7 +45,7 @@ fn accepts_writes(list: &mut Checklist, group: &Group, primary: &Primary, to: &M
     if let Some(obstacle) = hindered::would_refuse(group, to, view) {
         let no_worse = hindered::would_refuse(group, &primary.member, view).is_some();
         let remedy = obstacle.remedy(&group.spec.name, to);
-        list.check("accepts_writes", no_worse, format!("{to} would refuse writes: {obstacle}; {remedy}"));
+        list.check(Rule::AcceptsWrites, no_worse, format!("{to} would refuse writes: {obstacle}; {remedy}"));
     }
 }
 
@@ -60,8 +60,8 @@ fn primary_serves(list: &mut Checklist, group: &Group, primary: &Primary, view: 
             group.spec.name
         ),
     };
-    list.check("primary_serves", health == Health::Up, detail);
-    reachable(list, "primary_reachable", group, name, view, now);
+    list.check(Rule::PrimaryServes, health == Health::Up, detail);
+    reachable(list, Rule::PrimaryReachable, group, name, view, now);
 }
 
 fn candidate<'a, 'b>(
@@ -79,7 +79,7 @@ fn candidate<'a, 'b>(
             Some(format!("{} {why}", m.name))
         });
         list.check(
-            "candidate",
+            Rule::Candidate,
             false,
             format!("no member can be promoted: {}", why.collect::<Vec<_>>().join("; ")),
         );
@@ -93,8 +93,8 @@ fn candidate<'a, 'b>(
         Some(why) => format!("{to} {why}"),
         None => format!("{to} can be promoted"),
     };
-    list.check("candidate", found.is_some(), detail);
-    reachable(list, "candidate_reachable", group, to, view, now);
+    list.check(Rule::Candidate, found.is_some(), detail);
+    reachable(list, Rule::CandidateReachable, group, to, view, now);
     found
 }
 
@@ -115,11 +115,11 @@ fn link_and_lag(
         (false, None) => "is down; wait until it has synchronised".to_owned(),
         (false, Some(_)) => format!("is down, and the group is paused; run `primacy resume {name}`"),
     };
-    list.check("link_up", link_up && chosen.in_lineage, format!("replication link of {to} {detail}"));
+    list.check(Rule::LinkUp, link_up && chosen.in_lineage, format!("replication link of {to} {detail}"));
     let at_primary = view.freshest(name, &primary.member).map_or(0, |(_, s)| s.offset_bytes);
     let at_primary =
         view.freshest(name, to).map_or(at_primary, |(at, _)| view.offset_beside(name, at, at_primary));
     let lag = at_primary.saturating_sub(chosen.reach_bytes);
     let detail = format!("{to} is {lag} bytes behind (at most {LAG_MAX_BYTES})");
-    list.check("lag", lag <= LAG_MAX_BYTES, detail);
+    list.check(Rule::Lag, lag <= LAG_MAX_BYTES, detail);
 }

@@ -11,6 +11,7 @@ use crate::trail::{Operation, Requester, Trail};
 use crate::{Api, refuse};
 use futures::StreamExt;
 use primacy_core::approval::Effect;
+use primacy_core::check::Rule;
 use primacy_core::{AccessRole, ActOutcome, AdminCommand, Approval, Identity, approval};
 use primacy_runtime::{random_u64, wall};
 use primacy_wire::v1::transition_progress::News;
@@ -48,7 +49,7 @@ impl Api {
         }
         let Some(author) = requester.caller.identity.clone() else {
             let message = "a second person must approve it, and that needs proven identities; use a certificate, or --emergency REASON";
-            return Err(Refusal::rule("approval_required", message));
+            return Err(Refusal::rule(Rule::ApprovalRequired.word(), message));
         };
         let person = self.consensus.read(|state| approval::first_person(&state.admin.settings, &author));
         let person = person.map_err(|refusal| self.trail.refused(requester, &operation, refusal.into()))?;
@@ -61,7 +62,7 @@ impl Api {
         let message = format!(
             "it waits until {ends_at} for a second {role}, who carries it out by: primacy approve {id}"
         );
-        Err(Refusal::rule("approval_required", message))
+        Err(Refusal::rule(Rule::ApprovalRequired.word(), message))
     }
 
     /// Ends a request whose effect has changed. Its author has not seen the new effect either, so both must act again.
@@ -212,7 +213,7 @@ impl Api {
             return Ok(());
         }
         let message = format!("{group} has had another primary since the request; reject it, and ask anew");
-        Err(Refusal::rule("stale_epoch", message))
+        Err(Refusal::rule(Rule::StaleEpoch.word(), message))
     }
 
     async fn carry_out(

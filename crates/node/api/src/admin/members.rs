@@ -14,6 +14,7 @@ use primacy_core::{
 };
 use primacy_node::credentials::{access_for, tail_access};
 use primacy_redis::{Access, BootFault, InspectError, Inspection, TailAccess, inspect};
+use primacy_wire::note::Note;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -143,11 +144,10 @@ fn other_cluster(group: &GroupSpec, member: &MemberSpec, address: &str) -> Probl
 }
 
 fn last_sentinel(member: &MemberSpec, from: &str) -> String {
-    format!(
-        "note: {}: the Sentinel at {from} cannot change it, and will not learn of a new primary; stop it as soon as \
-         nodes answer its clients",
-        member.name
-    )
+    let text = format!(
+        "{from} cannot change it, and will not learn of a new primary; stop it as soon as nodes answer its clients"
+    );
+    format!("note: {}: {}", member.name, Note::Sentinel(&text))
 }
 
 /// The tail of a lost primary is lost if the new primary may not read it.
@@ -207,9 +207,10 @@ fn boot(group: &GroupSpec, member: &MemberSpec, fence: BootFence) -> Option<Boot
         (BootFence::Open { why }, FencePolicy::None) => {
             Some(Boot::Noted(format!("it restarts writable: {why}")))
         }
-        (BootFence::Unproven { why }, FencePolicy::Witness) => Some(Boot::Noted(format!(
-            "that it restarts fenced is unproven: {why}; see that it has the lines that `{lines}` prints"
-        ))),
+        (BootFence::Unproven { why }, FencePolicy::Witness) => {
+            let text = format!("{why}; see that it has the lines that `{lines}` prints");
+            Some(Boot::Noted(Note::FenceUnproven(&text).to_string()))
+        }
     }
 }
 

@@ -134,7 +134,8 @@ impl TransitionCall {
         let needs_approval = api.consensus.read(|state| approval::is_needed_for_transition(state, &request));
         let approval =
             needs_approval.then(|| ("approval", true, "a second operator must approve it".to_owned()));
-        let checks = checked.checks.iter().map(|c| (c.name, c.passed, c.detail.clone())).chain(approval);
+        let checks =
+            checked.checks.iter().map(|c| (c.name.word(), c.passed, c.detail.clone())).chain(approval);
         let checks = checks.map(|(name, passed, detail)| v1::Check { name: name.to_owned(), passed, detail });
         let mut operation = Operation::new(action, groups, request.reason.clone().unwrap_or_default());
         // After the checks: their intent names its epoch, so `apply` refuses it after any later change.

@@ -128,7 +128,7 @@ impl Neighbours {
             knows_producer_tags: true,
             hooks: known.hooks.clone(),
             gates: Vec::new(),
-            file_problems: known.file_problems.values().cloned().collect_ordered(),
+            file_problems: known.file_problems.values().cloned().collect(),
         }
     }
 

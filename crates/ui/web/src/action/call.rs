@@ -5,6 +5,7 @@ use crate::pages::site::is_evacuated;
 use crate::params::link;
 use crate::problem::Problem;
 use crate::snapshot::GroupView;
+use primacy_core::check::Rule;
 use primacy_show::run::RunReport;
 use primacy_show::transition::CheckReport;
 use primacy_wire::Refusal;
@@ -130,7 +131,7 @@ pub(super) async fn perform(action: &Action<'_>) -> Result<String, Problem> {
 }
 
 fn is_waiting(status: &Status) -> bool {
-    matches!(Refusal::from_status(status), Some(Refusal::Rule { code, .. }) if code == "approval_required")
+    matches!(Refusal::from_status(status), Some(Refusal::Rule { code, .. }) if code == Rule::ApprovalRequired.word())
 }
 
 async fn send(action: &Action<'_>) -> Result<String, Status> {

@@ -8,10 +8,11 @@ use crate::params::link;
 use crate::parts::{checks, notice, prose, select};
 use crate::problem::Problem;
 use maud::{Markup, html};
+use primacy_core::check::Rule;
 use primacy_show::screen::table::Tone;
 
 /// The checks that say what would happen.
-const DECISIVE: [&str; 3] = ["candidate", "loss_over_budget", "approval"];
+const DECISIVE: [&str; 3] = [Rule::Candidate.word(), Rule::LossOverBudget.word(), "approval"];
 
 pub(super) fn page(action: &Action<'_>, dry: &DryRun, refusal: Option<&Problem>) -> Page {
     let title = format!("{} {}", action.verb.label(), action.name);

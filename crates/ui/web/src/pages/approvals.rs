@@ -6,6 +6,7 @@ use crate::parts::{field, is_found, paged};
 use crate::visit::Visit;
 use maud::{Markup, html};
 use primacy_core::Scope;
+use primacy_core::check::Rule;
 use primacy_show::screen::units::millis;
 use primacy_show::{ms, word};
 use primacy_wire::{Refusal, v1};
@@ -39,7 +40,7 @@ pub(super) fn page(visit: &Visit) -> Page {
             @for approval in shown {
                 @let is_own = visit.committed.access.caller.as_ref() == Some(&approval.requested_by);
                 @let refusal = visit.visitor.check_approval(&approval.id).err();
-                @let is_outdated = matches!(&refusal, Some(Refusal::Rule { code, .. }) if code == "stale_epoch");
+                @let is_outdated = matches!(&refusal, Some(Refusal::Rule { code, .. }) if code == Rule::StaleEpoch.word());
                 @let verbs: &[Verb] = if refusal.is_some() { &[Verb::Reject] } else { &[Verb::Approve, Verb::Reject] };
                 article.card.stack id={ "request-" (approval.id) } {
                     (request(visit, approval))

@@ -12,6 +12,7 @@ use maud::{Markup, html};
 use primacy_core::Scope;
 use primacy_core::series::STEP_SECONDS;
 use primacy_show::Stamp;
+use primacy_show::mirror::Bar;
 use primacy_show::mirror::MirrorItemReport;
 use primacy_show::recovery::{Quantity, SeriesReport, TimeAxis, line_chart};
 use primacy_show::screen::table::Tone;
@@ -37,7 +38,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     verbs.extend([if status.paused.is_some() { Verb::Resume } else { Verb::Pause }, Verb::Drill]);
     let body = html! {
         div.heading { h1 { (name) } (action::buttons(visit, &verbs, name, Scope::Group(group.name()))) }
-        (attention::group_notice(visit, group, false))
+        (attention::group_notice(visit, group, attention::Buttons::Omitted))
         (history::in_focus(visit, group)?)
         section #members {
             h2 { "Members" } (topology::picture(visit, &visit.sites(), &[group], "")) (members(group))
@@ -84,18 +85,16 @@ fn members(group: &GroupView) -> Markup {
 /// The lines of `primacy status`.
 fn remarks(visit: &Visit, group: &GroupView) -> Markup {
     let status = &group.status;
-    let (text, away) = (
-        status.remarks(visit.now_us, false),
-        status.away.as_ref().map(|away| away.words(group.name().as_str())),
-    );
     html! {
         ul.card.facts {
-            @for line in text.trim().lines().chain(away.as_deref()) {
-                li { @match line.split_once(": ") {
-                    Some((topic, rest)) => { strong { (topic) ": " } (prose(rest)) },
-                    None => (line),
-                } }
+            @for remark in status.remarks(visit.now_us, Bar::Omitted) {
+                @if remark.text.is_empty() {
+                    li { (remark.topic) }
+                } @else {
+                    li { strong { (remark.topic) ": " } (prose(&remark.text)) }
+                }
             }
+            @if let Some(away) = &status.away { li { (away.words(group.name().as_str())) } }
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::entrance::Relay;
 use crate::site::SiteServices;
-use primacy_core::{CollectOrdered, GroupName, NodeId};
+use primacy_core::{GroupName, NodeId};
 use primacy_kafka_gate::{GateAddresses, KafkaGate, KnownProducer, PEER_LOST_AFTER};
 use primacy_runtime::{Task, interval, spawn, timeout};
 use primacy_wire::v1;
@@ -95,12 +95,8 @@ fn to_wire(gate: &GateAddresses, producers: Vec<KnownProducer>, group: &str, tls
         last_port: (*gate.ports.end()).into(),
         tls,
         open: gate.is_open,
-        broker_ports: gate.broker_ports.iter().map(|(id, port)| (*id, (*port).into())).collect_ordered(),
-        peer_ports: gate
-            .peer_ports
-            .iter()
-            .map(|(name, port)| (name.clone(), (*port).into()))
-            .collect_ordered(),
+        broker_ports: gate.broker_ports.iter().map(|(id, port)| (*id, (*port).into())).collect(),
+        peer_ports: gate.peer_ports.iter().map(|(name, port)| (name.clone(), (*port).into())).collect(),
     }
 }
 
@@ -111,16 +107,8 @@ fn from_wire(gate: &v1::KafkaGate, node: NodeId) -> Option<GateAddresses> {
         host: gate.host.clone(),
         ports: port(&gate.first_port)?..=port(&gate.last_port)?,
         is_open: gate.open,
-        broker_ports: gate
-            .broker_ports
-            .iter()
-            .filter_map(|(id, at)| Some((*id, port(at)?)))
-            .collect_ordered(),
-        peer_ports: gate
-            .peer_ports
-            .iter()
-            .filter_map(|(name, at)| Some((name.clone(), port(at)?)))
-            .collect_ordered(),
+        broker_ports: gate.broker_ports.iter().filter_map(|(id, at)| Some((*id, port(at)?))).collect(),
+        peer_ports: gate.peer_ports.iter().filter_map(|(name, at)| Some((name.clone(), port(at)?))).collect(),
     })
 }
 

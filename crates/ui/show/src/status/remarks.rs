@@ -1,0 +1,65 @@
+//! The lines below the members of a group.
+
+use super::GroupStatusReport;
+use crate::fence::FenceReport;
+use crate::member::MemberReport;
+use crate::mirror::Bar;
+use crate::outlook::OutlookReport;
+use crate::remark::Remark;
+use crate::screen::units::{ago, millis};
+
+impl GroupStatusReport {
+    /// What does not belong to one member: the fence, the transition under way, the pause and the notes.
+    pub fn remarks(&self, now_us: u64, bar: Bar) -> Vec<Remark> {
+        let under_way = self.transition.iter().map(|transition| {
+            let phases: Vec<&str> = transition.phases.iter().map(|phase| phase.name.as_str()).collect();
+            let passed = if phases.is_empty() {
+                "no phase passed yet".to_owned()
+            } else {
+                phases.join(", ") + " passed"
+            };
+            let started = ago(now_us, transition.started_at.0);
+            Remark::new(
+                format!(
+                    "transition to {} under way ({}), started {started}",
+                    transition.to, transition.cause
+                ),
+                passed,
+            )
+        });
+        let blocked = self.blocked.iter().map(|blocked| {
+            Remark::new(format!("blocked since {} ({})", blocked.since, blocked.code), &blocked.reason)
+        });
+        let waits = self.wait.iter().map(|wait| {
+            let left =
+                wait.left_ms.map(|ms| format!(", at most {} more", millis(ms as f64))).unwrap_or_default();
+            Remark::new(format!("has waited {}{left}", millis(wait.for_ms as f64)), &wait.reason)
+        });
+        let paused = self.paused.iter().map(|paused| {
+            let topic = format!("paused by {} {}", paused.by, ago(now_us, paused.at.0));
+            Remark::new(topic, paused.reason.clone().unwrap_or_default())
+        });
+        let notes = self.notes.iter().map(|note| Remark::new("note", note));
+        // The count is that of the primary's last answer.
+        let is_lost = self.primary().is_some_and(MemberReport::is_lost);
+        let fence = self.fence.iter().flat_map(|fence| {
+            FenceReport { attached: fence.attached.filter(|_| !is_lost), ..fence.clone() }.lines()
+        });
+        let of_member = |member: &MemberReport| {
+            let cluster = member.cluster.iter().map(|cluster| cluster.line(&member.member));
+            let mirror = member.mirror.iter().flat_map(|mirror| mirror.lines(&member.member, bar));
+            cluster.chain(mirror).collect::<Vec<_>>()
+        };
+        let kafka = self.members.iter().flat_map(of_member);
+        fence
+            .chain(kafka)
+            .chain(under_way)
+            .chain(waits)
+            .chain(blocked)
+            .chain(paused)
+            .chain(self.hooks.iter().map(|hook| hook.line(now_us)))
+            .chain(self.outlook.iter().flat_map(OutlookReport::lines))
+            .chain(notes)
+            .collect()
+    }
+}
