@@ -196,7 +196,11 @@ fn kind(rust: &str) -> String {
     let list = inside("Vec<", ">").or(inside("&'a [", "]")).map(|item| item + " array");
     let wrapped = list.or(inside("Option<", ">").map(|some| some + " or null")).or(inside("Box<", ">"));
     wrapped.unwrap_or_else(|| match rust {
-        "String" | "&'static str" | "&'a str" | "Standing" | "FindingKind" => "string".to_owned(),
+        "String" | "&'static str" | "&'a str" => "string".to_owned(),
+        "Standing" | "FindingKind" | "AdoptionOutcome" | "FileVerdict" => "string".to_owned(),
+        word if read("crates/ui/show/src/vocabulary.rs").contains(&format!("\n    {word} {{")) => {
+            "string".to_owned()
+        }
         "u64" | "u32" | "i32" | "usize" => "integer".to_owned(),
         "f64" => "number".to_owned(),
         "bool" => "boolean".to_owned(),
@@ -241,6 +245,11 @@ fn fields(item: &str) -> Option<Vec<String>> {
             "#[serde(skip_serializing_if = \"Option::is_none\")]" => {
                 Some(row(field, &kind.replace("null", "absent")))
             }
+            // An enum that is printed as its word.
+            other if other.contains("serialize_with") => Some(row(
+                field,
+                if other.contains("skip_serializing_if") { "string or absent" } else { "string" },
+            )),
             other => match quoted(other, "#[serde(rename =").next() {
                 Some(renamed) => Some(row(renamed, &kind)),
                 None => panic!("this test does not know what {other} does to {field}"),
@@ -268,16 +277,16 @@ fn the_page_has_every_field_of_json() {
 fn the_pages_have_every_word_for_a_state() {
     let pages = read("deploy/manual/commands.md") + &read("deploy/manual/configuration.md");
     let files = [
-        "types/group",
-        "types/kind/mod",
-        "types/kind/redis",
-        "types/kind/kafka",
-        "types/proof",
-        "types/transition",
-        "view/mirror",
-        "detect/mod",
+        "base/src/kafka/spec",
+        "base/src/kafka/status",
+        "core/src/types/group",
+        "core/src/types/kind/mod",
+        "core/src/types/kind/redis",
+        "core/src/types/proof",
+        "core/src/types/transition",
+        "core/src/detect/mod",
     ];
-    for source in files.map(|file| read(&format!("crates/core/src/{file}.rs"))) {
+    for source in files.map(|file| read(&format!("crates/{file}.rs"))) {
         let words = quoted(&source, "=>").filter(|word| word.chars().all(|c| c.is_lowercase() || c == '_'));
         for word in words {
             let written = [format!("`{word}`"), format!("`\"{word}\"`")];
@@ -304,7 +313,7 @@ fn the_page_has_every_metric() {
     );
 
     let mut recorded = Set::new();
-    for source in sources("crates/node/engine/src") {
+    for source in ["crates/node/engine/src", "crates/node/api/src"].map(sources).concat() {
         let literals = source.match_indices("\"primacy_");
         let literals = literals
             .filter(|(at, _)| !source[..*at].trim_end().rsplit(' ').next().unwrap().starts_with("describe_"));

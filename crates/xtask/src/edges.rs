@@ -41,7 +41,7 @@ const PERMITTED: &[(&str, &str)] = &[
     ("config", "core runtime tls redis kafka"),
     (
         "node",
-        "config core runtime wire tls resp consensus redis relay kafka kafka-mirror kafka-gate redis-gate canary-protocol",
+        "config core runtime wire tls resp consensus redis relay kafka kafka-mirror kafka-gate redis-gate sentinel canary-protocol",
     ),
     ("node-grpc", "base runtime"),
     ("node-api", "node node-grpc config core runtime wire tls resp consensus redis kafka sentinel web show"),

@@ -3,6 +3,7 @@
 use super::caller::{Caller, quoted};
 use super::clients::Clients;
 use super::trail::Trail;
+use crate::opaque::Opaque;
 use metrics::counter;
 use primacy_config::NodeConfig;
 use primacy_consensus::Consensus;
@@ -16,8 +17,8 @@ use std::sync::atomic::Ordering;
 
 /// Checks identities and roles.
 pub(super) struct Guard {
-    pub(super) config: Arc<NodeConfig>,
-    pub(super) consensus: Consensus,
+    pub(super) config: Opaque<Arc<NodeConfig>>,
+    pub(super) consensus: Opaque<Consensus>,
     pub(super) trail: Arc<Trail>,
     pub(super) clients: Arc<Clients>,
 }

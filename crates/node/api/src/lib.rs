@@ -23,6 +23,7 @@ mod health;
 mod http;
 mod limits;
 mod node;
+mod opaque;
 mod pages;
 mod recovery;
 mod refusals;
@@ -39,6 +40,7 @@ mod web;
 pub use node::{Node, RunError};
 
 use guard::Guard;
+use opaque::Opaque;
 use primacy_config::NodeConfig;
 use primacy_consensus::Consensus;
 use primacy_core::Moment;
@@ -70,13 +72,13 @@ pub fn routes(engine: &Engine) -> tonic::service::Routes {
 
 /// What the handlers of requests use.
 pub(crate) struct Api {
-    archivist: Arc<Archivist>,
-    config: Arc<NodeConfig>,
-    consensus: Consensus,
-    cluster_view: Arc<ClusterView>,
-    neighbours: Arc<Neighbours>,
-    services: Arc<SiteServices>,
-    recovery: Arc<Recovery>,
+    archivist: Opaque<Arc<Archivist>>,
+    config: Opaque<Arc<NodeConfig>>,
+    consensus: Opaque<Consensus>,
+    cluster_view: Opaque<Arc<ClusterView>>,
+    neighbours: Opaque<Arc<Neighbours>>,
+    services: Opaque<Arc<SiteServices>>,
+    recovery: Opaque<Arc<Recovery>>,
     router: Arc<Router>,
     versions: Arc<Versions>,
     trail: Arc<Trail>,
@@ -92,29 +94,33 @@ impl Api {
         let (services, neighbours) = (engine.services.clone(), engine.neighbours.clone());
         let (me, config, consensus) = (services.me, services.config.clone(), services.consensus.clone());
         let cluster_view = services.cluster_view.clone();
-        let router = Arc::new(Router { me, consensus: consensus.clone(), peers: services.peers.clone() });
+        let router = Arc::new(Router {
+            me,
+            consensus: consensus.clone().into(),
+            peers: services.peers.clone().into(),
+        });
         let versions = Arc::new(Versions {
             me,
-            consensus: consensus.clone(),
-            cluster_view: cluster_view.clone(),
-            neighbours: neighbours.clone(),
+            consensus: consensus.clone().into(),
+            cluster_view: cluster_view.clone().into(),
+            neighbours: neighbours.clone().into(),
         });
         let trail = Arc::new(Trail::new(consensus.clone(), router.clone(), versions.clone()));
         let guard = Arc::new(Guard {
-            config: config.clone(),
-            consensus: consensus.clone(),
+            config: config.clone().into(),
+            consensus: consensus.clone().into(),
             trail: trail.clone(),
             clients: Arc::default(),
         });
         let watchers = Arc::new(Semaphore::new(WATCHERS_MAX));
         Api {
-            archivist: engine.archivist.clone(),
-            config,
-            consensus,
-            cluster_view,
-            neighbours,
-            services,
-            recovery: engine.recovery.clone(),
+            archivist: engine.archivist.clone().into(),
+            config: config.into(),
+            consensus: consensus.into(),
+            cluster_view: cluster_view.into(),
+            neighbours: neighbours.into(),
+            services: services.into(),
+            recovery: engine.recovery.clone().into(),
             router,
             versions,
             trail,

@@ -2,6 +2,7 @@
 //! again.
 
 use crate::caller::{CALLER, Caller};
+use crate::opaque::Opaque;
 use crate::refuse;
 use primacy_consensus::{Consensus, LeaderHint, LeadershipView};
 use primacy_core::NodeId;
@@ -40,8 +41,8 @@ pub(crate) enum Route {
 /// Finds the leader, and asks it.
 pub(super) struct Router {
     pub(super) me: NodeId,
-    pub(super) consensus: Consensus,
-    pub(super) peers: Arc<Peers>,
+    pub(super) consensus: Opaque<Consensus>,
+    pub(super) peers: Opaque<Arc<Peers>>,
 }
 
 impl Router {

@@ -192,7 +192,7 @@ impl SiteService {
                 witnesses.iter().map(|(group, _)| group).chain(remote_copies.iter().map(|(group, _)| group));
             self.0.cluster_view.forget_tails(from, &kept.collect());
         }
-        if !self.0.cluster_view.report(from, sent, &self.0.consensus, seen, witnesses) {
+        if !self.0.cluster_view.report(from, sent, &*self.0.consensus, seen, witnesses) {
             return Err(self.0.router.refuse_as_follower().into());
         }
         self.0.cluster_view.report_gates(from, gates);
@@ -267,7 +267,7 @@ impl Site for SiteService {
         // A grant needs the quorum lease: without it, another leader may act already.
         let granted = consensus
             .has_authority()
-            .then(|| self.0.cluster_view.grant(to, &asks, now(), consensus))
+            .then(|| self.0.cluster_view.grant(to, &asks, now(), &**consensus))
             .flatten();
         let Some(granted) = granted else { return Err(self.0.router.refuse_as_follower().into()) };
         let ttl_us = granted.ttl.as_micros() as u64;

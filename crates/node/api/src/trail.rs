@@ -7,6 +7,7 @@ use super::caller::Caller;
 use super::refuse;
 use super::router::{Route, Router, UNARY_WITHIN};
 use super::versions::Versions;
+use crate::opaque::Opaque;
 use metrics::counter;
 use parking_lot::Mutex;
 use primacy_consensus::{CommitResult, Consensus};
@@ -27,7 +28,7 @@ const TEXT_BYTES_MAX: usize = 2_000;
 
 /// Writes the audit trail.
 pub(super) struct Trail {
-    consensus: Consensus,
+    consensus: Opaque<Consensus>,
     router: Arc<Router>,
     versions: Arc<Versions>,
     /// The refusals that wait for their entries.
@@ -103,7 +104,7 @@ impl Operation {
 
 impl Trail {
     pub(super) fn new(consensus: Consensus, router: Arc<Router>, versions: Arc<Versions>) -> Trail {
-        Trail { consensus, router, versions, refusals: Mutex::default() }
+        Trail { consensus: consensus.into(), router, versions, refusals: Mutex::default() }
     }
 
     /// Commits a command together with its entry. While a node is too old for the trail, commits the command alone.

@@ -5,6 +5,7 @@
 //! 0.3.0 cannot read a log with the audit trail, and would drop the newer keys of a group.
 
 use super::refuse;
+use crate::opaque::Opaque;
 use primacy_config::Problem;
 use primacy_consensus::Consensus;
 use primacy_core::check::Rule;
@@ -32,9 +33,9 @@ const REPORTED_WITHIN: Duration = Duration::from_secs(1);
 /// Knows the version of each node.
 pub(super) struct Versions {
     pub(super) me: NodeId,
-    pub(super) consensus: Consensus,
-    pub(super) cluster_view: Arc<ClusterView>,
-    pub(super) neighbours: Arc<Neighbours>,
+    pub(super) consensus: Opaque<Consensus>,
+    pub(super) cluster_view: Opaque<Arc<ClusterView>>,
+    pub(super) neighbours: Opaque<Arc<Neighbours>>,
 }
 
 impl Versions {

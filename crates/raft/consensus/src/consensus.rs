@@ -175,8 +175,12 @@ impl Consensus {
     ///
     /// # Errors
     /// See [`ProposeError`]. The command may be committed only after [`ProposeError::OutcomeUnknown`].
-    pub async fn propose(&self, command: Command, within: Duration) -> Result<CommitResult, ProposeError> {
-        self.0.core.propose(Proposal::from(command), within).await
+    pub fn propose(
+        &self,
+        command: Command,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<CommitResult, ProposeError>> {
+        Box::pin(self.0.core.propose(Proposal::from(command), within))
     }
 
     /// The term in which this node leads.
@@ -188,14 +192,16 @@ impl Consensus {
     }
 
     /// As [`Consensus::propose`]. With a term, the command enters the log in that term or not at all.
-    pub async fn propose_in(
+    pub fn propose_in(
         &self,
         term: Option<primacy_core::Term>,
         command: Command,
         within: Duration,
-    ) -> Result<CommitResult, ProposeError> {
-        let term = term.map_or_else(|| self.leading_term(), Ok)?;
-        self.0.core.propose_in(term, Proposal::from(command), within).await
+    ) -> BoxFuture<'_, Result<CommitResult, ProposeError>> {
+        Box::pin(async move {
+            let term = term.map_or_else(|| self.leading_term(), Ok)?;
+            self.0.core.propose_in(term, Proposal::from(command), within).await
+        })
     }
 
     /// Reads the state as this node has applied it, which may be old. Keep `f` short: it blocks the
@@ -219,8 +225,8 @@ impl Consensus {
     ///
     /// # Errors
     /// [`ReadError`] when this node does not lead, or when no quorum confirms in time that it does.
-    pub async fn linearizable(&self, within: Duration) -> Result<(), ReadError> {
-        self.0.reads.linearizable(within).await
+    pub fn linearizable(&self, within: Duration) -> BoxFuture<'_, Result<(), ReadError>> {
+        Box::pin(self.0.reads.linearizable(within))
     }
 
     /// Gives the same guarantee by the leader's lease, without a message. Holds as long as no clock of the
