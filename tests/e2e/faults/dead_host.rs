@@ -108,7 +108,7 @@ async fn is_replaced_at_each_rate(members: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn long_heavy_a_dead_host_is_replaced_at_any_rate_with_two_standbys() {
+async fn heavy_a_dead_host_is_replaced_at_any_rate_with_two_standbys() {
     is_replaced_at_each_rate(3).await;
 }
 

@@ -107,7 +107,7 @@ async fn long_a_consumer_of_librdkafka_finds_its_coordinator_at_another_gate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn long_a_java_consumer_moves_to_a_gate_that_was_away_when_it_started() {
+async fn a_java_consumer_moves_to_a_gate_that_was_away_when_it_started() {
     let mut d = deployment(|_| {}).await;
     // The third node keeps the majority, and its gate is unknown to the consumer.
     let file = d.nodes.node(3).unwrap().dir().join("node.toml");

@@ -30,7 +30,7 @@ fn login(mechanism: Mechanism, password: &str) -> Security {
 }
 
 #[tokio::test]
-async fn long_each_mechanism_logs_in_and_a_wrong_password_does_not() {
+async fn each_mechanism_logs_in_and_a_wrong_password_does_not() {
     let dir = Workdir::create().unwrap();
     let mut options = KafkaOptions::new("east", dir.path());
     options.protocol = "SASL_PLAINTEXT".into();

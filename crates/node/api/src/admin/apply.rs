@@ -34,6 +34,8 @@ impl Api {
         };
         within_limit(request.groups.len() + self.consensus.read(kept))?;
         let mut groups = specs(request.groups.clone())?;
+        // The reports have the versions of the nodes.
+        self.wait_for_first_reports().await;
         let (mut fitted, mut unfit) = self.versions.fit_budgets(&mut groups);
         for group in &mut groups {
             self.versions.fit_mirror(group, &mut fitted, &mut unfit);

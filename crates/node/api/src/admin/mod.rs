@@ -225,6 +225,7 @@ impl Admin for AdminService {
             return answer;
         }
         self.0.belongs()?;
+        self.0.wait_for_first_reports().await;
         Ok(Response::new(self.0.cluster_status()))
     }
 

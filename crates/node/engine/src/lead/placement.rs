@@ -12,13 +12,20 @@ use tracing::info;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// How long the transfer may take.
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(5);
+/// How long requests in a row keep the leader from a better place. A transfer leaves their outcome unknown.
+const STAYS_FOR_REQUESTS: Duration = Duration::from_secs(15);
 
 /// Checks the place of the leader as long as the node runs.
 pub(crate) async fn place_leader(consensus: Consensus, cluster_view: Arc<ClusterView>) {
+    let mut was_idle_at = now();
     loop {
         sleep(LOOK_EVERY).await;
-        // A transfer would leave the outcome of those requests unknown.
-        let rule = if cluster_view.has_requests() { in_its_place } else { better_leader };
+        let is_idle = !cluster_view.has_requests();
+        if is_idle {
+            was_idle_at = now();
+        }
+        let may_move = is_idle || now().since(was_idle_at) > STAYS_FOR_REQUESTS;
+        let rule = if may_move { better_leader } else { in_its_place };
         let better = cluster_view.read(|view| consensus.read(|state| rule(state, view, now())));
         if let Some(to) = better.flatten() {
             info!(%to, "transferring leadership: that node is farther from the primaries, nearer to the next candidates, or reaches a primary that this node does not");

@@ -94,7 +94,7 @@ fn remarks(visit: &Visit, group: &GroupView) -> Markup {
                     li { strong { (remark.topic) ": " } (prose(&remark.text)) }
                 }
             }
-            @if let Some(away) = &status.away { li { (away.words(group.name().as_str())) } }
+            @if let Some(away) = &status.away { li { (prose(&away.words(group.name().as_str()))) } }
         }
     }
 }
