@@ -26,6 +26,7 @@ targets_with() {
     mapfile -t files < <(grep -rlE '#\[(tokio::)?test' crates tests --include='*.rs' --exclude-dir=target)
     for name in "$@"; do
         name=${name%::}
+        name=${name%::tests}
         name=${name##*::}
         printf '%s\n' "${files[@]}" | grep -F "$name" || true
         grep -lE "(fn|mod) \w*$name" "${files[@]}" || true
@@ -55,12 +56,16 @@ programs_of() {
 }
 
 # changed_files [COMMIT]: prints the files that differ from that commit, also new and deleted ones. Without a commit,
-# from what was pushed last, or else from HEAD.
+# from what was pushed last, or else from main.
 changed_files() {
-    local base
-    base=$(git merge-base HEAD "${1:-"@{upstream}"}" 2>/dev/null) || [[ $# -eq 0 ]] ||
-        die "there is no commit $1; name one such as HEAD~1"
-    git -c core.quotePath=false diff --name-only --no-renames "${base:-HEAD}" -- &&
+    local base commit candidates=("$@")
+    [[ $# -gt 0 ]] || candidates=('@{upstream}' origin/HEAD main)
+    for commit in "${candidates[@]}"; do
+        base=$(git merge-base HEAD "$commit" 2>/dev/null) && break
+    done
+    [[ -n $base ]] || die "there is no commit $commit; name one, as in --changed HEAD~1"
+    say "comparing with $commit (${base:0:8})"
+    git -c core.quotePath=false diff --name-only --no-renames "$base" -- &&
         git -c core.quotePath=false ls-files --others --exclude-standard
 }
 
@@ -70,6 +75,7 @@ packages_of() {
     while read -r file; do
         crate=$(crate_of "$file")
         [[ -z $crate ]] || echo "--package=$(names_in "$crate" package)"
+        [[ $file != deploy/example/* ]] || echo --package=primacy-fuzz
         # Most tests of these crates are in a crate above them.
         case $crate in
         crates/base) echo --package=primacy-core ;;
@@ -81,16 +87,18 @@ packages_of() {
     done | sort -u
 }
 
-# filter_of: reads files, and prints nextest's filter that leaves out the end-to-end tests in all other files.
-# A file without tests of its own is a helper, and stands for its folder.
+# filter_of: reads files, and prints nextest's filter that leaves out the end-to-end tests and the long tests of all
+# other files. An end-to-end file without tests of its own is a helper, and stands for its folder.
 filter_of() {
-    local file module filter='not binary_id(primacy-cli::e2e)'
+    local file module name filter='not binary_id(primacy-cli::e2e)' long='not test(/(^|::)long(_|::)/)'
     while read -r file; do
-        [[ $file == tests/e2e/* ]] || continue
+        [[ -f $file && $file == *.rs ]] || continue
+        while read -r name; do long+=" | test($name)"; done < <(grep -oP '(fn|mod) \Klong(_\w+|\b)' "$file")
+        [[ $file == tests/e2e/* && $file != tests/e2e/main.rs ]] || continue
         module=${file%.rs}/
-        [[ $file != */mod.rs ]] && grep -qsE '#\[(tokio::)?test' "$file" || module=${file%/*}/
+        [[ $file != */mod.rs ]] && grep -qE '#\[(tokio::)?test' "$file" || module=${file%/*}/
         module=${module#tests/e2e/}
         filter+=" | test(/^${module//\//::}/)"
     done
-    echo "$filter"
+    echo "($filter) & ($long)"
 }
