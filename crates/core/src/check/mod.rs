@@ -88,6 +88,17 @@ pub struct CheckResults {
     pub start: Result<StartTransition, Refusal>,
 }
 
+impl CheckResults {
+    /// Whether the request is refused for what may be a moment's delay, also of the member that it names.
+    pub fn may_pass(&self) -> bool {
+        let is_silent =
+            self.checks.iter().any(|check| check.name == Rule::CandidateReachable && !check.passed);
+        self.start
+            .as_ref()
+            .is_err_and(|refusal| refusal.may_pass() || refusal.code == Rule::Candidate && is_silent)
+    }
+}
+
 /// The checks of a switchover.
 ///
 /// # Errors

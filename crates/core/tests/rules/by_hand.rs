@@ -205,3 +205,14 @@ fn an_operator_is_told_why_no_endpoint_can_be_promoted() {
     let refused = "name a member that answers with --to; north does not answer; west has priority 0";
     assert_eq!(outcome(scene.failover(None, false)), refused);
 }
+
+#[test]
+fn a_switchover_waits_for_a_named_member_that_is_silent_but_not_for_one_that_may_never_lead() {
+    let mut scene = redis();
+    scene.silent("north", ago(400));
+    assert!(scene.switchover("north").may_pass());
+    let mut scene = redis();
+    scene.group.spec.members[1].priority = 0;
+    let checked = scene.switchover("north");
+    assert!(checked.start.is_err() && !checked.may_pass());
+}

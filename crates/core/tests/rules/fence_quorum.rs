@@ -295,7 +295,7 @@ fn a_full_copy_goes_on_while_the_primary_lacks_replicas() {
     // Another standby is attached, and the witness is not.
     let mut scene = redis();
     let north_only = |s: &mut MemberStatus| {
-        let MemberRole::Primary { replicas } = &mut s.role else { return };
+        let MemberRole::Primary { replicas } = &mut s.role else { panic!("the role differs") };
         replicas.retain(|r| r.host == NORTH);
     };
     scene.answers("east", ago(1_000), north_only);

@@ -55,7 +55,7 @@ pub(crate) const WEST: &str = "10.0.0.3";
 /// The primary does not count the replica at that host.
 pub(crate) fn without(host: &str) -> impl FnOnce(&mut MemberStatus) {
     move |s| {
-        let MemberRole::Primary { replicas } = &mut s.role else { return };
+        let MemberRole::Primary { replicas } = &mut s.role else { panic!("the role differs") };
         replicas.retain(|r| r.host != host);
     }
 }

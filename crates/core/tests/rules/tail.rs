@@ -122,7 +122,7 @@ fn a_witness_that_was_attached_to_the_end_has_the_whole_stream() {
     scene.witness_says(|r| r.ended = Some(LinkEnd::Eof));
     scene.view.last_of_primary.clear();
     scene.answers("east", ago(50), |s| {
-        let MemberRole::Primary { replicas } = &mut s.role else { return };
+        let MemberRole::Primary { replicas } = &mut s.role else { panic!("the role differs") };
         replicas.retain(|r| r.offset_bytes > 0);
     });
     assert!(!all(&scene), "the primary had closed that connection and gone on");

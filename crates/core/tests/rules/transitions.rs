@@ -478,7 +478,7 @@ fn the_new_primary_opens_when_no_other_member_accepts_writes() {
     scene.taken_over(Phase::Redirect);
     assert_eq!(scene.steps(), ["open north to 2"]);
     scene.answers("west", NOW, |s| {
-        let MemberRole::Replica { read_only, .. } = &mut s.role else { return };
+        let MemberRole::Replica { read_only, .. } = &mut s.role else { panic!("the role differs") };
         *read_only = false;
     });
     assert_eq!(scene.steps(), ["follow west"]);
@@ -490,7 +490,7 @@ fn a_transition_is_settled_when_all_follow_or_after_five_seconds() {
     scene.taken_over(Phase::Settle);
     assert_eq!(scene.steps(), ["settle: every member follows"]);
     scene.answers("west", NOW, |s| {
-        let MemberRole::Replica { link_up, .. } = &mut s.role else { return };
+        let MemberRole::Replica { link_up, .. } = &mut s.role else { panic!("the role differs") };
         *link_up = false;
     });
     assert!(scene.in_it_for(4_999).is_empty());

@@ -43,7 +43,7 @@ impl Scene {
 }
 
 fn counts_an_unmanaged_replica(status: &mut MemberStatus) {
-    let MemberRole::Primary { replicas } = &mut status.role else { return };
+    let MemberRole::Primary { replicas } = &mut status.role else { panic!("the role differs") };
     replicas.push(AttachedReplica { host: "10.9.9.9".into(), port: 6379, online: true, offset_bytes: 4_000 });
 }
 

@@ -184,9 +184,8 @@ impl TransitionCall {
             self.api.consensus.read(|state| Some(state.groups.get(&request.group)?.primary.as_ref()?.epoch))
         };
         let (asked_under, until) = (epoch(), now().after(check::Refusal::PASSES_WITHIN));
-        let may_pass = |checked: &CheckResults| checked.start.as_ref().is_err_and(check::Refusal::may_pass);
         let mut checked = self.check(&Kind::Switchover, request)?;
-        while may_pass(&checked) && now() < until {
+        while checked.may_pass() && now() < until {
             sleep(CHECK_EVERY).await;
             let next = self.check(&Kind::Switchover, request)?;
             if epoch() != asked_under {
