@@ -36,10 +36,6 @@ pub fn command_word(command: &Command) -> &'static str {
 }
 
 /// A place at which a fault can be injected.
-#[cfg_attr(
-    not(any(test, debug_assertions, feature = "fault-points")),
-    expect(dead_code, reason = "without fault points the place is never read")
-)]
 #[derive(Clone, Copy, Debug)]
 pub enum Place {
     /// The command was committed.
