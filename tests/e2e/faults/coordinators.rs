@@ -1,7 +1,7 @@
 //! Some or all nodes are down. The primary accepts writes while its replicas are attached.
 
 use super::{ByGate, Scene, far_apart, fence_is_whole, options, over_a_wan};
-use crate::harness::{GROUP, PATIENCE, at_rest, transitions, writes_go_on};
+use crate::harness::{GROUP, PATIENCE, at_rest, let_lead, transitions, writes_go_on};
 use primacy_testbed::Deployment;
 use std::time::{Duration, Instant};
 
@@ -10,12 +10,12 @@ const DOWN: Duration = Duration::from_secs(10);
 const GAP_MAX: Duration = Duration::from_secs(1);
 
 #[test]
-fn a_leader_that_has_just_moved_refuses_no_dry_run() {
+fn alone_a_leader_that_has_just_moved_refuses_no_dry_run() {
     over_a_wan(&[], async |wan| {
         let d = Deployment::start_serving(far_apart(&wan)).await.unwrap();
         at_rest(&d).await;
-        for node in ["3", "2", "1", "3"] {
-            d.cli(["cluster", "transfer", "--to", node]).await.unwrap().success().unwrap();
+        for node in [3, 2, 1, 3] {
+            let_lead(&d, node).await;
             d.cli(["switchover", GROUP, "--dry-run"]).await.unwrap().success().unwrap();
         }
     });
