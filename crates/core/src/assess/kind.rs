@@ -1,0 +1,87 @@
+//! The table of all findings.
+
+use super::Severity;
+
+macro_rules! kinds {
+    ($($variant:ident = $word:literal, $severity:ident, $meaning:literal;)+) => {
+        /// What a finding is about. Within a severity, the more urgent kind is the smaller one.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum FindingKind {
+            $(#[doc = $meaning] $variant,)+
+        }
+
+        impl FindingKind {
+            /// Every kind.
+            pub const ALL: &[FindingKind] = &[$(Self::$variant,)+];
+
+            /// One word for programs.
+            pub fn word(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $word,)+
+                }
+            }
+
+            /// How much it matters.
+            pub fn severity(self) -> Severity {
+                [$(Severity::$severity,)+][self as usize]
+            }
+        }
+    };
+}
+
+kinds! {
+    NoWrites = "no_writes", Outage, "Clients cannot write.";
+
+    NoMajority = "no_majority", Risk, "No majority of the nodes answers.";
+    NoLeader = "no_leader", Risk, "A majority of the nodes answers, but no leader does.";
+    NodeDown = "node_down", Risk, "A node does not answer.";
+    WritesUnknown = "writes_unknown", Risk, "The answering node cannot tell whether clients can write.";
+    NoPrimary = "no_primary", Risk, "A new group has no primary yet.";
+    Blocked = "blocked", Risk, "The group needs an operator, although its primary may serve.";
+    Paused = "paused", Risk, "The group is paused, so it has no failover.";
+    KafkaProblem = "kafka_problem", Risk, "Some partitions take no writes, or a switchover would be refused.";
+    Degraded = "degraded", Risk, "Gates acknowledge writes that only one site has.";
+    StandbyDown = "standby_down", Risk, "A standby does not answer.";
+    StandbyUnready = "standby_unready", Risk, "A standby answers, but does not follow the primary or cannot be promoted.";
+    CannotAttach = "cannot_attach", Risk, "A standby fails to attach to the primary.";
+    RefusesWrites = "refuses_writes", Risk, "A member refuses writes, or would as the primary.";
+    RefusesNodes = "refuses_nodes", Risk, "A member refuses the queries of nodes.";
+    NotCopied = "not_copied", Risk, "A mirror does not reach a cluster, or leaves out topics.";
+    WouldBlock = "would_block", Risk, "The loss of the primary's host would leave the group waiting for an operator.";
+    WouldMiss = "would_miss", Risk, "A fault would miss `rto` or `rpo`.";
+    WeakFence = "weak_fence", Risk, "A member could accept writes that it must refuse.";
+    CanaryFails = "canary_fails", Risk, "The canary cannot write or read.";
+    HookFails = "hook_fails", Risk, "A hook fails.";
+
+    FailoverPauses = "failover_pauses", Warning, "After repeated failovers the next one would pause.";
+    DrillFailed = "drill_failed", Warning, "The last drill has failed.";
+    DrillOverdue = "drill_overdue", Warning, "A drill has missed its window.";
+    DrillWaits = "drill_waits", Warning, "Something holds back a drill that is due.";
+    OpenCluster = "open_cluster", Warning, "A node admits callers without an identity.";
+    OldNodes = "old_nodes", Warning, "Nodes are too old for roles and the audit trail.";
+    CertificateEnds = "certificate_ends", Warning, "The certificate of a node ends soon.";
+    FileNotInForce = "file_not_in_force", Warning, "A node does not use a changed file.";
+    GateWithoutGroup = "gate_without_group", Warning, "A gate names a group that does not exist.";
+    NoAdmin = "no_admin", Warning, "No identity has the role admin.";
+    Emergency = "emergency", Warning, "An operator has acted without an approval in the last day.";
+    TokenEnds = "token_ends", Warning, "A token ends soon, or has ended.";
+    WebhookFails = "webhook_fails", Warning, "A webhook does not take alerts.";
+
+    Evacuated = "evacuated", Note, "A site of the group is evacuated.";
+    WeakSetting = "weak_setting", Note, "A setting or the layout gives up a guarantee.";
+    Unproven = "unproven", Note, "The nodes cannot check something about a member.";
+    SentinelWatches = "sentinel_watches", Note, "Redis Sentinel watches members.";
+    Detour = "detour", Note, "A node does not reach a member, or another node stands in for it.";
+    Replication = "replication", Note, "The state of a backlog, a remote copy, a Kafka cluster or a mirror.";
+}
+
+impl FindingKind {
+    /// A standby with a finding of these kinds is not ready.
+    pub(super) const UNREADY: &[FindingKind] =
+        &[Self::StandbyDown, Self::StandbyUnready, Self::CannotAttach, Self::RefusesWrites];
+
+    /// None for the word of a later version.
+    pub fn from_word(word: &str) -> Option<FindingKind> {
+        Self::ALL.iter().copied().find(|kind| kind.word() == word)
+    }
+}

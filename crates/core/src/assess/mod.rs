@@ -1,0 +1,52 @@
+//! Whether things are well: the one judgement behind `status`, the page, metrics, alerts and the report.
+//!
+//! The problem: displays that judge for themselves disagree, most of all in an incident. The idea: [`assess`] says
+//! whether clients can write, what the loss of each site would do, and what is wrong. Displays only choose words.
+//!
+//! No rule that acts may depend on this module's results.
+
+mod blocked;
+mod cluster;
+mod fence;
+mod finding;
+mod group;
+mod kafka;
+mod kind;
+mod objectives;
+mod own_view;
+mod refusals;
+mod remedy;
+mod restarts;
+mod site_loss;
+mod standbys;
+mod surroundings;
+mod warnings;
+mod writes;
+
+pub use cluster::{Assessment, assess, of_cluster};
+pub use finding::{Finding, Severity};
+pub use group::{GroupAssessment, of_group};
+pub use kind::FindingKind;
+pub use remedy::{ConfigFile, Remedy};
+pub use restarts::boot_fence;
+pub use site_loss::{SiteEffect, SiteLoss};
+pub use surroundings::{HookFailure, NodeFacts, Source, Surroundings};
+pub use writes::WriteAccess;
+
+use crate::Group;
+use crate::view::Facts;
+
+/// The rules that need only the facts. Each runs for groups of every kind, also on a node without a leader.
+const GROUP_RULES: &[fn(&Facts<'_>, &Group) -> Vec<Finding>] = &[
+    // One file for each.
+    fence::findings,
+    refusals::findings,
+    restarts::findings,
+];
+
+/// The rules about the cluster as a whole.
+const CLUSTER_RULES: &[fn(&Facts<'_>, &Surroundings) -> Vec<Finding>] = &[
+    // One file for each.
+    cluster::findings,
+    warnings::findings,
+];

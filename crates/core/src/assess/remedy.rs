@@ -1,0 +1,81 @@
+//! What ends a finding.
+
+use std::fmt;
+
+/// One way to end a finding.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Remedy {
+    /// A command line.
+    Run {
+        /// What it does, or when and where to run it. May be empty.
+        purpose: String,
+        /// It works as typed: it has no placeholder, and every flag that it needs.
+        command: String,
+    },
+    /// A change to a file.
+    Edit {
+        /// The file.
+        file: ConfigFile,
+        /// The change, such as `set max_loss = "auto"`.
+        change: String,
+    },
+    /// Work that Primacy has no command for, such as starting a host or freeing a disk.
+    Repair(String),
+}
+
+/// A file that operators write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConfigFile {
+    /// The groups.
+    Groups,
+    /// A node's configuration.
+    Node,
+}
+
+impl ConfigFile {
+    /// Its usual name.
+    pub fn name(self) -> &'static str {
+        match self {
+            ConfigFile::Groups => "groups.toml",
+            ConfigFile::Node => "node.toml",
+        }
+    }
+}
+
+impl Remedy {
+    /// The command `primacy ARGUMENTS`.
+    pub fn run(purpose: impl Into<String>, arguments: impl fmt::Display) -> Remedy {
+        Remedy::Run { purpose: purpose.into(), command: format!("primacy {arguments}") }
+    }
+
+    /// A change to groups.toml.
+    pub fn edit_groups(change: impl Into<String>) -> Remedy {
+        Remedy::Edit { file: ConfigFile::Groups, change: change.into() }
+    }
+
+    /// A change to node.toml.
+    pub fn edit_node(change: impl Into<String>) -> Remedy {
+        Remedy::Edit { file: ConfigFile::Node, change: change.into() }
+    }
+
+    /// Work outside Primacy.
+    pub fn repair(work: impl Into<String>) -> Remedy {
+        Remedy::Repair(work.into())
+    }
+
+    /// Alternatives in one line; none if there are none.
+    pub fn any_of(remedies: &[Remedy]) -> Option<String> {
+        let all: Vec<String> = remedies.iter().map(Remedy::to_string).collect();
+        (!all.is_empty()).then(|| all.join(", or "))
+    }
+}
+
+impl fmt::Display for Remedy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Remedy::Run { purpose, command } if purpose.is_empty() => f.write_str(command),
+            Remedy::Run { purpose, command } => write!(f, "{purpose}: {command}"),
+            Remedy::Edit { change: words, .. } | Remedy::Repair(words) => f.write_str(words),
+        }
+    }
+}
