@@ -142,6 +142,7 @@ impl FromStr for MaxLoss {
 
     fn from_str(text: &str) -> Result<MaxLoss, MaxLossError> {
         match (text.parse(), text.parse()) {
+            _ if text.trim() == "0" => Ok(MaxLoss::Bytes(0)),
             (Ok(LagBudget::Auto), _) => Ok(MaxLoss::Auto),
             (Ok(LagBudget::Ms(ms)), _) => Ok(MaxLoss::Ms(ms)),
             (_, Ok(LossBudget::Bytes(bytes))) => Ok(MaxLoss::Bytes(bytes)),
@@ -161,6 +162,7 @@ mod tests {
             assert_eq!(text.parse::<MaxLoss>().map(|b| b.to_string()), Ok(text.to_owned()));
         }
         assert_eq!(["2 min", "1h"].map(str::parse), [Ok(MaxLoss::Ms(120_000)), Ok(MaxLoss::Ms(3_600_000))]);
+        assert_eq!("0".parse(), Ok(MaxLoss::Bytes(0)));
         for bad in ["", "5", "5 records", "1 auto", "-1s"] {
             assert!(bad.parse::<MaxLoss>().is_err(), "{bad}");
         }

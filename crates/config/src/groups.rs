@@ -146,6 +146,9 @@ fn failback(value: &Value) -> Result<Option<u64>, ValueError> {
 }
 
 fn rpo(value: &Value, kind: Kind) -> Result<primacy_core::Rpo, ValueError> {
+    if value.as_integer() == Some(0) {
+        return Ok(primacy_core::Rpo::Bytes(0));
+    }
     match parsed(value, "a size, a duration or records", "\"0 bytes\"")? {
         primacy_core::Rpo::Records(1..) if kind != Kind::Kafka => {
             Err(ValueError::new("only Kafka counts records", "write a size or a duration, such as \"1s\""))

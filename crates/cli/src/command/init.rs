@@ -82,9 +82,12 @@ const GATE_PORT: u16 = 6400;
 
 fn site(text: &str) -> Result<(SiteName, Address), String> {
     let (site, host) = text.split_once('=').ok_or("write SITE=HOST, such as east=10.0.0.1")?;
-    let address = Address { host: host.trim_matches(['[', ']']).to_owned(), port: 7101, tls: false }
-        .authority()
-        .parse::<Address>();
+    let host = host.trim_matches(['[', ']']);
+    let without_zone = host.split_once('%').map_or(host, |(address, _)| address);
+    if host.contains([':', '[', ']']) && without_zone.parse::<std::net::Ipv6Addr>().is_err() {
+        return Err("write the host alone, without a port, such as east=10.0.0.1 or east=fd00::1".to_owned());
+    }
+    let address = Address { host: host.to_owned(), port: 7101, tls: false }.authority().parse::<Address>();
     Ok((site.parse::<SiteName>().map_err(|e| e.to_string())?, address.map_err(|e| e.to_string())?))
 }
 

@@ -43,6 +43,7 @@ impl FromStr for Rpo {
 
     fn from_str(text: &str) -> Result<Rpo, RpoError> {
         match (text.parse(), text.parse()) {
+            _ if text.trim() == "0" => Ok(Rpo::Bytes(0)),
             (Ok(LagBudget::Records(records)), _) => Ok(Rpo::Records(records)),
             (Ok(LagBudget::Ms(ms)), _) => Ok(Rpo::Ms(ms)),
             (_, Ok(LossBudget::Bytes(bytes))) => Ok(Rpo::Bytes(bytes)),
