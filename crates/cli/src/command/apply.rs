@@ -1,12 +1,13 @@
 use super::rejoin::{is_older, status};
 use super::{Ask, Emergency, failure_of, invalid_file, requested_by};
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::show::apply::{ApplyReport, problems_text};
 use clap::Args;
 use primacy_client::Client;
 use primacy_config::{FileSettings, GroupsFile};
 use primacy_core::{CanaryMode, GroupSpec, MaxLoss, MirrorSpec};
 use primacy_wire::v1;
+use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 /// Makes the cluster's groups equal to a file, and prints what changes
@@ -35,13 +36,22 @@ pub(crate) struct ApplyArgs {
     #[arg(long)]
     prune: bool,
 
+    /// Do not ask at a terminal before --prune removes every group
+    #[arg(long, requires = "prune")]
+    yes: bool,
+
     #[command(flatten)]
     emergency: Emergency,
 }
 
 pub(crate) async fn run(args: ApplyArgs, ask: &Ask) -> Result<(), Failure> {
     let options = ApplyOptions { prune: args.prune, dry_run: args.dry_run };
-    let (answer, lines) = apply(&args.file, options, &ask.client_in(&args.emergency)?).await?;
+    let client = ask.client_in(&args.emergency)?;
+    if args.prune && !args.dry_run && !args.yes && std::io::stdin().is_terminal() {
+        let (planned, _) = apply(&args.file, ApplyOptions { dry_run: true, ..options }, &client).await?;
+        confirm_removal_of_all(&args.file, &planned)?;
+    }
+    let (answer, lines) = apply(&args.file, options, &client).await?;
     let report = ApplyReport { settings: lines, ..ApplyReport::new(answer, args.dry_run) };
     if ask.screen.json() {
         ask.screen.object(&report)?;
@@ -49,6 +59,27 @@ pub(crate) async fn run(args: ApplyArgs, ask: &Ask) -> Result<(), Failure> {
         ask.screen.write(&report.text(ask.screen))?;
     }
     refuse_problems(&args.file, &report)
+}
+
+/// A file that has none of the cluster's groups is more likely empty by mistake, or that of another cluster.
+fn confirm_removal_of_all(file: &Path, planned: &v1::ApplyGroupsResponse) -> Result<(), Failure> {
+    let present = || planned.changes.iter().filter(|change| change.kind() != v1::ChangeKind::Created);
+    let names: Vec<_> = present().map(|change| change.group.as_str()).collect();
+    let keeps_one = present().any(|change| change.kind() != v1::ChangeKind::Removed);
+    if names.is_empty() || keeps_one || !planned.problems.is_empty() {
+        return Ok(());
+    }
+    write!(
+        std::io::stderr(),
+        "{} has none of the cluster's groups: {}\nTheir gates would close, and none would fail over. Remove every group? [y/N] ",
+        file.display(),
+        names.join(", ")
+    )?;
+    let answer = std::io::stdin().lines().next().and_then(Result::ok).unwrap_or_default();
+    if matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
+        return Ok(());
+    }
+    Err(Failure::new(Exit::Refused, "the removal was not confirmed; nothing was changed"))
 }
 
 /// The flags of `apply`, also for the commands that apply groups themselves.
