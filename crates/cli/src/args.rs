@@ -3,7 +3,7 @@
 use crate::command::{
     access, adopt, apply, approve, audit, cert, check, clients, cluster, completions, demo, failback,
     failover, groups, history, import_sentinel, init, kafka, man, pause, primary, redis_conf, release,
-    report, resume, runs, serve, status, switchover, watch,
+    reload, report, resume, runs, serve, status, switchover, watch,
 };
 use crate::screen::Format;
 use clap::{ArgAction, Args, Parser, Subcommand};
@@ -125,6 +125,7 @@ pub(crate) enum Command {
     RedisConf(redis_conf::RedisConfArgs),
     ImportSentinel(import_sentinel::ImportSentinelArgs),
     Serve(serve::ServeArgs),
+    Reload(reload::ReloadArgs),
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     #[command(subcommand)]

@@ -23,6 +23,7 @@ fn help_matches_its_files() {
 fn every_documented_command_exists() {
     let contract = [
         "serve",
+        "reload",
         "check",
         "apply",
         "adopt",

@@ -1,6 +1,8 @@
 use super::*;
 use crate::security::wait_at_least;
 use primacy_testbed::ports;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reload_changes_gates_and_hooks_and_a_wrong_file_changes_nothing() {
@@ -18,7 +20,9 @@ async fn a_reload_changes_gates_and_hooks_and_a_wrong_file_changes_nothing() {
     reload(node, |text| text + "conections_max = 1\n");
     status_says(&d, "did you mean connections_max?", true).await;
     let taken = d.cluster.node(1).unwrap().gate(GROUP).unwrap();
-    reload(node, |text| text.replace("conections_max = 1\n", "").replace(&second, taken));
+    edit(node, |text| text.replace("conections_max = 1\n", "").replace(&second, taken));
+    let command = format!("reload -c {} --timeout 1m", node.dir().join("node.toml").display());
+    assert!(harness::refused(&d, &command, 1).await.contains("gate.listen: cannot listen"));
     status_says(&d, "stays in force: gate.listen: cannot listen", true).await;
     assert_eq!(ask(&mut added, "SET k v").await.unwrap(), "+OK\r\n");
 
@@ -37,21 +41,34 @@ async fn a_reload_changes_gates_and_hooks_and_a_wrong_file_changes_nothing() {
     writer(&second).await;
     wait_at_least(&d.cluster, 2, &series, sent + 1.0).await;
 
-    reload(node, |text| {
-        text.replace(&gate, "").replace("connections_max = 7\n", "").replace("\"lan\"", "\"wan\"")
-    });
+    let reads = "reads = \"session\"\nstandby_commands = [\"eval_ro\", \"evalsha_r0\"]\n";
+    reload(node, |text| text.replace("connections_max = 7\n", reads));
+    status_says(&d, "no standby answers evalsha_r0 for the gate", true).await;
+
+    edit(node, |text| text.replace(&gate, "").replace(reads, "").replace("\"lan\"", "\"wan\""));
+    assert!(harness::ok(&d, &command).await.contains("is reloaded\nthe change of [cluster]"));
+    status_says(&d, "no standby answers", false).await;
     status_says(&d, "the change of [cluster] in node.toml needs a restart", true).await;
     assert!(TcpStream::connect(&second).await.is_err());
     assert_eq!(ask(&mut kept, "SET k v").await.unwrap(), "+OK\r\n");
+    node.process().terminate(PATIENCE).await.unwrap();
+    assert!(harness::refused(&d, &command, 4).await.contains("start the node"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reload_takes_up_the_password() {
+async fn a_node_notifies_an_abstract_socket_and_a_reload_takes_up_the_password() {
     let mut d = Deployment::start_serving(with_gates()).await.unwrap();
     let node = d.cluster.node_mut(3).unwrap();
     let password = node.dir().join("redis.password");
     std::fs::write(&password, "wrong").unwrap();
+    let name = format!("primacy-test/notify/{}", node.address());
+    let manager = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
+    manager.set_read_timeout(Some(PATIENCE)).unwrap();
+    node.set_env(vec![("NOTIFY_SOCKET".to_owned(), format!("@{name}"))]);
     node.restart(PATIENCE).await.unwrap();
+    let mut state = [0; 64];
+    let length = manager.recv(&mut state).unwrap();
+    assert_eq!(&state[..length], b"READY=1\n");
     let node = d.cluster.node(3).unwrap();
     let is_ready = async |status| {
         let answer = primacy_testbed::http::get(node.http(), &format!("/ready/{GROUP}"), PATIENCE).await?;

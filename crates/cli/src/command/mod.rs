@@ -28,6 +28,7 @@ pub(crate) mod redis_conf;
 mod refound;
 mod rejoin;
 pub(crate) mod release;
+pub(crate) mod reload;
 pub(crate) mod report;
 pub(crate) mod resume;
 pub(crate) mod runs;
@@ -105,6 +106,7 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Drill(args) => runs::drill(args, &ask()?).await,
         Command::Evacuate(args) => runs::evacuate(args, &ask()?).await,
         Command::Return(args) => runs::bring_home(args, &ask()?).await,
+        Command::Reload(args) => reload::run(&args, global.timeout, screen).await,
         Command::Man(args) => man::run(&args),
         Command::Init(args) => init::run(&args, screen),
         Command::Approve(args) => approve::run(args, &ask()?).await,

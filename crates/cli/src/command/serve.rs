@@ -1,5 +1,6 @@
 mod groups_file;
 
+use super::reload::Requests;
 use super::{invalid_file, rejoin};
 use crate::args::Global;
 use crate::exit::Failure;
@@ -10,6 +11,9 @@ use primacy_node::Reloader;
 use primacy_node::telemetry::{LogFormat, init_logging};
 use primacy_node_api::Node;
 use sd_notify::NotifyState;
+use std::ffi::OsStr;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -97,16 +101,22 @@ async fn serve(args: &ServeArgs, config: &NodeConfig, hang_up: Signal) -> Result
         is_known_elsewhere: error.is_known_elsewhere(),
         failure: Failure::failed(format!("the node cannot start: {error}")),
     })?;
-    notify(NotifyState::Ready);
+    let requests = Requests::listen(&config.node.data_dir);
+    notify(&NotifyState::Ready);
     let mut stop_again = Stop::listen()?;
     let beside = async move {
         let groups = groups_file::follow(config, reloader.problems());
-        tokio::join!(reload(args, reloader, hang_up), groups, rejoin::join(config), feed_watchdog());
+        tokio::join!(
+            reload(args, reloader, hang_up, requests),
+            groups,
+            rejoin::join(config),
+            feed_watchdog()
+        );
         std::future::pending::<()>().await;
     };
     let asked = async move {
         tokio::select! {
-            () = stop.asked() => notify(NotifyState::Stopping),
+            () = stop.asked() => notify(&NotifyState::Stopping),
             () = beside => {}
         }
     };
@@ -121,10 +131,14 @@ async fn serve(args: &ServeArgs, config: &NodeConfig, hang_up: Signal) -> Result
     }
 }
 
-/// Reloads node.toml at each SIGHUP.
-async fn reload(args: &ServeArgs, mut reloader: Reloader, mut hang_up: Signal) {
+/// Reloads node.toml at each SIGHUP, and for each `primacy reload`.
+async fn reload(args: &ServeArgs, mut reloader: Reloader, mut hang_up: Signal, requests: Requests) {
     let note_problem = reloader.problems();
-    while hang_up.recv().await.is_some() {
+    loop {
+        let request = tokio::select! {
+            Some(()) = hang_up.recv() => None,
+            request = requests.next() => Some(request),
+        };
         let outcome = match args.load() {
             Ok(config) => {
                 log_warnings(&config);
@@ -132,21 +146,28 @@ async fn reload(args: &ServeArgs, mut reloader: Reloader, mut hang_up: Signal) {
             }
             Err(failure) => Err(in_one_line(&failure)),
         };
-        let problem = match outcome {
+        let (answer, problem) = match outcome {
             Ok(sections) => {
                 tracing::info!("node.toml is reloaded");
                 let sections = sections.join(" and ");
-                (!sections.is_empty())
-                    .then(|| format!("the change of {sections} in node.toml needs a restart"))
+                let left = (!sections.is_empty())
+                    .then(|| format!("the change of {sections} in node.toml needs a restart"));
+                let done = format!("{} is reloaded", args.config.display());
+                (Ok([done].into_iter().chain(left.clone()).collect()), left)
             }
             Err(why) => {
-                Some(format!("the reload is refused, and the node.toml from before stays in force: {why}"))
+                let why =
+                    format!("the reload is refused, and the node.toml from before stays in force: {why}");
+                (Err(why.clone()), Some(why))
             }
         };
         if let Some(problem) = &problem {
             tracing::warn!("{problem}");
         }
         note_problem("node.toml", problem);
+        if let Some(request) = request {
+            request.answer(&answer).await;
+        }
     }
 }
 
@@ -172,14 +193,22 @@ fn in_one_line(failure: &Failure) -> String {
 async fn feed_watchdog() {
     let mut limit_us = 0;
     while sd_notify::watchdog_enabled(false, &mut limit_us) {
-        notify(NotifyState::Watchdog);
+        notify(&NotifyState::Watchdog);
         tokio::time::sleep(Duration::from_micros(limit_us / 4)).await;
     }
 }
 
 /// Tells systemd, if it has started this process.
-fn notify(state: NotifyState<'_>) {
-    if let Err(error) = sd_notify::notify(false, &[state]) {
+fn notify(state: &NotifyState<'_>) {
+    // `sd_notify::notify` takes an abstract name for a path.
+    let send = |socket: &OsStr| {
+        let address = match socket.as_encoded_bytes() {
+            [b'@', name @ ..] => SocketAddr::from_abstract_name(name),
+            _ => SocketAddr::from_pathname(socket),
+        };
+        UnixDatagram::unbound()?.send_to_addr(format!("{state}\n").as_bytes(), &address?)
+    };
+    if let Some(Err(error)) = std::env::var_os("NOTIFY_SOCKET").as_deref().map(send) {
         tracing::warn!(%error, "systemd cannot be told the state of this node");
     }
 }

@@ -120,6 +120,11 @@ impl RedisGate {
         self.shared.view().has_stopped()
     }
 
+    /// The names in `standby_commands` that have no effect. None before a primary has listed its commands.
+    pub fn ignored_commands(&self) -> Vec<String> {
+        self.shared.ignored_commands.lock().clone()
+    }
+
     /// Its open connections, and the last ones that were closed.
     pub fn clients(&self) -> Vec<GateClient> {
         self.shared.clients.lock().list()
@@ -243,14 +248,8 @@ async fn read_commands(shared: &Shared, primary: &Server) {
         match primary.commands().await {
             Ok(commands) => {
                 let commands = Arc::new(Commands::new(&commands, &shared.options.standby_commands));
-                for command in shared.options.standby_commands.iter().filter(|name| !commands.is_read(name)) {
-                    tracing::warn!(
-                        gate = shared.options.name,
-                        command,
-                        "no standby answers this command: it is unknown, not read-only, or has a cursor; correct \
-                         standby_commands in node.toml"
-                    );
-                }
+                let ignored = shared.options.standby_commands.iter().filter(|name| !commands.is_read(name));
+                *shared.ignored_commands.lock() = ignored.cloned().collect();
                 return shared.change(|view| view.commands = commands);
             }
             Err(error) if (pause_max / 2..pause_max).contains(&pause) => tracing::warn!(

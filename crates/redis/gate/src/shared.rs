@@ -67,6 +67,8 @@ pub(crate) struct Shared {
     pub(crate) scripts: Mutex<Scripts>,
     /// The members that get a script as soon as a client loads it.
     pub(crate) standbys: Mutex<Vec<Server>>,
+    /// The names in `standby_commands` that are no reads by the primary's table.
+    pub(crate) ignored_commands: Mutex<Vec<String>>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) reads: [AtomicU64; ReadReason::ALL.len()],
     pub(crate) moved: AtomicU64,
@@ -95,6 +97,7 @@ impl Shared {
             tls: Mutex::new(tls),
             scripts: Mutex::default(),
             standbys: Mutex::default(),
+            ignored_commands: Mutex::default(),
             counters: Arc::default(),
             reads: Default::default(),
             moved: AtomicU64::new(0),

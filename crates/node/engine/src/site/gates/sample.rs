@@ -1,5 +1,6 @@
 //! Reads the counters of this node's gates once a second, for the status and the time series.
 
+use super::entrance::{Entrance, Relay};
 use crate::observe::Neighbours;
 use crate::site::SiteServices;
 use primacy_runtime::interval;
@@ -11,6 +12,7 @@ use std::time::Duration;
 /// Runs until it is dropped.
 pub(crate) async fn sample_gates(services: Arc<SiteServices>, neighbours: Arc<Neighbours>) {
     let (mut ticks, mut last) = (interval(Duration::from_secs(1)), BTreeMap::new());
+    let mut noted = None;
     loop {
         ticks.tick().await;
         let gates = services.gates.all().into_iter().map(|gate| {
@@ -29,5 +31,29 @@ pub(crate) async fn sample_gates(services: Arc<SiteServices>, neighbours: Arc<Ne
             }
         });
         neighbours.gates.note(services.me, gates.collect());
+        let problem = services.gates.all().iter().find_map(|gate| ignored_commands(gate));
+        if problem != noted {
+            if let Some(problem) = &problem {
+                tracing::warn!("{problem}");
+            }
+            neighbours.note_file_problem("standby_commands", problem.clone());
+            noted = problem;
+        }
     }
+}
+
+/// Only a server knows its commands, so neither `primacy check` nor a reload can refuse these names.
+fn ignored_commands(entrance: &Entrance) -> Option<String> {
+    let names = match &*entrance.relay() {
+        Relay::Redis(gate) => gate.ignored_commands(),
+        Relay::Unknown | Relay::Tcp(_) | Relay::Kafka(_) => return None,
+    };
+    (!names.is_empty()).then(|| {
+        format!(
+            "no standby answers {} for the gate at {}: a command must exist, be read-only, and have no cursor; \
+             correct standby_commands in node.toml and reload",
+            names.join(", "),
+            entrance.config.listen
+        )
+    })
 }
