@@ -30,6 +30,7 @@ mod kafka_gate;
 mod leader_faults;
 mod memory;
 mod names;
+mod no_effect;
 mod nodes;
 mod power_cut;
 mod recovery;

@@ -129,6 +129,7 @@ pub(crate) async fn run(command: AccessCommand, ask: &Ask) -> Result<(), Failure
                 role: args.role.map_or(0, |role| role as i32),
                 groups,
             }];
+            check_revokes_something(&args.identity, request.clone(), ask).await?;
             args.emergency
         }
         AccessCommand::Retention(args) => {
@@ -146,6 +147,22 @@ pub(crate) async fn run(command: AccessCommand, ask: &Ask) -> Result<(), Failure
         .await
         .map_err(|error| failure_of(&error))?;
     ChangedReport { changes: answer.lines, token: None }.show(ask.screen)
+}
+
+/// A misspelt name must not pass for the end of a person's access. The request itself cannot tell, because the client
+/// repeats it after a lost answer.
+async fn check_revokes_something(
+    identity: &Identity,
+    request: v1::ChangeSettingsRequest,
+    ask: &Ask,
+) -> Result<(), Failure> {
+    let planned =
+        ask.client.admin().change_settings(v1::ChangeSettingsRequest { dry_run: true, ..request }).await;
+    if planned.map_err(|error| failure_of(&error))?.lines.is_empty() {
+        return Err(Failure::usage(format!("{identity} has no such grant; nothing was changed"))
+            .remedy("`primacy access list` shows the grants"));
+    }
+    Ok(())
 }
 
 impl RoleArgs {

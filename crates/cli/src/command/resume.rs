@@ -24,8 +24,10 @@ pub(crate) async fn run(args: ResumeArgs, ask: &Ask) -> Result<(), Failure> {
             done: "resumed",
             group,
             revision: answer.revision,
-            already: None,
+            already: answer.already,
         })?;
+    } else if answer.already.is_some() {
+        ask.screen.line(&format!("{group} was not paused; nothing was changed."))?;
     } else {
         ask.screen.line(&format!("{group} is no longer paused."))?;
     }

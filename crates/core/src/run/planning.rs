@@ -19,7 +19,7 @@ pub fn plan(facts: &Facts<'_>, request: RunRequest, rtt: Duration) -> Result<Run
     let (steps, checks) = match request.kind {
         RunKind::Drill => planner.drill()?,
         RunKind::Evacuation => planner.evacuation()?,
-        RunKind::Return => planner.return_to_site(),
+        RunKind::Return => planner.return_to_site()?,
     };
     Ok(Run { id: 0, request, started_at: facts.wall, ended_at: None, steps, checks, passed: false })
 }
@@ -115,16 +115,23 @@ impl Planner<'_> {
         Ok((vec![away, back], checks))
     }
 
-    fn evacuation(&self) -> Result<StepsAndChecks, Refusal> {
-        let (site, groups) = (self.request.subject.as_str(), || self.facts.state.groups.values());
-        let is_there = |member: &MemberSpec| member.site.as_str() == site;
-        let has_node = self.facts.view.nodes.values().any(|at| at.as_str() == site);
-        if !has_node && !groups().flat_map(|group| &group.spec.members).any(is_there) {
-            let message =
-                format!("no member and no node is at a site {site:?}; `primacy status` shows the sites");
-            return Err(Refusal { code: Rule::UnknownSite, message });
+    /// An evacuated site may have lost its node and its members since.
+    fn site(&self) -> Result<&str, Refusal> {
+        let (site, Facts { state, view, .. }) = (self.request.subject.as_str(), self.facts);
+        let members = state.groups.values().flat_map(|group| &group.spec.members);
+        let mut known = view.nodes.values().chain(members.map(|member| &member.site));
+        if known.any(|at| at.as_str() == site) || state.admin.journal.progress.emptied_sites.contains(site) {
+            return Ok(site);
         }
-        let leaving = groups().filter(|group| group.primary_member().is_some_and(is_there));
+        let message =
+            format!("no member and no node is at a site {site:?}; `primacy status` shows the sites");
+        Err(Refusal { code: Rule::UnknownSite, message })
+    }
+
+    fn evacuation(&self) -> Result<StepsAndChecks, Refusal> {
+        let (site, groups) = (self.site()?, self.facts.state.groups.values());
+        let is_there = |member: &MemberSpec| member.site.as_str() == site;
+        let leaving = groups.filter(|group| group.primary_member().is_some_and(is_there));
         let moves: Vec<_> = leaving.map(|group| (group, standbys_outside(self.facts, group, site))).collect();
         let unprotected = moves.iter().filter(|(_, outside)| outside.len() == 1);
         let unprotected: Vec<&str> = unprotected.map(|(group, _)| group.spec.name.as_str()).collect();
@@ -147,8 +154,8 @@ impl Planner<'_> {
         Ok((steps, checks))
     }
 
-    fn return_to_site(&self) -> StepsAndChecks {
-        let state = self.facts.state;
+    fn return_to_site(&self) -> Result<StepsAndChecks, Refusal> {
+        let (site, state) = (self.site()?, self.facts.state);
         let way_back = |evacuated: &EvacuatedGroup| {
             let group = state.groups.get(&evacuated.group)?;
             let to = evacuated.member.as_ref().and_then(|member| group.spec.member(member));
@@ -156,7 +163,7 @@ impl Planner<'_> {
                 .then_some((group, to.map(|to| &to.name)))
         };
         let evacuated = state.admin.journal.progress.evacuated.iter();
-        self.ordered(evacuated.filter(|one| one.site == self.request.subject).filter_map(way_back).collect())
+        Ok(self.ordered(evacuated.filter(|one| one.site == site).filter_map(way_back).collect()))
     }
 
     /// By `after`, then by priority. Data moves before the endpoints that may use it.

@@ -2,10 +2,10 @@
 
 use super::caller::Caller;
 use super::router::{UNARY_WITHIN, at_leader};
-use super::trail::{Operation, Requester};
+use super::trail::{Operation, Requester, Work};
 use super::{Api, refuse};
 use futures::StreamExt;
-use primacy_core::{AccessRole, GroupName, MemberSpec, State};
+use primacy_core::{AccessRole, ActOutcome, GroupName, MemberSpec, State};
 use primacy_core::{Period, PeriodKind, Record, RunCheck, RunKind, RunRequest, approval, run};
 use primacy_runtime::{now, wall};
 use primacy_wire::Refusal;
@@ -150,8 +150,17 @@ impl Api {
         } else {
             scope
         };
-        if request.dry_run || (kind != RunKind::Drill && !planned.may_start()) {
-            let refusal = self.emergency(&requester.caller, request, &groups).err();
+        let ungraceful = if request.ungraceful { ", ungraceful" } else { "" };
+        let reason = request.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+        let mut operation =
+            Operation::new(action, groups, format!("of {}{ungraceful}{reason}", request.subject));
+        let failed = planned.checks.iter().find(|check| !check.passed);
+        let refused = failed.map(|check| operation.with_result(&check.detail));
+        if request.dry_run || (kind != RunKind::Drill && refused.is_some()) {
+            if let Some(refused) = refused.filter(|_| !request.dry_run) {
+                self.trail.note_refusal(&requester.caller, action, refused.groups, &refused.detail);
+            }
+            let refusal = self.emergency(&requester.caller, request, &operation.groups).err();
             planned.checks.extend(refusal.map(|why| RunCheck {
                 name: "approval".to_owned(),
                 passed: false,
@@ -159,17 +168,21 @@ impl Api {
             }));
             return Ok((&planned).into());
         }
-        let ungraceful = if request.ungraceful { ", ungraceful" } else { "" };
-        let reason = request.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
-        let mut operation =
-            Operation::new(action, groups, format!("of {}{ungraceful}{reason}", request.subject));
         self.check_seen(requester, &operation)?;
         operation.emergency = self
             .emergency(&requester.caller, request, &operation.groups)
             .map_err(|refusal| self.trail.refused(requester, &operation, refusal))?;
-        let started = run::start(planned, &mut draft)?;
-        if let Some(command) = self.recovery.command(draft) {
-            self.trail.commit(requester, &operation, command).await?;
+        let started = run::start(planned, &mut draft)
+            .map_err(|refusal| self.trail.refused(requester, &operation, refusal.into()))?;
+        // The record also keeps a drill that has failed its checks.
+        let (operation, outcome) = match refused {
+            Some(refused) => (refused, ActOutcome::Refused),
+            None if started.steps.is_empty() => (operation.with_result("nothing to move"), ActOutcome::Done),
+            None => (operation, ActOutcome::Done),
+        };
+        self.trail.audit(requester, &operation, outcome, self.recovery.command(draft)).await?;
+        if started.ended_at.is_none() {
+            self.trail.follow(requester, &operation, Work::Run(started.id));
         }
         self.recovery.note_run_started();
         Ok((&started).into())

@@ -1,7 +1,11 @@
 //! Writes requests and their outcomes into the audit trail.
 //!
 //! A change and its entry are one entry of the log, so neither exists without the other. A refusal waits in a short
-//! queue, so that no caller can fill the log with them.
+//! queue, so that no caller can fill the log with them. So does the failure of a transition or a run that a request has started.
+
+mod work;
+
+pub(crate) use work::Work;
 
 use super::caller::Caller;
 use super::refuse;
@@ -19,6 +23,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::metadata::MetadataMap;
+use work::WorkState;
 
 const REFUSAL_EVERY: Duration = Duration::from_millis(100);
 /// So many refusals of one identity wait at most, and ten times as many in all. Further ones are only counted.
@@ -33,6 +38,8 @@ pub(super) struct Trail {
     versions: Arc<Versions>,
     /// The refusals that wait for their entries.
     refusals: Mutex<VecDeque<Act>>,
+    /// What requests at this node have started, each with the entry for its failure.
+    under_way: Mutex<Vec<(Work, Act)>>,
 }
 
 /// The admitted caller of a change, and how long it waits.
@@ -77,10 +84,6 @@ impl Requester {
     }
 
     fn act(&self, operation: &Operation, outcome: ActOutcome) -> Act {
-        let clip = |text: &str| match text.len() {
-            ..=TEXT_BYTES_MAX => text.to_owned(),
-            _ => format!("{}...", &text[..text.floor_char_boundary(TEXT_BYTES_MAX - 3)]),
-        };
         Act {
             at: wall(),
             by: clip(&self.by),
@@ -100,11 +103,38 @@ impl Operation {
     pub(crate) fn new(action: &'static str, groups: Vec<GroupName>, detail: impl Into<String>) -> Operation {
         Operation { action, groups, detail: detail.into(), emergency: None, term: None }
     }
+
+    /// The same with what came of it.
+    pub(crate) fn with_result(&self, result: &str) -> Operation {
+        Operation { detail: with_result(result, &self.detail), ..self.clone() }
+    }
+
+    /// The same for a request whose goal held before.
+    pub(crate) fn without_effect(&self) -> Operation {
+        self.with_result("nothing changed")
+    }
+}
+
+fn with_result(result: &str, request: &str) -> String {
+    if request.is_empty() { result.to_owned() } else { format!("{result} ({request})") }
+}
+
+fn clip(text: &str) -> String {
+    match text.len() {
+        ..=TEXT_BYTES_MAX => text.to_owned(),
+        _ => format!("{}...", &text[..text.floor_char_boundary(TEXT_BYTES_MAX - 3)]),
+    }
 }
 
 impl Trail {
     pub(super) fn new(consensus: Consensus, router: Arc<Router>, versions: Arc<Versions>) -> Trail {
-        Trail { consensus: consensus.into(), router, versions, refusals: Mutex::default() }
+        Trail {
+            consensus: consensus.into(),
+            router,
+            versions,
+            refusals: Mutex::default(),
+            under_way: Mutex::default(),
+        }
     }
 
     /// Commits a command together with its entry. While a node is too old for the trail, commits the command alone.
@@ -114,10 +144,36 @@ impl Trail {
         operation: &Operation,
         command: Command,
     ) -> Result<CommitResult, Refusal> {
-        if self.versions.begin_audit(requester.within).await.is_ok() {
-            return self.audit(requester, operation, ActOutcome::Done, Some(command)).await;
+        if self.versions.begin_audit(requester.within).await.is_err() {
+            return self.consensus.propose(command, requester.within).await.map_err(refuse::propose);
         }
-        self.consensus.propose(command, requester.within).await.map_err(refuse::propose)
+        let committed = self.audit(requester, operation, ActOutcome::Done, Some(command)).await?;
+        for event in &committed.events {
+            if let primacy_core::Event::TransitionStarted { group, epoch, .. } = event {
+                self.follow(requester, operation, Work::Transition(group.clone(), *epoch));
+            }
+        }
+        Ok(committed)
+    }
+
+    /// Adds a second entry if the work fails.
+    pub(crate) fn follow(&self, requester: &Requester, operation: &Operation, work: Work) {
+        self.under_way.lock().push((work, requester.act(operation, ActOutcome::Refused)));
+    }
+
+    fn queue_failed_work(&self) {
+        self.under_way.lock().retain(|(work, act)| match self.consensus.read(|state| work.state(state)) {
+            WorkState::UnderWay => true,
+            WorkState::Ended => false,
+            WorkState::Failed(why) => {
+                self.queue_refusal(Act {
+                    at: wall(),
+                    detail: clip(&with_result(&why, &act.detail)),
+                    ..act.clone()
+                });
+                false
+            }
+        });
     }
 
     /// Commits an entry and its effect. Every node must know the trail.
@@ -166,7 +222,7 @@ impl Trail {
                 &requester.caller,
                 operation.action,
                 operation.groups.clone(),
-                &format!("{refusal} ({})", operation.detail),
+                &with_result(&refusal.to_string(), &operation.detail),
             );
         }
         refusal
@@ -174,7 +230,7 @@ impl Trail {
 
     /// Queues the refusal of an operation that the trail has as begun, also for a caller without an identity.
     pub(crate) fn note_failure(&self, requester: &Requester, operation: Operation, refusal: &Refusal) {
-        let detail = format!("{refusal} ({})", operation.detail);
+        let detail = with_result(&refusal.to_string(), &operation.detail);
         self.queue_refusal(requester.act(&Operation { detail, ..operation }, ActOutcome::Refused));
     }
 
@@ -232,6 +288,7 @@ impl Trail {
                 // `status` names a node that is too old.
                 let _ = self.versions.begin_audit(UNARY_WITHIN).await;
             }
+            self.queue_failed_work();
             let next = self.refusals.lock().front().cloned();
             if let Some(act) = next
                 && self.record_refusal(&act).await

@@ -132,6 +132,9 @@ impl Api {
             };
             operation = self.require_approval(&turn, requester, operation, protected).await?;
         }
+        if operation.groups.is_empty() {
+            operation = operation.without_effect();
+        }
         let command = Command::ConfigureGroups { groups, prune, by: requester.by.clone(), at: wall() };
         Ok((changes, turn.commit(requester, operation, command).await?.revision.0))
     }

@@ -27,7 +27,7 @@ use super::{Api, answer, refuse};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use primacy_consensus::CommitResult;
-use primacy_core::{AccessRole, ActOutcome, Command, GroupName, NodeId, Scope, SiteName, State};
+use primacy_core::{AccessRole, ActOutcome, Command, Group, GroupName, NodeId, Scope, SiteName, State};
 use primacy_node::Channel;
 use primacy_runtime::wall;
 use primacy_wire::v1::admin_client::AdminClient;
@@ -116,7 +116,10 @@ impl Admin for AdminService {
             );
             let command =
                 Command::Pause { group: group.clone(), by: by.clone(), reason: reason.clone(), at: wall() };
-            let committed = self.0.operate(&requester, &operation, command).await?;
+            let committed = self
+                .0
+                .operate_unless(|group| group.paused.is_some(), &requester, &operation, command)
+                .await?;
             let already = self.0.consensus.read(|state| {
                 let group = state.groups.get(&group).filter(|_| committed.events.is_empty())?;
                 // The client may have sent the same request before and lost the answer.
@@ -139,13 +142,15 @@ impl Admin for AdminService {
             );
             let committed = self
                 .0
-                .operate(
+                .operate_unless(
+                    |group| group.paused.is_none(),
                     &requester,
                     &operation,
                     Command::Resume { group, by: requester.by.clone(), at: wall() },
                 )
                 .await?;
-            Ok(v1::RevisionResponse { revision: committed.revision.0, already: None })
+            let already = committed.events.is_empty().then(|| "not paused".to_owned());
+            Ok(v1::RevisionResponse { revision: committed.revision.0, already })
         })
     }
 
@@ -337,6 +342,32 @@ impl Api {
             .commit(requester, operation, command)
             .await
             .map_err(|refusal| self.trail.refused(requester, operation, refusal))
+    }
+
+    /// As `operate`. If the group is as wanted already, commits only an entry that says so.
+    async fn operate_unless(
+        &self,
+        is_as_wanted: fn(&Group) -> bool,
+        requester: &Requester,
+        operation: &Operation,
+        command: Command,
+    ) -> Result<CommitResult, Refusal> {
+        self.guard.permit_all(
+            &requester.caller,
+            AccessRole::Operator,
+            &operation.groups,
+            operation.action,
+        )?;
+        self.consensus.linearizable(requester.within).await.map_err(refuse::read)?;
+        let is_needless = self.consensus.read(|state| {
+            state.admin.since.is_some()
+                && operation.groups.iter().all(|name| state.groups.get(name).is_some_and(is_as_wanted))
+        });
+        if !is_needless {
+            return self.operate(requester, operation, command).await;
+        }
+        self.check_seen(requester, operation)?;
+        self.trail.audit(requester, &operation.without_effect(), ActOutcome::Done, None).await
     }
 
     /// The entry in the audit trail comes first, because this node may no longer lead after the change.

@@ -1,0 +1,90 @@
+//! A command that did nothing says so, in its exit code or its output, and in the audit trail.
+
+use crate::harness::{self, BINARY, PATIENCE, ok, refused};
+use crate::security::objects;
+use anyhow::ensure;
+use primacy_testbed::{Deployment, wait_for};
+
+/// Waits until the last entry of a command has this outcome, and these words in its detail.
+async fn trail_has(d: &Deployment, action: &str, outcome: &str, words: &str) {
+    wait_for(words, PATIENCE, async || {
+        let entry =
+            objects(&d.cluster.cli(), &format!("audit --action {action}")).await.pop().unwrap_or_default();
+        ensure!(entry["outcome"] == outcome && entry["detail"].to_string().contains(words), "{entry}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
+
+/// Runs a command at a terminal, at which `typed` is entered.
+fn at_terminal(d: &Deployment, words: &str, typed: &str, code: i32) -> String {
+    let command = format!("'{BINARY}' --endpoints {} {words}", d.cluster.endpoints().join(","));
+    let mut script = assert_cmd::Command::new("script");
+    script
+        .args(["--quiet", "--return", "--command", &command, "/dev/null"])
+        .write_stdin(typed)
+        .timeout(PATIENCE);
+    String::from_utf8_lossy(&script.assert().code(code).get_output().stdout).into_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_that_did_nothing_reports_no_success() {
+    let d = harness::deployment().await;
+    harness::place_leader(&d).await;
+    for words in ["return East", "evacuate East"] {
+        assert!(refused(&d, words, 2).await.contains("no member and no node is at a site"));
+    }
+    assert!(!ok(&d, "report").await.contains("East"));
+    assert!(ok(&d, "return west").await.contains("nothing to move"));
+    trail_has(&d, "return", "done", "nothing to move (of west)").await;
+
+    ok(&d, "access grant on-call operator").await;
+    for words in ["access revoke oncall", "access revoke on-call viewer"] {
+        assert!(refused(&d, words, 2).await.contains("has no such grant"));
+    }
+    assert!(ok(&d, "access revoke on-call").await.contains("revoked: "));
+
+    assert!(ok(&d, "resume features").await.contains("was not paused"));
+    trail_has(&d, "resume", "done", "nothing changed").await;
+    ok(&d, "pause features --reason disks").await;
+    ok(&d, "pause features --reason fans").await;
+    trail_has(&d, "pause", "done", "nothing changed (fans)").await;
+    refused(&d, "drill features", 3).await;
+    trail_has(&d, "drill", "refused", "has paused the group").await;
+    assert!(ok(&d, "resume features").await.contains("is no longer paused"));
+
+    let file = d.groups_toml().unwrap();
+    let prune = format!("apply -f {} --prune", file.display());
+    assert!(!at_terminal(&d, &prune, "", 0).contains("[y/N]"));
+    trail_has(&d, "apply", "done", "nothing changed").await;
+
+    // The checks pass, and no switchover is so fast.
+    let groups = d.group.toml(&["rto = \"1ms\"".to_owned(), "rpo = \"0\"".to_owned()]);
+    std::fs::write(&file, groups + "\n[[drill]]\ngroups = [\"featurs\"]\nevery = \"30d\"\n").unwrap();
+    ok(&d, &prune).await;
+    assert!(ok(&d, "status -o json").await.contains("featurs, which matches no group"));
+    harness::at_rest(&d).await;
+    refused(&d, "drill features", 1).await;
+    trail_has(&d, "drill", "refused", "has failed").await;
+
+    std::fs::write(&file, "").unwrap();
+    assert!(at_terminal(&d, &prune, "\n", 3).contains("none of the cluster's groups: features"));
+    ok(&d, "primary features").await;
+    at_terminal(&d, &prune, "yes\n", 0);
+    refused(&d, "primary features", 2).await;
+}
+
+#[test]
+fn init_refuses_a_host_with_a_port() {
+    for (host, code) in
+        [("127.0.0.1:7000", 2), ("localhost:7000", 2), ("[::1]:7000", 2), ("[::1]", 0), ("::1", 0)]
+    {
+        let (dir, sites) =
+            (tempfile::tempdir().unwrap(), format!("east={host},north=127.0.0.2,west=127.0.0.3"));
+        let mut init = assert_cmd::Command::new(BINARY);
+        init.args(["init", "--rto", "1m", "--rpo", "0", "--sites", &sites]).current_dir(dir.path());
+        init.assert().code(code);
+        assert_eq!(dir.path().join("groups.toml").exists(), code == 0, "{host}");
+    }
+}
