@@ -19,7 +19,7 @@ pub use access::{AccessRole, Grant, GroupPattern, GroupPatternError, Identity, I
 pub use address::{Address, AddressError};
 pub use kafka::*;
 pub use lineage::{Lineage, Position};
-pub use loss::{Loss, LossBudget, LossBudgetError};
+pub use loss::{Loss, LossBudget, LossBudgetError, Precision};
 pub use max_loss::{Estimate, LossTime, MaxLoss, MaxLossError};
 pub use name::{Epoch, GroupName, MemberName, NameError, NodeId, Revision, SiteName, Term};
 pub use ordered::{CollectOrdered, Ordered};

@@ -1,15 +1,58 @@
-//! How much data a failover lost or may lose. A figure in bytes is never too low.
+//! How much data a failover lost or may lose. Each figure says how far it can be trusted.
 
 use std::fmt;
 use std::str::FromStr;
+
+/// How far a figure can be trusted. A sum has the last precision of its parts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Precision {
+    /// It is proven.
+    Exact,
+    /// It is proven that the truth is not above it.
+    Bound,
+    /// The truth can be above it, or below.
+    Estimate,
+    /// There is no figure.
+    Unknown,
+}
+
+impl Precision {
+    /// The word in JSON.
+    pub fn word(self) -> &'static str {
+        match self {
+            Precision::Exact => "exact",
+            Precision::Bound => "bound",
+            Precision::Estimate => "estimate",
+            Precision::Unknown => "unknown",
+        }
+    }
+
+    /// An amount with its unit, as what it is.
+    pub fn words(self, amount: &str) -> String {
+        match self {
+            Precision::Exact => amount.to_owned(),
+            Precision::Bound => format!("up to {amount}"),
+            Precision::Estimate => format!("an estimated {amount}"),
+            Precision::Unknown => "an unknown amount".to_owned(),
+        }
+    }
+
+    /// Whether the truth is not above the figure.
+    pub fn is_proven(self) -> bool {
+        self <= Precision::Bound
+    }
+}
 
 /// What a failover lost or would lose: bytes of the replication stream of Redis, or records of Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
     /// Exactly this much; zero after a switchover.
     Exact(u64),
-    /// At most this much, estimated from the last samples of the old primary.
-    AtMost(u64),
+    /// At most this much: the stream that only the old primary had when it returned. That includes pings, expiries
+    /// and writes whose replies a gate has held.
+    Measured(u64),
+    /// An estimate from the last samples of the old primary. A load that begins after them exceeds it.
+    AboutBytes(u64),
     /// Exactly this many records.
     Records(u64),
     /// About this many records, by the last sample of the mirror and the rate at that time.
@@ -19,10 +62,10 @@ pub enum Loss {
 }
 
 impl Loss {
-    /// The bytes, where they are known.
+    /// The bytes, of whatever precision.
     pub fn bytes(self) -> Option<u64> {
         match self {
-            Loss::Exact(n) | Loss::AtMost(n) => Some(n),
+            Loss::Exact(n) | Loss::Measured(n) | Loss::AboutBytes(n) => Some(n),
             Loss::Records(0) => Some(0),
             Loss::Records(_) | Loss::AboutRecords(_) | Loss::Unknown => None,
         }
@@ -32,26 +75,42 @@ impl Loss {
     pub fn records(self) -> Option<u64> {
         match self {
             Loss::Records(n) | Loss::AboutRecords(n) => Some(n),
-            Loss::Exact(_) | Loss::AtMost(_) | Loss::Unknown => None,
+            Loss::Exact(_) | Loss::Measured(_) | Loss::AboutBytes(_) | Loss::Unknown => None,
         }
     }
 
-    /// Whether the number is exact and not a bound.
+    /// How far the number can be trusted.
+    pub fn precision(self) -> Precision {
+        match self {
+            Loss::Exact(_) | Loss::Records(_) => Precision::Exact,
+            Loss::Measured(_) => Precision::Bound,
+            Loss::AboutBytes(_) | Loss::AboutRecords(_) => Precision::Estimate,
+            Loss::Unknown => Precision::Unknown,
+        }
+    }
+
+    /// Whether the number is exact.
     pub fn exact(self) -> bool {
-        matches!(self, Loss::Exact(_) | Loss::Records(_))
+        self.precision() == Precision::Exact
+    }
+
+    /// Whether it is proven that nothing is lost.
+    pub fn is_nothing(self) -> bool {
+        matches!(self, Loss::Exact(0) | Loss::Records(0))
+    }
+
+    /// `12 bytes`, `up to 12 bytes`, `an estimated 3 records` or `an unknown amount`.
+    pub fn amount(self) -> String {
+        self.precision().words(&match self.records() {
+            Some(records) => format!("{records} records"),
+            None => format!("{} bytes", self.bytes().unwrap_or_default()),
+        })
     }
 }
 
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Loss::Exact(0) | Loss::Records(0) => f.write_str("0 lost"),
-            Loss::Records(n) => write!(f, "{n} records lost"),
-            Loss::AboutRecords(n) => write!(f, "about {n} records lost"),
-            Loss::Exact(n) => write!(f, "{n} bytes lost"),
-            Loss::AtMost(n) => write!(f, "at most {n} bytes lost"),
-            Loss::Unknown => f.write_str("an unknown amount lost"),
-        }
+        if self.is_nothing() { f.write_str("0 lost") } else { write!(f, "{} lost", self.amount()) }
     }
 }
 

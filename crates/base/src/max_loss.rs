@@ -175,10 +175,10 @@ mod tests {
             let time = time.map(|(lag_ms, window_ms)| LossTime { lag_ms, window_ms, ..LossTime::default() });
             budgets.map(|budget| budget.allows(Estimate { lost, time }))
         };
-        assert_eq!(verdicts(Loss::AtMost(1 << 40), Some((5_000, 5_000))), [true, true, false, true]);
-        assert_eq!(verdicts(Loss::AtMost(1_000), Some((5_001, 10))), [false, true, true, true]);
+        assert_eq!(verdicts(Loss::AboutBytes(1 << 40), Some((5_000, 5_000))), [true, true, false, true]);
+        assert_eq!(verdicts(Loss::AboutBytes(1_000), Some((5_001, 10))), [false, true, true, true]);
         assert_eq!(verdicts(Loss::Unknown, Some((0, 10_001))), [true, false, false, true]);
-        assert_eq!(verdicts(Loss::AtMost(1), None), [false, false, true, true]);
+        assert_eq!(verdicts(Loss::AboutBytes(1), None), [false, false, true, true]);
         assert_eq!(verdicts(Loss::Unknown, None), [false, false, false, true]);
         assert_eq!(verdicts(Loss::Exact(0), None), [true; 4]);
     }

@@ -70,10 +70,10 @@ fn an_approved_failover_loses_no_more_than_was_shown_and_promotes_the_same_proce
         let shown = of("first", shown);
         of(run_id, now).is_covered_by(&shown.digest, shown.loss_max())
     };
-    assert_eq!(of("first", Loss::AtMost(1_000_000)).loss_covered(), Some(Loss::AtMost(2_000_000)));
-    assert!(covers(Loss::AtMost(1_000_000), "first", Loss::AtMost(2_000_000)));
-    assert!(!covers(Loss::AtMost(1_000_000), "first", Loss::AtMost(2_000_001)));
-    assert!(!covers(Loss::AtMost(1_000_000), "first", Loss::Unknown));
+    assert_eq!(of("first", Loss::AboutBytes(1_000_000)).loss_covered(), Some(Loss::AboutBytes(2_000_000)));
+    assert!(covers(Loss::AboutBytes(1_000_000), "first", Loss::AboutBytes(2_000_000)));
+    assert!(!covers(Loss::AboutBytes(1_000_000), "first", Loss::AboutBytes(2_000_001)));
+    assert!(!covers(Loss::AboutBytes(1_000_000), "first", Loss::Unknown));
     assert!(!covers(Loss::Records(0), "first", Loss::AboutRecords(101)));
     assert!(covers(Loss::Unknown, "first", Loss::Unknown));
     assert!(!covers(Loss::Unknown, "restarted", Loss::Unknown));

@@ -84,6 +84,7 @@ fn command(d: &Draw, state: &State, index: u64) -> Command {
             lost: Loss::Unknown,
             lost_time: None,
             loss_accepted: true,
+            replaced: None,
             detected_at: at,
             at,
         })),

@@ -82,7 +82,7 @@ fn times_losses_and_positions() {
     );
     assert_eq!(Moment(5_000).before(Duration::from_millis(2)), Moment(3_000));
 
-    let losses = [Loss::Exact(0), Loss::Exact(7), Loss::AtMost(7), Loss::Unknown];
+    let losses = [Loss::Exact(0), Loss::Exact(7), Loss::AboutBytes(7), Loss::Unknown];
     assert_eq!(losses.map(Loss::exact), [true, true, false, false]);
     let position = Position { replid: "0123456789abcdef".to_owned(), offset_bytes: 42 };
     assert_eq!(position.to_string(), "01234567:42");

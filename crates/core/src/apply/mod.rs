@@ -131,9 +131,14 @@ impl State {
             Command::AppointWitness { group, epoch, node, at } => {
                 (fence::appoint_witness(self, revision, group, *epoch, *node)?, *at)
             }
-            Command::RecordOrphaned { group, epoch, member, bytes, records, partitions, at } => {
-                let orphaned =
-                    transition::OrphanedData { member, bytes: *bytes, records: *records, partitions };
+            Command::RecordOrphaned { group, epoch, member, bytes, records, partitions, lost, at } => {
+                let orphaned = transition::OrphanedData {
+                    member,
+                    bytes: *bytes,
+                    records: *records,
+                    partitions,
+                    lost: *lost,
+                };
                 (transition::record_orphaned(self, revision, group, *epoch, orphaned)?, *at)
             }
             Command::AppointCopyNode { group, epoch, node, degraded, at } => {

@@ -42,6 +42,7 @@ pub(super) struct OrphanedData<'a> {
     pub(super) bytes: u64,
     pub(super) records: Option<u64>,
     pub(super) partitions: &'a [OrphanedPartition],
+    pub(super) lost: Option<Loss>,
 }
 
 pub(super) fn start(
@@ -60,6 +61,7 @@ pub(super) fn start(
         group: start.group.clone(),
         epoch,
         from: start.from.as_ref().map(|(member, _)| member.clone()),
+        replaced: start.replaced.clone(),
         to: start.to.clone(),
         cause: start.cause,
         planned: start.planned,
@@ -425,7 +427,7 @@ pub(super) fn record_orphaned(
     revision: Revision,
     name: &GroupName,
     epoch: Epoch,
-    OrphanedData { member, bytes, records, partitions }: OrphanedData<'_>,
+    OrphanedData { member, bytes, records, partitions, lost }: OrphanedData<'_>,
 ) -> Result<Vec<Event>, Rejected> {
     let group = state.group_mut(name)?;
     let found = group.epoch_last();
@@ -434,22 +436,31 @@ pub(super) fn record_orphaned(
     let Some(t) = transition.filter(|t| t.from.as_ref() == Some(member)) else {
         return Err(Rejected::StaleEpoch { group: name.clone(), given: epoch, found });
     };
-    if t.orphaned_bytes.is_some_and(|known| known >= bytes) {
+    let is_known = t.orphaned_bytes.is_some_and(|known| known >= bytes);
+    let measured = lost.filter(|lost| *lost != t.lost && t.orphaned_bytes <= Some(bytes));
+    if is_known && measured.is_none() {
         return Ok(vec![]);
     }
+    t.lost = match (measured, t.lost) {
+        (Some(measured), _) => measured,
+        // An estimate is never below what was found. An old primary that has written on disproves a measurement.
+        (None, Loss::AboutBytes(n) | Loss::Measured(n)) => Loss::AboutBytes(bytes.max(n)),
+        (None, Loss::Exact(_)) if t.orphaned_bytes == Some(0) => Loss::AboutBytes(bytes),
+        (None, Loss::Exact(_) | Loss::Records(_) | Loss::AboutRecords(_) | Loss::Unknown) => t.lost,
+    };
     t.orphaned_bytes = Some(bytes);
     t.orphaned_partitions = partitions.to_vec();
-    // An estimate is never below the measured loss.
-    if let Loss::AtMost(estimate) = &mut t.lost {
-        *estimate = bytes.max(*estimate);
-    }
     // The count replaces an estimate. After a complete drain, no gate has acknowledged these records.
     if let Some(records) = records.filter(|_| !t.lost.exact()) {
         t.lost = crate::sync_standby::counted_loss(&group.spec, t, records);
     }
     group.revision = revision;
     let found = Event::OrphanedFound { group: name.clone(), epoch, member: member.clone(), bytes };
-    Ok(if records == Some(0) { vec![] } else { vec![found] })
+    Ok(if is_known || records == Some(0) || lost.is_some_and(Loss::is_nothing) {
+        vec![]
+    } else {
+        vec![found]
+    })
 }
 
 /// Takes the transition of that epoch out of its group, if it is in that phase.

@@ -51,7 +51,9 @@ impl Effect {
     /// The greatest loss that an approval of this effect covers. The second person is shown it.
     pub fn loss_covered(&self) -> Option<Loss> {
         Some(match self.loss? {
-            Loss::Exact(n) | Loss::AtMost(n) => Loss::AtMost(n.saturating_mul(2).max(LOSS_BYTES_LEAST)),
+            Loss::Exact(n) | Loss::Measured(n) | Loss::AboutBytes(n) => {
+                Loss::AboutBytes(n.saturating_mul(2).max(LOSS_BYTES_LEAST))
+            }
             Loss::Records(n) | Loss::AboutRecords(n) => {
                 Loss::Records(n.saturating_mul(2).max(LOSS_RECORDS_LEAST))
             }

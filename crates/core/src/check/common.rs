@@ -4,7 +4,7 @@ use super::{Checklist, Request, Rule};
 use crate::detect::{self, Candidate};
 use crate::view::View;
 use crate::{
-    Cause, CollectOrdered, Estimate, Group, Loss, MemberName, MemberSpec, Moment, NodeId, Primary, SiteName,
+    Cause, CollectOrdered, Estimate, Group, MemberName, MemberSpec, Moment, NodeId, Primary, SiteName,
 };
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -97,12 +97,11 @@ pub(super) fn reachable(
 }
 
 pub(super) fn amount(Estimate { lost, time }: Estimate) -> String {
-    let amount = match lost {
-        Loss::Exact(n) => format!("{n} bytes"),
-        Loss::AtMost(n) => format!("up to {n} bytes"),
-        Loss::Records(n) => format!("{n} records"),
-        Loss::AboutRecords(n) => format!("about {n} records"),
-        Loss::Unknown => "an unknown amount".to_owned(),
-    };
-    time.map_or_else(|| amount.clone(), |time| format!("{amount} from {time}"))
+    match time {
+        Some(time) if time.gates_lose_nothing => {
+            format!("nothing through gates, and otherwise {} from {time}", lost.amount())
+        }
+        Some(time) => format!("{} from {time}", lost.amount()),
+        None => lost.amount(),
+    }
 }

@@ -32,7 +32,7 @@ const BEGINS_FOR: Duration = Duration::from_secs(1);
 /// What the primary may have acknowledged in its last turn of the event loop and sent to no replica.
 pub fn residue(group: &Group, view: &View) -> Estimate {
     let Some((_, last)) = view.last_of_primary(group) else { return Estimate::UNKNOWN };
-    Estimate { lost: Loss::AtMost(last_turn(group, view, last)), time: Some(last_turn_time()) }
+    Estimate { lost: Loss::AboutBytes(last_turn(group, view, last)), time: Some(last_turn_time()) }
 }
 
 /// When the residue was written.
@@ -65,7 +65,7 @@ fn amount(group: &Group, view: &View, reach_bytes: u64, end: Moment) -> Loss {
     let start_bytes = group.primary.as_ref().map_or(0, |p| p.lineage.start.offset_bytes);
     let written = last.offset_bytes.max(start_bytes).saturating_add(grown).max(copied(group, view));
     let behind = written.saturating_sub(reach_bytes);
-    Loss::AtMost(behind.saturating_add(turn(group, view, last)))
+    Loss::AboutBytes(behind.saturating_add(turn(group, view, last)))
 }
 
 /// What the primary writes in `time`, by how its stream grew. The highest rate alone would let one burst go on for

@@ -139,9 +139,10 @@ pub(crate) fn start(
         to_run_id: None,
         end: None,
         rescue: None,
-        lost: Loss::Exact(0),
+        lost: if primary.is_some() { Loss::Exact(0) } else { c.group.first_loss() },
         lost_time: None,
         loss_accepted: origin.loss_accepted,
+        replaced: None,
         detected_at: c.view.failed_at(c.group, c.wall.before(c.now.since(since))),
         at: c.wall,
     }

@@ -114,6 +114,7 @@ fn record_export(c: &Context<'_>) -> Option<Command> {
             bytes: exported.bytes,
             records: Some(exported.records).filter(|_| !exported.is_incomplete),
             partitions: exported.partitions.clone(),
+            lost: None,
             at: c.wall,
         })
     })

@@ -214,6 +214,9 @@ fn next(facts: &Facts<'_>, request: &RunRequest, step: &mut RunStep, reason: Str
     let leaves = (request.kind == RunKind::Evacuation && !step.undoes).then_some(request.subject.as_str());
     let attempts: Vec<_> = group.newest_first().filter(|t| t.reason.as_ref() == Some(&reason)).collect();
     let mut own = attempts.first().copied();
+    let outage_us = |t: &crate::Transition| t.outage_ms().map(|ms| (ms * 1_000.0) as u64);
+    let rolled_back = attempts.iter().copied().filter(|t| t.outcome == Some(TransitionOutcome::RolledBack));
+    step.outage_us = step.outage_us.max(rolled_back.filter_map(outage_us).max());
     if let Some(t) = own.filter(|t| t.outcome == Some(TransitionOutcome::RolledBack)) {
         let why = t.failure.as_deref().unwrap_or("it was rolled back");
         let ended_at = facts.view.phase_since.get(&step.group).copied().unwrap_or(facts.view.leading_since);
@@ -238,7 +241,7 @@ fn next(facts: &Facts<'_>, request: &RunRequest, step: &mut RunStep, reason: Str
         }
         Some(t) => {
             (step.to, step.epoch, step.lost) = (Some(t.to.clone()), Some(t.epoch), Some(t.lost));
-            step.outage_us = t.outage_ms().map(|ms| (ms * 1_000.0) as u64);
+            step.outage_us = step.outage_us.max(outage_us(t));
             match (detect::verdict(group, &present.name, facts.view, facts.now).health, &group.spec.kind) {
                 _ if present.name != t.to => fail("another failover has followed"),
                 (Health::Up, GroupKind::Redis(_)) => {

@@ -43,6 +43,8 @@ pub struct StartTransition {
     pub lost_time: Option<LossTime>,
     /// Whether an operator accepts any loss.
     pub loss_accepted: bool,
+    /// The lineage of the primary, for Redis; none while a node runs a version before 0.5.0.
+    pub replaced: Option<Lineage>,
     /// When the trouble began, or when the operator requested the transition.
     pub detected_at: WallTime,
     /// When it was proposed.
@@ -74,6 +76,7 @@ impl StartTransition {
             lost: Loss::Exact(0),
             lost_time: None,
             loss_accepted: false,
+            replaced: None,
             detected_at: at,
             at,
         }
@@ -204,6 +207,8 @@ pub enum Command {
         records: Option<u64>,
         /// For a Kafka cluster: the partitions with these records.
         partitions: Vec<OrphanedPartition>,
+        /// For Redis: the loss that these bytes prove, if the old primary still has its whole stream.
+        lost: Option<Loss>,
         /// When it was proposed.
         at: WallTime,
     },

@@ -259,15 +259,10 @@ impl fmt::Display for BlockReason {
                 f.write_str("failover would lose an unknown amount, and may exceed max_loss")
             }
             BlockReason::LossOverBudget { loss, budget: LossBudget::Any } => {
-                let bytes = loss.bytes().unwrap_or_default();
-                write!(f, "failover would lose up to {bytes} bytes, from a longer time than max_loss allows")
-            }
-            BlockReason::LossOverBudget { loss: Loss::Unknown, budget } => {
-                write!(f, "failover would lose an unknown amount (budget {budget})")
+                write!(f, "failover would lose {}, from a longer time than max_loss allows", loss.amount())
             }
             BlockReason::LossOverBudget { loss, budget } => {
-                let bytes = loss.bytes().unwrap_or_default();
-                write!(f, "failover would lose up to {bytes} bytes (budget {budget})")
+                write!(f, "failover would lose {} (budget {budget})", loss.amount())
             }
             BlockReason::NoCandidate { detail } => write!(f, "no member can be promoted: {detail}"),
             BlockReason::ManualFailover { member } => {
@@ -418,6 +413,32 @@ impl Group {
     /// Whether any primary has accepted writes. Such a group is without one only after the cluster was founded anew.
     pub fn has_served(&self) -> bool {
         self.history.iter().any(|t| t.outcome == Some(crate::TransitionOutcome::Settled))
+    }
+
+    /// What the choice of a first primary loses. Before the cluster was founded anew, a lost site may have acknowledged
+    /// writes of which no survivor knows.
+    pub(crate) fn first_loss(&self) -> Loss {
+        if self.spec.has_data() && self.has_served() { Loss::Unknown } else { Loss::Exact(0) }
+    }
+
+    /// The offsets at which later primaries have left the stream `replid`, the newest first, as far as they are recorded.
+    pub fn forks_from(&self, replid: &str) -> impl Iterator<Item = u64> {
+        let earlier = self.newest_first().filter_map(|t| t.replaced.as_ref());
+        let all = self.primary.iter().map(|primary| &primary.lineage).chain(earlier);
+        all.filter(move |lineage| lineage.previous.as_deref() == Some(replid))
+            .map(|lineage| lineage.start.offset_bytes)
+    }
+
+    /// The finished transitions and the running one, oldest first, as they are shown.
+    pub fn transitions_as_they_stand(&self) -> Vec<Transition> {
+        let mut all: Vec<_> = self.history.iter().cloned().chain(self.transition_as_it_stands()).collect();
+        if self.spec.has_data() {
+            all.iter_mut()
+                .skip_while(|t| t.phase != Phase::Settle)
+                .skip(1)
+                .for_each(Transition::note_earlier_primary);
+        }
+        all
     }
 
     /// The member that an operator named when the cluster was founded anew, until the group has a primary.

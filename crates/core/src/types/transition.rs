@@ -1,10 +1,11 @@
 //! One replicated change of primary: its cause, its phase and its loss.
 
 use super::{
-    Epoch, Estimate, Evidence, GroupName, Loss, LossTime, MaxLoss, MemberName, NodeId, OrphanedPartition,
-    Position, Proof, WallTime,
+    Epoch, Estimate, Evidence, GroupName, Lineage, Loss, LossTime, MaxLoss, MemberName, NodeId,
+    OrphanedPartition, Position, Proof, WallTime,
 };
 use std::fmt;
+use std::time::Duration;
 
 /// Why a transition starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,6 +156,8 @@ pub struct Transition {
     pub epoch: Epoch,
     /// The previous primary, if there was one.
     pub from: Option<MemberName>,
+    /// The lineage of that primary, for Redis. Versions before 0.5.0 do not record it.
+    pub replaced: Option<Lineage>,
     /// The candidate.
     pub to: MemberName,
     /// Why it started.
@@ -234,6 +237,27 @@ impl Transition {
         if self.lost_time.is_some_and(|time| time.gates_lose_nothing) { Loss::Exact(0) } else { self.lost }
     }
 
+    /// The loss in words, that of the clients of gates first.
+    pub fn loss_words(&self) -> String {
+        if self.lost_through_gates() == self.lost {
+            return self.lost.to_string();
+        }
+        format!("0 lost through gates, otherwise {}", self.lost)
+    }
+
+    /// The time in which the lost writes were accepted, if a fence proves when the old primary stopped.
+    pub fn proven_lost_time(&self) -> Option<LossTime> {
+        self.lost_time.filter(|_| self.proof != Some(Proof::Waived) && !self.lost.is_nothing())
+    }
+
+    /// Notes that its group has served before. Version 0.4.0 has recorded a loss of 0 for the first primary of a
+    /// cluster that was founded anew.
+    pub fn note_earlier_primary(&mut self) {
+        if self.from.is_none() {
+            self.lost = Loss::Unknown;
+        }
+    }
+
     /// The committed estimate.
     pub fn estimate(&self) -> Estimate {
         Estimate { lost: self.lost, time: self.lost_time }
@@ -251,7 +275,9 @@ impl Transition {
         match (estimate, known.saturating_sub(reach_bytes)) {
             (lost, 0) => lost,
             (Loss::Unknown | Loss::Records(_) | Loss::AboutRecords(_), _) => Loss::Unknown,
-            (Loss::Exact(n) | Loss::AtMost(n), missing) => Loss::AtMost(n.saturating_add(missing)),
+            (Loss::Exact(n) | Loss::Measured(n) | Loss::AboutBytes(n), missing) => {
+                Loss::AboutBytes(n.saturating_add(missing))
+            }
         }
     }
 
@@ -260,10 +286,23 @@ impl Transition {
         self.acknowledgements == Acknowledgements::Held
     }
 
-    /// When the first acknowledgement could pass.
+    /// Since when no write was acknowledged. Gates close with the intent, so a transition that ends without a proof
+    /// of its fence has an outage too.
+    pub fn outage_began_at(&self) -> WallTime {
+        self.closed_at.unwrap_or(if self.planned {
+            self.started_at
+        } else {
+            self.started_at.min(self.detected_at)
+        })
+    }
+
+    /// When the first acknowledgement could pass, or when another transition replaced this one.
     pub fn outage_ended_at(&self) -> Option<WallTime> {
         match self.acknowledgements {
-            Acknowledgements::AtOpen => self.opened_at,
+            Acknowledgements::AtOpen => self.opened_at.or_else(|| {
+                let last = self.outcome.and(self.phases.last())?;
+                Some(last.started_at.after(Duration::from_micros(last.us)))
+            }),
             Acknowledgements::Held => None,
             Acknowledgements::Since(at) => Some(at),
         }
@@ -271,7 +310,6 @@ impl Transition {
 
     /// Milliseconds in which no write was acknowledged; none while that lasts.
     pub fn outage_ms(&self) -> Option<f64> {
-        let (from, to) = (self.closed_at?, self.outage_ended_at()?);
-        Some(to.since(from).as_secs_f64() * 1_000.0)
+        Some(self.outage_ended_at()?.since(self.outage_began_at()).as_secs_f64() * 1_000.0)
     }
 }

@@ -215,6 +215,6 @@ fn a_block_names_the_budget_that_holds_now() {
     assert!(scene.steps()[0].ends_with("(budget 2 KiB)"), "{:?}", scene.steps());
 
     let running = scene.in_phase(Phase::Fence, Cause::Silence);
-    running.lost = Loss::AtMost(1);
+    running.lost = Loss::AboutBytes(1);
     assert!(scene.group.transition_as_it_stands().unwrap().lost.bytes() > Some(2_048));
 }

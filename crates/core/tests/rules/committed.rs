@@ -236,7 +236,7 @@ fn clients_are_told_which_primary_is_replaced() {
 fn the_largest_number_of_orphaned_bytes_is_kept() {
     let mut scene = redis();
     for (lost, after) in [
-        (Loss::AtMost(150), [150, 150, 150, 200].map(Loss::AtMost)),
+        (Loss::AboutBytes(150), [150, 150, 150, 200].map(Loss::AboutBytes)),
         // An exact loss counts only writes. Orphaned bytes also include the pings in the stream.
         (Loss::Exact(0), [Loss::Exact(0); 4]),
         (Loss::Unknown, [Loss::Unknown; 4]),
@@ -253,6 +253,7 @@ fn the_largest_number_of_orphaned_bytes_is_kept() {
                 bytes,
                 records: None,
                 partitions: vec![],
+                lost: None,
                 at: WALL,
             };
             let events = apply(&mut state, &command).unwrap().len();

@@ -240,8 +240,9 @@ fn an_automatic_failover_starts_only_within_max_lag() {
     for over in [LagBudget::Records(306), LagBudget::Ms(299)] {
         let scene = lost(over);
         assert_eq!(scene.steps(), [down]);
-        let why =
-            format!("an operator must accept a failover to north: about 307 records lost (max_lag {over})");
+        let why = format!(
+            "an operator must accept a failover to north: an estimated 307 records lost (max_lag {over})"
+        );
         assert_eq!(scene.why(), why);
         assert_eq!(
             [false, true].map(|allow| refusal(scene.failover(None, allow))),

@@ -65,7 +65,7 @@ fn the_end_of_the_stream_counts_only_in_the_primarys_lineage() {
 fn the_loss_includes_writes_after_the_intent() {
     let mut scene: Scene = redis();
     let t = scene.in_phase(Phase::Fence, Cause::Operator);
-    t.lost = Loss::AtMost(30);
+    t.lost = Loss::AboutBytes(30);
     let mut known_to = |offset_bytes, drained_us| {
         let end = |offset_bytes| Position { replid: "h1".to_owned(), offset_bytes };
         scene.group.transition.as_mut().unwrap().end = Some(end(offset_bytes));
@@ -79,7 +79,7 @@ fn the_loss_includes_writes_after_the_intent() {
             other => panic!("{other:?}"),
         }
     };
-    assert_eq!(known_to(4_000, None), Some(Loss::AtMost(1_030)));
+    assert_eq!(known_to(4_000, None), Some(Loss::AboutBytes(1_030)));
     assert_eq!(known_to(5_000, None), None);
     assert_eq!(known_to(4_000, Some(300)), None, "the candidate has all");
 }

@@ -331,6 +331,7 @@ impl Scene {
             lost: Loss::Exact(0),
             lost_time: None,
             loss_accepted: false,
+            replaced: None,
             outcome: None,
             failure: None,
         })

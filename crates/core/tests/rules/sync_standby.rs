@@ -329,6 +329,7 @@ fn only_a_proven_failover_counts_no_more_than_the_enforced_lag() {
             bytes: 900,
             records: Some(9),
             partitions: vec![],
+            lost: None,
             at: WallTime(0),
         };
         scene.commit_at(201, &export);

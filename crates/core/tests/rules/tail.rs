@@ -195,7 +195,7 @@ fn a_large_value_before_the_last_second_does_not_raise_the_loss() {
         let candidates = candidates(&scene.group, &scene.view, NOW);
         expected_loss(&scene.group, &scene.view, &candidates[0], Until::Gone(ago(50)), NOW).lost
     };
-    assert_eq!(lost(4_000), Loss::AtMost(1_000), "what it wrote in its last second");
-    assert_eq!(lost(1_200), Loss::AtMost(1_000));
-    assert_eq!(lost(500), Loss::AtMost(4_000_000), "another large value may have followed");
+    assert_eq!(lost(4_000), Loss::AboutBytes(1_000), "what it wrote in its last second");
+    assert_eq!(lost(1_200), Loss::AboutBytes(1_000));
+    assert_eq!(lost(500), Loss::AboutBytes(4_000_000), "another large value may have followed");
 }

@@ -40,10 +40,10 @@ fn a_primary_that_dies_needs_no_fence() {
     let mut scene = redis();
     scene.dead("east", ago(1_000));
     scene.in_phase(Phase::Fence, Cause::Death);
-    assert_eq!(scene.steps(), ["fence passed: detached, at most 20 bytes lost"]);
+    assert_eq!(scene.steps(), ["fence passed: detached, an estimated 20 bytes lost"]);
     scene.in_phase(Phase::Fence, Cause::Silence);
     // The primary was silent before, and clients behind a firewall may have used it until now.
-    assert_eq!(scene.steps(), ["fence passed: detached, at most 2020 bytes lost"]);
+    assert_eq!(scene.steps(), ["fence passed: detached, an estimated 2020 bytes lost"]);
     scene.in_phase(Phase::Fence, Cause::Operator).planned = true;
     assert_eq!(scene.steps(), ["roll back: east died during the switchover"]);
 }
@@ -283,10 +283,14 @@ fn a_leader_that_never_reached_the_primary_uses_the_committed_loss() {
     scene.answers("west", NOW, |_| {});
     let t = scene.in_phase(Phase::Fence, Cause::Death);
     t.end = Some(Position { replid: "h1".to_owned(), offset_bytes: 5_000 });
-    t.lost = Loss::AtMost(100);
-    assert_eq!(scene.steps(), ["fence passed: detached, at most 100 bytes lost"]);
+    t.lost = Loss::AboutBytes(100);
+    assert_eq!(scene.steps(), ["fence passed: detached, an estimated 100 bytes lost"]);
     scene.view.heard.remove(&NodeId(1));
-    assert_eq!(scene.steps(), ["fence passed: detached, at most 2100 bytes lost"], "the tail is gone now");
+    assert_eq!(
+        scene.steps(),
+        ["fence passed: detached, an estimated 2100 bytes lost"],
+        "the tail is gone now"
+    );
 }
 
 #[test]
@@ -309,7 +313,7 @@ fn rescuing() -> Scene {
     scene.answers("north", NOW, reads_to(3_000));
     let t = scene.in_phase(Phase::Rescue, Cause::Death);
     (t.rescue, t.lost, t.closed_at) =
-        (Some(NodeId(1)), Loss::AtMost(100), Some(WALL.before(Duration::from_secs(1))));
+        (Some(NodeId(1)), Loss::AboutBytes(100), Some(WALL.before(Duration::from_secs(1))));
     t.proof = Some(Proof::ProcessDead { evidence: vec![] });
     scene
 }
@@ -321,12 +325,12 @@ fn the_tail_is_read_from_the_committed_node_while_it_reports() {
     scene.view.heard.insert(NodeId(1), ago(500));
     assert_eq!(
         scene.steps(),
-        ["rescue north from n1: at most 100 bytes lost, or else at most 100 bytes lost"]
+        ["rescue north from n1: an estimated 100 bytes lost, or else an estimated 100 bytes lost"]
     );
     scene.view.heard.insert(NodeId(1), ago(501));
     assert_eq!(
         scene.steps(),
-        ["rescue north from n3: at most 100 bytes lost, or else at most 100 bytes lost"]
+        ["rescue north from n3: an estimated 100 bytes lost, or else an estimated 100 bytes lost"]
     );
 }
 
@@ -356,7 +360,7 @@ fn a_tail_is_read_from_another_node_before_it_is_given_up() {
         scene.steps()
     };
     let from = |node: u64| {
-        format!("rescue north from n{node}: at most 100 bytes lost, or else at most 100 bytes lost")
+        format!("rescue north from n{node}: an estimated 100 bytes lost, or else an estimated 100 bytes lost")
     };
     assert_eq!(failed(1, 5_000), [from(1)], "however long the first took");
     assert_eq!(failed(2, 5_000), [from(3)]);
@@ -379,7 +383,7 @@ fn a_tail_is_read_from_another_node_if_the_first_one_is_gone() {
     let failure = Failure { count: 2, at: ago(100), message, permanent: false };
     scene.view.failures.insert(scene.key("north", ActionVerb::Rescue), failure);
     scene.answers("north", ago(200), reads_to(3_000));
-    let from_other = "rescue north from n3: at most 100 bytes lost, or else at most 100 bytes lost";
+    let from_other = "rescue north from n3: an estimated 100 bytes lost, or else an estimated 100 bytes lost";
     assert_eq!(scene.steps(), [from_other]);
 }
 
@@ -398,7 +402,7 @@ fn a_complete_tail_loses_only_what_was_never_sent() {
     scene.view.witnesses.insert((scene.name(), NodeId(1)), report);
     assert_eq!(
         scene.steps(),
-        ["rescue north from n1: at most 20 bytes lost, or else at most 100 bytes lost"]
+        ["rescue north from n1: an estimated 20 bytes lost, or else an estimated 100 bytes lost"]
     );
 }
 
@@ -407,28 +411,29 @@ fn a_tail_that_cannot_be_read_is_given_up_within_the_loss_budget() {
     let mut scene = rescuing();
     scene.rescue_failed(0);
     // A dead primary writes nothing more.
-    let lost = "rescue passed: the tail of n1 could not be read: refused, at most 2020 bytes lost";
+    let lost = "rescue passed: the tail of n1 could not be read: refused, an estimated 2020 bytes lost";
     assert_eq!(scene.steps(), [lost]);
     scene.transition().proof = Some(Proof::Acknowledged { code: "NOREPLICAS".to_owned() });
-    let lost = "rescue passed: the tail of n1 could not be read: refused, at most 4020 bytes lost";
+    let lost = "rescue passed: the tail of n1 could not be read: refused, an estimated 4020 bytes lost";
     assert_eq!(scene.steps(), [lost], "east may have written until now");
 
     scene.group.spec.keys().max_loss = MaxLoss::Bytes(1_000);
-    let over = "block: failover would lose up to 4020 bytes (budget 1000 bytes)";
+    let over = "block: failover would lose an estimated 4020 bytes (budget 1000 bytes)";
     assert_eq!(scene.steps(), [over]);
-    let reason = BlockReason::LossOverBudget { loss: Loss::AtMost(4_020), budget: LossBudget::Bytes(1_000) };
+    let reason =
+        BlockReason::LossOverBudget { loss: Loss::AboutBytes(4_020), budget: LossBudget::Bytes(1_000) };
     scene.group.blocked = Some(Block { reason, since: WallTime(0) });
     scene.rescue_failed(5_000);
     assert_eq!(
         scene.steps(),
-        ["rescue north from n1: at most 100 bytes lost, or else at most 100 bytes lost"]
+        ["rescue north from n1: an estimated 100 bytes lost, or else an estimated 100 bytes lost"]
     );
     scene.rescue_failed(4_999);
     assert!(scene.steps().is_empty(), "it is tried again every five seconds");
 
     // The candidate was frozen, and the loss was unknown. It is small, and the candidate answers again.
     scene.group.spec.keys().max_loss = MaxLoss::Bytes(10_000);
-    let rescue = "rescue north from n1: at most 100 bytes lost, or else at most 100 bytes lost";
+    let rescue = "rescue north from n1: an estimated 100 bytes lost, or else an estimated 100 bytes lost";
     assert_eq!(scene.steps(), [rescue], "once more before the tail is given up");
     scene.rescue_failed(0);
     assert_eq!(scene.steps(), [lost]);

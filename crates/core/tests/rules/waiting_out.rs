@@ -195,11 +195,11 @@ fn a_block_shows_the_present_estimate_until_a_transition_has_its_own() {
     let mut scene = redis();
     scene.silent("east", ago(2_000));
     let over = |loss| BlockReason::LossOverBudget { loss, budget: LossBudget::Bytes(0) };
-    scene.group.blocked = Some(Block { reason: over(Loss::AtMost(1)), since: WALL });
-    assert_ne!(lost(&scene), Loss::AtMost(1));
+    scene.group.blocked = Some(Block { reason: over(Loss::AboutBytes(1)), since: WALL });
+    assert_ne!(lost(&scene), Loss::AboutBytes(1));
     assert_eq!(present_block(&scene.group, &scene.view, NOW), Some(over(lost(&scene))));
     scene.in_phase(Phase::Rescue, Cause::Silence);
-    assert_eq!(present_block(&scene.group, &scene.view, NOW), Some(over(Loss::AtMost(1))));
+    assert_eq!(present_block(&scene.group, &scene.view, NOW), Some(over(Loss::AboutBytes(1))));
 }
 
 #[test]
@@ -278,10 +278,10 @@ fn the_loss_covers_the_time_until_the_primary_refuses_writes() {
     let mut scene = silent_primary();
     let grant = WitnessGrant { epoch: EPOCH, at: ago(1_000), closed_before: Moment(0) };
     scene.view.grant_witness(&scene.name(), NodeId(1), grant);
-    let without_standbys = Loss::AtMost(2 * (1_000 + 500 + NOTICED_MS) + 20);
+    let without_standbys = Loss::AboutBytes(2 * (1_000 + 500 + NOTICED_MS) + 20);
     assert_eq!(lost(&scene), without_standbys);
     scene.silent("west", ago(1_000));
-    let without_witness = Loss::AtMost(2 * (LEASE_MS + NOTICED_MS) + 20);
+    let without_witness = Loss::AboutBytes(2 * (LEASE_MS + NOTICED_MS) + 20);
     assert_eq!(lost(&scene), without_witness, "west and the witness keep it open");
 }
 
@@ -330,7 +330,7 @@ fn a_slow_candidate_is_given_up_if_the_transition_waits_only_for_it() {
     scene.view.granted.insert((scene.name(), NodeId(1)), ago(LEASE_MS));
     assert!(scene.in_it_for(20_000).is_empty(), "the last lease was over just now");
     let mut scene = slow();
-    let reason = BlockReason::LossOverBudget { loss: Loss::AtMost(9), budget: LossBudget::Bytes(1) };
+    let reason = BlockReason::LossOverBudget { loss: Loss::AboutBytes(9), budget: LossBudget::Bytes(1) };
     scene.group.blocked = Some(Block { reason, since: WALL });
     assert!(scene.in_it_for(20_000).is_empty(), "it waited for an operator");
 }

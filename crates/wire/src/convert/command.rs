@@ -44,6 +44,7 @@ impl From<&StartTransition> for command::StartTransition {
             to_run_id: start.to_run_id.clone(),
             end: start.end.as_ref().map(Into::into),
             rescue: start.rescue.map(|n| n.0),
+            replaced: start.replaced.as_ref().map(Into::into),
             lost: Some((&start.lost).into()),
             lost_time: start.lost_time.map(Into::into),
             loss_accepted: start.loss_accepted,
@@ -75,6 +76,7 @@ impl TryFrom<command::StartTransition> for StartTransition {
             to_run_id: start.to_run_id,
             end: optional(start.end, "end")?,
             rescue: start.rescue.map(NodeId),
+            replaced: optional(start.replaced, "replaced")?,
             lost: required(start.lost, "lost")?,
             lost_time: start.lost_time.map(Into::into),
             loss_accepted: start.loss_accepted,
@@ -198,13 +200,14 @@ fn kind_of(command: &Command) -> Kind {
                 at_us: at.0,
             })
         }
-        Command::RecordOrphaned { group, epoch, member, bytes, records, partitions, at } => {
+        Command::RecordOrphaned { group, epoch, member, bytes, records, partitions, lost, at } => {
             Kind::RecordOrphaned(command::RecordOrphaned {
                 group: group.as_str().to_owned(),
                 epoch: epoch.0,
                 member: member.as_str().to_owned(),
                 bytes: *bytes,
                 records: *records,
+                lost: lost.as_ref().map(Into::into),
                 partitions: partitions.iter().map(Into::into).collect(),
                 at_us: at.0,
             })
@@ -372,6 +375,7 @@ fn of_kind(kind: Kind) -> Result<Command, WireError> {
             member: parsed(&c.member, "member")?,
             bytes: c.bytes,
             records: c.records,
+            lost: optional(c.lost, "lost")?,
             partitions: c.partitions.into_iter().map(Into::into).collect(),
             at: WallTime(c.at_us),
         },

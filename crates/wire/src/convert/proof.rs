@@ -9,12 +9,17 @@ impl From<&Loss> for v1::Loss {
         use v1::loss::Amount;
         let amount = match *loss {
             Loss::Exact(bytes) => Amount::ExactBytes(bytes),
-            Loss::AtMost(bytes) => Amount::AtMostBytes(bytes),
+            Loss::Measured(bytes) | Loss::AboutBytes(bytes) => Amount::AtMostBytes(bytes),
             Loss::Records(0) => Amount::ExactBytes(0),
             Loss::Records(_) | Loss::AboutRecords(_) | Loss::Unknown => Amount::Unknown(v1::Nothing {}),
         };
         let records = |exact: bool| loss.records().filter(|_| loss.exact() == exact);
-        Self { amount: Some(amount), exact_records: records(true), estimated_records: records(false) }
+        Self {
+            amount: Some(amount),
+            exact_records: records(true),
+            estimated_records: records(false),
+            measured: matches!(loss, Loss::Measured(_)),
+        }
     }
 }
 
@@ -30,7 +35,8 @@ impl TryFrom<v1::Loss> for Loss {
         }
         Ok(match loss.amount.ok_or_else(|| WireError::missing("amount"))? {
             Amount::ExactBytes(bytes) => Loss::Exact(bytes),
-            Amount::AtMostBytes(bytes) => Loss::AtMost(bytes),
+            Amount::AtMostBytes(bytes) if loss.measured => Loss::Measured(bytes),
+            Amount::AtMostBytes(bytes) => Loss::AboutBytes(bytes),
             Amount::Unknown(v1::Nothing {}) => Loss::Unknown,
         })
     }

@@ -54,7 +54,8 @@ fn epoch() -> impl Strategy<Value = Epoch> {
 fn loss() -> impl Strategy<Value = Loss> {
     prop_oneof![
         number().prop_map(Loss::Exact),
-        number().prop_map(Loss::AtMost),
+        number().prop_map(Loss::Measured),
+        number().prop_map(Loss::AboutBytes),
         number().prop_map(Loss::Records),
         number().prop_map(Loss::AboutRecords),
         Just(Loss::Unknown)
@@ -178,11 +179,12 @@ prop_compose! {
             (phase(), wall(), vec(phase_record(), 0..3), wall(), wall(), acknowledgements()),
         (closed_at, opened_at, lost, outcome, failure) in
             (option::of(wall()), option::of(wall()), loss(), option::of(outcome()), option::of(text())),
+        replaced in option::of(lineage()),
         (rescue, rescued_bytes, orphaned_bytes, loss_accepted, to_run_id) in
             (node(), number(), option::of(number()), any::<bool>(), option::of(text())),
     ) -> Transition {
         Transition {
-            group, epoch, from, to, cause, planned, requested_by, reason, evidence, proof, expected, end, rescue,
+            group, epoch, from, to, cause, planned, requested_by, reason, evidence, proof, expected, end, rescue, replaced,
             rescued_bytes, orphaned_bytes, phase, phase_since, phases, detected_at, started_at, closed_at, opened_at, lost, outcome,
             acknowledgements, failure, loss_accepted, to_run_id, lost_time: lost_time(lost), orphaned_partitions: orphaned_partitions(orphaned_bytes),
         }

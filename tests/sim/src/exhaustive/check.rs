@@ -31,7 +31,11 @@ impl World {
         }
         let missing = self.answered.iter().filter(|id| !server.data.contains(id)).count() as u64;
         let within = match lost {
-            Loss::Exact(n) | Loss::AtMost(n) | Loss::Records(n) | Loss::AboutRecords(n) => missing <= n,
+            Loss::Exact(n)
+            | Loss::Measured(n)
+            | Loss::AboutBytes(n)
+            | Loss::Records(n)
+            | Loss::AboutRecords(n) => missing <= n,
             Loss::Unknown => true,
         };
         if (planned && missing > 0) || !within {

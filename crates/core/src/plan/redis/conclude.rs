@@ -131,7 +131,7 @@ fn confirm(group: &Group, action: &Action, promoted: &PromotionResult, at: WallT
 fn lost_by(t: &Transition, end: &Position) -> Option<Loss> {
     let known = t.end.as_ref().filter(|known| known.replid == end.replid)?;
     let since = end.offset_bytes.saturating_sub(known.offset_bytes);
-    t.lost.bytes().filter(|_| since > 0).map(|lost| Loss::AtMost(lost.saturating_add(since)))
+    t.lost.bytes().filter(|_| since > 0).map(|lost| Loss::AboutBytes(lost.saturating_add(since)))
 }
 
 /// The time of the loss if the old primary wrote on from the intent until it was fenced.

@@ -254,6 +254,7 @@ pub(crate) fn start(
         lost: estimate.lost,
         lost_time: estimate.time,
         loss_accepted: origin.loss_accepted,
+        replaced: super::orphaned::is_measured(c.view).then(|| primary.lineage.clone()),
         detected_at: c
             .view
             .failed_at(c.group, wall_of(c, down_since(c, primary, &best.member.name, verdict))),

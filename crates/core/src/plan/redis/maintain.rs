@@ -52,39 +52,12 @@ pub(super) fn followers(c: &Context<'_>, rule: &'static str) -> Vec<Step> {
         let kind = ActionKind::Follow { primary: at.address.clone(), evict: status.is_primary() };
         c.perform(rule, primary.epoch, m, kind)
     };
-    let orphaned = wrong.iter().find_map(|(m, status)| orphaned(c, primary, m, status));
+    let orphaned = wrong.iter().find_map(|(m, status)| super::orphaned::record(c, primary, m, status));
     let steps = wrong.into_iter().filter_map(step);
     // The same observation shows what the member holds, so it is fenced before that is committed.
     let mut steps: Vec<Step> = steps.collect();
     steps.extend(orphaned.map(|command| Step { rule, kind: StepKind::Propose(command) }));
     steps
-}
-
-/// The bytes that a former primary holds and its successor lacks. They are dropped when the former primary
-/// follows.
-fn orphaned(c: &Context<'_>, primary: &Primary, m: &MemberSpec, status: &MemberStatus) -> Option<Command> {
-    let replaced = c.group.replacement_of(&m.name)?;
-    // The present primary's lineage shows where it took over. For an earlier successor, the last known end of
-    // the old stream is used.
-    let (replid, taken_over) = if replaced.epoch == primary.epoch {
-        (primary.lineage.previous.as_ref()?, primary.lineage.start.offset_bytes)
-    } else {
-        replaced.end.as_ref().map(|end| (&end.replid, end.offset_bytes))?
-    };
-    let bytes = status.reach_bytes().checked_sub(taken_over).filter(|n| *n > 0)?;
-    // An answer from before the replacement does not show what the member holds now.
-    let (seen_at, _) = c.view.freshest(&c.group.spec.name, &m.name)?;
-    let back = c.view.primary_since.get(&c.group.spec.name).is_some_and(|since| seen_at > *since);
-    let news = back && replaced.orphaned_bytes.is_none_or(|known| known < bytes);
-    (*replid == status.replid && news).then(|| Command::RecordOrphaned {
-        group: c.group.spec.name.clone(),
-        epoch: replaced.epoch,
-        member: m.name.clone(),
-        bytes,
-        records: None,
-        partitions: Vec::new(),
-        at: c.wall,
-    })
 }
 
 fn follows(status: &MemberStatus, primary: &MemberSpec) -> bool {

@@ -7,6 +7,7 @@ mod first_primary;
 mod maintain;
 mod mark;
 mod new_members;
+mod orphaned;
 mod proceed;
 mod remote_copy;
 mod restart;

@@ -412,8 +412,7 @@ impl Api {
 
 pub(super) fn history(state: &State, name: &GroupName, last: usize) -> Option<v1::HistoryResponse> {
     let group = state.groups.get(name)?;
-    let running = group.transition_as_it_stands();
-    let all: Vec<v1::Transition> = group.history.iter().chain(&running).map(Into::into).collect();
+    let all: Vec<v1::Transition> = group.transitions_as_they_stand().iter().map(Into::into).collect();
     let skipped = if last == 0 { 0 } else { all.len().saturating_sub(last) };
     Some(v1::HistoryResponse { transitions: all.into_iter().skip(skipped).collect(), mirrors: Vec::new() })
 }

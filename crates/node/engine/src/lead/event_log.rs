@@ -146,7 +146,7 @@ impl EventLog {
             Event::OrphanedFound { group, epoch, member, bytes } => {
                 warn!(%group, epoch = epoch.0, %member, bytes, "the old primary is back with data that no other member has");
                 if let Some(group) = state.groups.get(group) {
-                    losses::note_orphaned(group, *bytes);
+                    losses::note_orphaned(group, *epoch, *bytes);
                 }
             }
             Event::TransitionEnded { group, epoch, outcome, lost, failure } => {

@@ -1,7 +1,7 @@
 //! Counts the failovers that may have lost writes of clients.
 //!
-//! The problem: the loss of a Redis failover is an upper bound, which is above 0 even if no client wrote. An alert on
-//! that bound wakes an operator for an idle group. The idea: look at the old primary's stream. A bound counts unless the
+//! The problem: the loss of a Redis failover is an estimate, which is above 0 even if no client wrote. An alert on
+//! that figure wakes an operator for an idle group. The idea: look at the old primary's stream. An estimate counts unless the
 //! stream grew by pings alone, from well before the first byte that the new primary could lack.
 
 use metrics::counter;
@@ -36,20 +36,28 @@ impl Losses {
         });
         let may_have_lost = match t.lost {
             Loss::Exact(n) | Loss::Records(n) | Loss::AboutRecords(n) => n > 0,
-            Loss::AtMost(n) => n > 0 && !was_idle,
+            Loss::Measured(n) => !Writes::may_be_pings(n),
+            Loss::AboutBytes(n) => n > 0 && !was_idle,
             // Primacy knows nothing of the data behind an endpoint.
             Loss::Unknown => group.spec.is_redis() || group.spec.is_kafka(),
         };
-        if may_have_lost && t.from.is_some() && t.outcome != Some(TransitionOutcome::RolledBack) {
+        let is_first_ever = t.from.is_none()
+            && !group
+                .history
+                .iter()
+                .any(|one| one.epoch < t.epoch && one.outcome == Some(TransitionOutcome::Settled));
+        if may_have_lost && !is_first_ever && t.outcome != Some(TransitionOutcome::RolledBack) {
             count(&t.group);
         }
     }
 }
 
 /// An old primary is back with `bytes` that no other member has. Its clients may have begun to write after the nodes
-/// lost sight of it.
-pub(super) fn note_orphaned(group: &Group, bytes: u64) {
-    if !(group.spec.is_redis() && Writes::may_be_pings(bytes)) {
+/// lost sight of it. After a drain, these bytes are what Redis wrote by itself, such as expiries.
+pub(super) fn note_orphaned(group: &Group, epoch: Epoch, bytes: u64) {
+    let is_drained =
+        group.transition.iter().chain(&group.history).any(|t| t.epoch == epoch && t.lost.is_nothing());
+    if !(group.spec.is_redis() && (is_drained || Writes::may_be_pings(bytes))) {
         count(&group.spec.name);
     }
 }

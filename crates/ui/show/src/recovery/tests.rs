@@ -134,8 +134,12 @@ fn an_objective_is_not_met_if_unwatched_time_could_hide_a_miss() {
 
 #[test]
 fn an_objective_is_missed_only_by_what_is_known() {
-    let changes =
-        [(1, Loss::AtMost(1_024)), (2, Loss::Exact(2_000)), (1, Loss::AtMost(2_000)), (1, Loss::Unknown)];
+    let changes = [
+        (1, Loss::AboutBytes(1_024)),
+        (2, Loss::Exact(2_000)),
+        (1, Loss::AboutBytes(2_000)),
+        (1, Loss::Unknown),
+    ];
     let verdicts = changes.map(|(hours, lost)| {
         let one = &report(0, 10, vec![change(false, 1, 1 + hours, lost)]).groups[0].incidents[0];
         (one.rto_met.unwrap(), one.rpo_met)
@@ -164,7 +168,7 @@ fn failovers_and_periods_that_touch_are_one_outage_that_is_judged_whole() {
 #[test]
 fn a_loss_is_judged_for_clients_of_gates_and_for_direct_ones_in_bytes_and_in_time() {
     let verdicts = |rpo: &str, gates_lose_nothing| {
-        let mut record = change(false, 1, 2, Loss::AtMost(2_000));
+        let mut record = change(false, 1, 2, Loss::AboutBytes(2_000));
         let time = v1::LossTime { lag_ms: 500, window_ms: 4_000, gates_lose_nothing };
         record.transition.as_mut().unwrap().lost_time = Some(time);
         record.objectives.as_mut().unwrap().rpo = Some(rpo.to_owned());

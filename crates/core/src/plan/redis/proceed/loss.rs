@@ -28,7 +28,8 @@ pub(super) fn lost_by_now(c: &Context<'_>, t: &Transition, until: Until) -> Esti
 pub(super) fn without_tail(c: &Context<'_>, t: &Transition, copied_to: u64) -> Estimate {
     let Some((_, status)) = c.view.freshest(&t.group, &t.to) else { return Estimate::UNKNOWN };
     let anew = detect::estimate(c.group, c.view, status.reach_bytes().max(copied_to), ended_at(c, t));
-    let lost = t.lost.bytes().zip(anew.lost.bytes()).map_or(Loss::Unknown, |(a, b)| Loss::AtMost(a.max(b)));
+    let lost =
+        t.lost.bytes().zip(anew.lost.bytes()).map_or(Loss::Unknown, |(a, b)| Loss::AboutBytes(a.max(b)));
     Estimate { lost, ..anew }
 }
 
