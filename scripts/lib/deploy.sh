@@ -49,12 +49,16 @@ lint_local_reads() {
     fi
 }
 
-# lint_subscribers CHART: whether a new installation closes subscribers in a failover, and an upgrade adds no such key.
-lint_subscribers() {
+# lint_new_keys CHART: whether a new installation gets the keys of 0.5.0, and an upgrade adds none of them.
+lint_new_keys() {
     local installed upgraded
     installed=$(helm template primacy "$1") && upgraded=$(helm template primacy "$1" --is-upgrade) || return 1
     if [[ $installed != *'on_missed_messages = "close"'* || $upgraded == *on_missed_messages* ]]; then
         warn "the chart must write on_missed_messages in a new installation, and not add it in an upgrade"
+        return 1
+    fi
+    if [[ $installed != *'users = "copy"'* || $upgraded == *'users = '* ]]; then
+        warn "the chart must write users in a new installation, and not add it in an upgrade"
         return 1
     fi
 }
@@ -77,7 +81,7 @@ lint_deploy() {
         helm template primacy "$scratch/chart" --values "$values" >/dev/null || status=1
     done
     lint_local_reads "$scratch/chart" || status=1
-    lint_subscribers "$scratch/chart" || status=1
+    lint_new_keys "$scratch/chart" || status=1
     sed "s|=primacy |=$PRIMACY_BINARY |" deploy/systemd/primacy.service >"$scratch/primacy.service"
     ! systemd-analyze verify --man=false "$scratch/primacy.service" 2>&1 | grep primacy.service || status=1
     systemd-analyze security --offline=true --threshold=29 "$scratch/primacy.service" | tail -n 1 || status=1

@@ -132,7 +132,7 @@ class Hosts(unittest.TestCase):
                 host,
                 f"""install released/primacy /usr/local/bin; cp released/primacy.service /etc/systemd/system
                 useradd --system -G redis primacy; cp -r {host} /etc/primacy; chown -R primacy /etc/primacy
-                cd /etc/primacy; sed -i -e /groups_file/d -e /on_missed_messages/d node.toml
+                cd /etc/primacy; sed -i -e /groups_file/d -e /on_missed_messages/d node.toml; sed -i /^users/d groups.toml
                 primacy redis-conf --group features --member {host}-a -f groups.toml -c node.toml >lines
                 cat redis.conf lines >>/etc/redis/redis.conf
                 systemctl restart redis-server; systemctl enable --now primacy""",

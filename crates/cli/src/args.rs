@@ -3,7 +3,7 @@
 use crate::command::{
     access, adopt, apply, approve, audit, cert, check, clients, cluster, completions, demo, failback,
     failover, groups, history, import_sentinel, init, kafka, man, pause, primary, redis_conf, release,
-    reload, report, resume, runs, serve, status, switchover, watch,
+    reload, report, resume, runs, serve, status, switchover, users, watch,
 };
 use crate::screen::Format;
 use clap::{ArgAction, Args, Parser, Subcommand};
@@ -108,6 +108,7 @@ pub(crate) enum Command {
     Pause(pause::PauseArgs),
     Resume(resume::ResumeArgs),
     Apply(apply::ApplyArgs),
+    Users(users::UsersArgs),
     Adopt(adopt::AdoptArgs),
     Release(release::ReleaseArgs),
     Report(report::ReportArgs),

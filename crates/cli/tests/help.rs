@@ -26,6 +26,7 @@ fn every_documented_command_exists() {
         "reload",
         "check",
         "apply",
+        "users",
         "adopt",
         "release",
         "groups",

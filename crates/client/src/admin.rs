@@ -50,6 +50,8 @@ unary! {
     pause(PauseRequest) -> RevisionResponse, Repeatable, "pause";
     /// Resumes automatic action for a group.
     resume(ResumeRequest) -> RevisionResponse, Repeatable, "resume";
+    /// Gives all Redis servers of a group the applications' users of one member.
+    copy_users(CopyUsersRequest) -> CopyUsersResponse, Repeatable, "users";
     /// The transitions of a group, oldest first.
     history(HistoryRequest) -> HistoryResponse, Read, "history";
     /// The clients of a group's gates on all nodes.

@@ -10,7 +10,7 @@ use primacy_core::apply::{Unlisted, check_groups};
 use primacy_core::{
     Address, CanaryMode, CollectOrdered, Durability, FailoverMode, FencePolicy, GroupKind, GroupName,
     GroupSpec, LossBudget, MemberName, MemberSpec, OnNoSite, Policy, Probe, RedisSpec, Rejected, SiteName,
-    State,
+    State, UserPolicy,
 };
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -188,6 +188,7 @@ fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
     let fence = section.optional("fence", |v| word(v, &fences)).unwrap_or(default.fence);
     let durabilities =
         [("async", Durability::Async), ("local", Durability::Local), ("site", Durability::Site)];
+    let policies = [UserPolicy::Compare, UserPolicy::Copy].map(|policy| (policy.word(), policy));
     let mut redis = RedisSpec {
         max_loss: max_loss.unwrap_or(default.max_loss),
         fence,
@@ -204,6 +205,7 @@ fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
         on_no_site: on_no_site(&section),
         sentinel_name: section
             .optional("sentinel_name", |v| string(v, "a name", "\"shop:cache\"").map(str::to_owned)),
+        users: section.optional("users", |v| word(v, &policies)).unwrap_or(default.users),
         announced: default.announced,
     };
     let shape = MemberKeys { example: "east-a", addresses: one_address, probe: |_, _| Probe::Native };

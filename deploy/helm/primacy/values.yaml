@@ -49,6 +49,8 @@ redis:
   standbyCommands: []
   # `on_missed_messages` of its gates: ignore or close. Empty: close in a new installation; an upgrade keeps what it finds.
   onMissedMessages: ""
+  # `users` of the group: compare or copy. Empty: copy in a new installation; an upgrade keeps what it finds.
+  users: ""
   # Keys of the group in groups.toml.
   settings: |
     durability = "site"

@@ -39,7 +39,7 @@ const ROUTES: [(Who, &str); 7] = [
     (
         Who::Admin,
         "Admin/ApplyGroups Admin/AddNode Admin/PromoteNode Admin/RemoveNode Admin/TransferLeadership Admin/Snapshot \
-         Access/ChangeSettings",
+         Admin/CopyUsers Access/ChangeSettings",
     ),
     (
         Who::Node,

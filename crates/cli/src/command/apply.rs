@@ -97,6 +97,7 @@ pub(super) async fn apply(
 ) -> Result<(v1::ApplyGroupsResponse, Vec<String>), Failure> {
     let (groups, settings) = GroupsFile::load_all(file).map_err(|problems| invalid_file(file, &problems))?;
     check_versions(&groups, client).await?;
+    super::users::check_key(&groups, client).await?;
     let groups = groups.iter().map(v1::GroupSpec::from).collect();
     let request = v1::ApplyGroupsRequest { groups, prune, dry_run, requested_by: requested_by() };
     let admin = client.admin();

@@ -36,6 +36,7 @@ pub(crate) mod serve;
 pub(crate) mod status;
 pub(crate) mod switchover;
 mod transition;
+pub(crate) mod users;
 pub(crate) mod watch;
 
 pub(crate) use ask::{Ask, failure_of, understood};
@@ -100,6 +101,7 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Pause(args) => pause::run(args, &ask()?).await,
         Command::Resume(args) => resume::run(args, &ask()?).await,
         Command::Apply(args) => apply::run(args, &ask()?).await,
+        Command::Users(args) => users::run(args, &ask()?).await,
         Command::Adopt(args) => adopt::run(args, &ask()?).await,
         Command::Release(args) => release::run(args, &ask()?).await,
         Command::Report(args) => report::run(args, &ask()?).await,

@@ -89,6 +89,14 @@ impl v1::admin_server::Admin for Service {
         Ok(Response::new(v1::HistoryResponse::default()))
     }
 
+    async fn copy_users(
+        &self,
+        _: Request<v1::CopyUsersRequest>,
+    ) -> Result<Response<v1::CopyUsersResponse>, Status> {
+        self.enter().await?;
+        Ok(Response::new(v1::CopyUsersResponse::default()))
+    }
+
     async fn clients(&self, _: Request<v1::ClientsRequest>) -> Result<Response<v1::ClientsResponse>, Status> {
         self.enter().await?;
         Ok(Response::new(v1::ClientsResponse::default()))

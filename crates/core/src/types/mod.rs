@@ -36,7 +36,7 @@ pub use journal::{
     Alert, AlertStatus, Draft, DrillTimes, EvacuatedGroup, Journal, JournalChange, JournalRecord, KeptItems,
     KeptProgress, Period, PeriodKind, Progress, Record,
 };
-pub use kind::{Durability, FencePolicy, GroupKind, KafkaSpec, OnNoSite, RedisSpec};
+pub use kind::{Durability, FencePolicy, GroupKind, KafkaSpec, OnNoSite, RedisSpec, UserPolicy};
 pub use policy::Policy;
 pub use primacy_base::*;
 pub use proof::{Evidence, Finding, Proof};

@@ -57,6 +57,7 @@ fn needs(path: &str) -> Needs {
         "Admin/Resume" => (Operator, Scope::Some, "resume"),
         "Access/Approve" => (Operator, Scope::Some, "approve"),
         "Admin/ApplyGroups" => (Admin, Scope::Some, "apply"),
+        "Admin/CopyUsers" => (Admin, Scope::Some, "users"),
         "Admin/AddNode" => (Admin, Scope::Cluster, "cluster add"),
         "Admin/PromoteNode" => (Admin, Scope::Cluster, "cluster promote"),
         "Admin/RemoveNode" => (Admin, Scope::Cluster, "cluster remove"),

@@ -25,6 +25,7 @@ const WITHOUT_KAFKA_TRANSITIONS: [&str; 2] = ["", "0.1.0"];
 pub(super) const WITHOUT_AUDIT: [&str; 3] = ["", "0.1.0", "0.2.0"];
 const WITHOUT_TIME_BUDGETS: [&str; 4] = ["", "0.1.0", "0.2.0", "0.3.0"];
 const WITHOUT_HIDDEN_FILLERS: [&str; 4] = WITHOUT_TIME_BUDGETS;
+const WITHOUT_USER_COPIES: [&str; 5] = ["", "0.1.0", "0.2.0", "0.3.0", "0.4.0"];
 const WITHOUT_FAILBACK: [&str; 4] = WITHOUT_TIME_BUDGETS;
 
 /// Each node that runs reports to a new leader within this time.
@@ -112,13 +113,14 @@ impl Versions {
     /// Refuses a new `failback` until every node has reported a version that knows it. An older node drops the key, so
     /// the group would stay away while that node leads.
     pub(super) async fn check_failback(&self, groups: &[GroupSpec]) -> Option<Problem> {
-        self.check_new_key(groups, "failback", |group| group.policy.failback_ms.is_some()).await
+        self.check_new_key(groups, &WITHOUT_FAILBACK, "failback", |group| group.policy.failback_ms.is_some())
+            .await
     }
 
     /// The same for `canary`. An older node would run none, and could not read what the leader records of it.
     pub(super) async fn check_canary(&self, groups: &[GroupSpec]) -> Option<Problem> {
         let has_canary = |group: &GroupSpec| group.policy.canary != primacy_core::CanaryMode::Off;
-        self.check_new_key(groups, "canary", has_canary).await
+        self.check_new_key(groups, &WITHOUT_FAILBACK, "canary", has_canary).await
     }
 
     /// The same for the keys by which Kafka gates wait for a standby. The gate of an older node would not wait.
@@ -126,22 +128,31 @@ impl Versions {
         let is_site = |group: &GroupSpec| {
             group.has_sync_standby() && group.durability() == primacy_core::Durability::Site
         };
-        match self.check_new_key(groups, "durability", is_site).await {
+        match self.check_new_key(groups, &WITHOUT_FAILBACK, "durability", is_site).await {
             Some(problem) => Some(problem),
-            None => self.check_new_key(groups, "enforce_lag", GroupSpec::has_sync_standby).await,
+            None => {
+                self.check_new_key(groups, &WITHOUT_FAILBACK, "enforce_lag", GroupSpec::has_sync_standby)
+                    .await
+            }
         }
     }
 
-    /// Refuses a key of version 0.4.0 that a group gets, until every node has reported that version.
+    /// The same for `users = "copy"`. An older node drops the key, and would copy no user while it leads.
+    pub(super) async fn check_users(&self, groups: &[GroupSpec]) -> Option<Problem> {
+        self.check_new_key(groups, &WITHOUT_USER_COPIES, "users", GroupSpec::copies_users).await
+    }
+
+    /// Refuses a key that a group gets, until every node has reported a version that is not `old`.
     async fn check_new_key(
         &self,
         groups: &[GroupSpec],
+        old: &[&str],
         key: &str,
         has: fn(&GroupSpec) -> bool,
     ) -> Option<Problem> {
         let is_new = |group: &&GroupSpec| has(group) && !self.is_committed_as(&group.name, has);
         let group = groups.iter().find(is_new)?;
-        let node = self.node_before_0_4().await?;
+        let node = self.possibly_old_node(old).await?;
         Some(Problem {
             key: format!("{}.{}.{key}", group.kind, group.name),
             reason: format!("n{node} has not reported a version that knows this key"),
@@ -152,7 +163,7 @@ impl Versions {
     /// Refuses that two groups begin to share a cluster while a node may be older. Such a node would reject the entry
     /// that the others apply.
     pub(super) async fn check_shared_cluster(&self, group: &GroupName, other: &GroupName) -> Option<Problem> {
-        let node = self.node_before_0_4().await?;
+        let node = self.possibly_old_node(&WITHOUT_FAILBACK).await?;
         Some(Problem {
             key: format!("kafka.{group}.member"),
             reason: format!(
@@ -162,13 +173,13 @@ impl Versions {
         })
     }
 
-    /// A node that has not reported version 0.4.0 or later. It waits for the first reports to a new leader.
-    async fn node_before_0_4(&self) -> Option<NodeId> {
+    /// A node that has not reported a newer version than those. It waits for the first reports to a new leader.
+    async fn possibly_old_node(&self, old: &[&str]) -> Option<NodeId> {
         let until = now().after(REPORTED_WITHIN);
-        while self.old_node(&WITHOUT_FAILBACK, Unreported::IsOld).is_some() && now() < until {
+        while self.old_node(old, Unreported::IsOld).is_some() && now() < until {
             sleep(REPORTED_WITHIN / 50).await;
         }
-        self.old_node(&WITHOUT_FAILBACK, Unreported::IsOld)
+        self.old_node(old, Unreported::IsOld)
     }
 
     /// An older node would store the former default in place of a budget in time. So `auto` becomes that default

@@ -7,7 +7,7 @@ use crate::{WireError, v1};
 use primacy_core::{
     CanaryMode, Durability, Entrance, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupSpec, KafkaSpec,
     LagBudget, LossBudget, MaxLoss, MemberSpec, MirrorEngine, MirrorSpec, OnNoSite, Policy, Probe, RedisSpec,
-    Rejoin,
+    Rejoin, UserPolicy,
 };
 
 /// The values of unset fields in records of earlier versions.
@@ -80,6 +80,7 @@ impl From<&GroupSpec> for v1::GroupSpec {
             fence: v1::FencePolicy::from(spec.fence()).into(),
             tail_max_bytes: Some(spec.tail_max_bytes()),
             may_kill: spec.may_kill(),
+            copies_users: spec.copies_users(),
             busy_max_ms: Some(redis.map_or(BUSY_MAX_MS, |redis| redis.busy_max_ms)),
             durability: Some(v1::Durability::from(spec.durability()).into()),
             on_no_site: Some(
@@ -140,6 +141,7 @@ fn redis(spec: &v1::GroupSpec) -> Result<RedisSpec, WireError> {
         fence,
         tail_max_bytes: spec.tail_max_bytes.unwrap_or(TAIL_MAX_BYTES),
         may_kill: spec.may_kill,
+        users: if spec.copies_users { UserPolicy::Copy } else { UserPolicy::Compare },
         busy_max_ms: spec.busy_max_ms.unwrap_or(BUSY_MAX_MS),
         durability: durability(spec)?.unwrap_or(match fence {
             FencePolicy::Witness => Durability::Local,

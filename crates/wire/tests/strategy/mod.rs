@@ -303,6 +303,7 @@ prop_compose! {
                     on_no_site: if degrade { OnNoSite::Degrade } else { OnNoSite::Refuse },
                     announced: members.iter().take(1).map(|m| (m.name.clone(), m.address.clone())).collect(),
                     sentinel_name: degrade.then(|| "shop:cache".to_owned()),
+                    users: if automatic { primacy_core::UserPolicy::Copy } else { primacy_core::UserPolicy::Compare },
                 }),
             },
             failover: if automatic { FailoverMode::Automatic } else { FailoverMode::Manual },

@@ -79,7 +79,14 @@ standby_commands = {{ toJson . }}
 {{- .Values.redis.onMissedMessages | default (ternary "close" $kept .Release.IsInstall) }}
 {{- end }}
 
-{{/* The line of a gate for such a value. "ignore" has none, because 0.4.0 refuses the key. */}}
+{{/* The same for `users`. A release from before 0.5.0 has "compare". */}}
+{{- define "primacy.users" -}}
+{{- $config := lookup "v1" "ConfigMap" .Release.Namespace (include "primacy.name" .) }}
+{{- $kept := dig "metadata" "annotations" "users" "compare" $config }}
+{{- .Values.redis.users | default (ternary "copy" $kept .Release.IsInstall) }}
+{{- end }}
+
+{{/* The line of a gate for on_missed_messages. "ignore" has none, because 0.4.0 refuses the key. */}}
 {{- define "primacy.subscribers" -}}
 {{- if eq . "close" }}
 on_missed_messages = "close"
@@ -158,6 +165,9 @@ priority = {{ ternary 100 50 (eq .id "1") }}
 {{- if .Values.redis.enabled }}
 [[redis]]
 name = {{ quote .Values.redis.group }}
+{{- if and (eq (include "primacy.users" .) "copy") (not (regexMatch `(?m)^\s*users\s*=` .Values.redis.settings)) }}
+users = "copy"
+{{- end }}
 {{- .Values.redis.settings | nindent 0 }}
 {{- include "primacy.members" . }}
 {{- else if not .Values.groups }}

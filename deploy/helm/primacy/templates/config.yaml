@@ -9,6 +9,7 @@ metadata:
   annotations:
     fixed: {{ quote $fixed }}
     onMissedMessages: {{ include "primacy.onMissedMessages" . }}
+    users: {{ include "primacy.users" . }}
   name: {{ include "primacy.name" . }}
   labels: {{- include "primacy.labels" . | nindent 4 }}
 data:

@@ -8,7 +8,7 @@ mod kafka;
 mod redis;
 
 pub use kafka::KafkaSpec;
-pub use redis::{Durability, FencePolicy, OnNoSite, RedisSpec};
+pub use redis::{Durability, FencePolicy, OnNoSite, RedisSpec, UserPolicy};
 
 use super::{Address, GroupSpec, MaxLoss, MemberSpec, MirrorSpec};
 use std::fmt;
@@ -162,6 +162,11 @@ impl GroupSpec {
     /// Whether a node may kill a primary on its own host that does not answer.
     pub fn may_kill(&self) -> bool {
         self.redis().is_some_and(|redis| redis.may_kill)
+    }
+
+    /// Whether the leader keeps the users of applications equal on all members.
+    pub fn copies_users(&self) -> bool {
+        self.redis().is_some_and(|redis| redis.users == UserPolicy::Copy)
     }
 
     /// How many bytes of the replication stream a witness keeps. Other kinds have no witness.

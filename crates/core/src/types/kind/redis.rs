@@ -24,6 +24,8 @@ pub struct RedisSpec {
     pub announced: BTreeMap<MemberName, Address>,
     /// The name that clients of Sentinel ask for, where it is not the name of the group.
     pub sentinel_name: Option<String>,
+    /// What the leader does about the users of applications.
+    pub users: UserPolicy,
 }
 
 /// The defaults of groups.toml.
@@ -39,6 +41,26 @@ impl Default for RedisSpec {
             on_no_site: OnNoSite::Refuse,
             announced: BTreeMap::new(),
             sentinel_name: None,
+            users: UserPolicy::Compare,
+        }
+    }
+}
+
+/// What the leader does about the users of applications, which Redis does not replicate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UserPolicy {
+    /// It reports where the members differ.
+    Compare,
+    /// It also keeps them equal to those of the primary: see [`crate::users`].
+    Copy,
+}
+
+impl UserPolicy {
+    /// The word in configuration files.
+    pub fn word(self) -> &'static str {
+        match self {
+            UserPolicy::Compare => "compare",
+            UserPolicy::Copy => "copy",
         }
     }
 }

@@ -91,6 +91,7 @@ fn settings(spec: &GroupSpec) -> Vec<(&'static str, String)> {
             durability,
             ("on_no_site", answer(redis.on_no_site).to_owned()),
             approvals,
+            ("users", redis.users.word().to_owned()),
             ("announce", announced(redis)),
             (
                 "sentinel_name",

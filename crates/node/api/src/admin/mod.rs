@@ -15,6 +15,7 @@ mod shared_clusters;
 mod status;
 mod transition;
 mod turn;
+mod users;
 mod warnings;
 
 pub(super) use access::{AccessService, settings};
@@ -151,6 +152,15 @@ impl Admin for AdminService {
                 .await?;
             let already = committed.events.is_empty().then(|| "not paused".to_owned());
             Ok(v1::RevisionResponse { revision: committed.revision.0, already })
+        })
+    }
+
+    async fn copy_users(
+        &self,
+        request: Request<v1::CopyUsersRequest>,
+    ) -> Result<Response<v1::CopyUsersResponse>, Status> {
+        at_leader!(self, request, AdminClient::copy_users, async |message: v1::CopyUsersRequest, metadata| {
+            self.0.copy_users(&Requester::of(metadata, &message.requested_by), message).await
         })
     }
 
