@@ -6,7 +6,7 @@ use anyhow::ensure;
 use primacy_testbed::{Deployment, wait_for};
 
 /// Waits until the last entry of a command has this outcome, and these words in its detail.
-async fn trail_has(d: &Deployment, action: &str, outcome: &str, words: &str) {
+pub(crate) async fn trail_has(d: &Deployment, action: &str, outcome: &str, words: &str) {
     wait_for(words, PATIENCE, async || {
         let entry =
             objects(&d.cluster.cli(), &format!("audit --action {action}")).await.pop().unwrap_or_default();
@@ -36,8 +36,15 @@ async fn a_command_that_did_nothing_reports_no_success() {
         assert!(refused(&d, words, 2).await.contains("no member and no node is at a site"));
     }
     assert!(!ok(&d, "report").await.contains("East"));
-    assert!(ok(&d, "return west").await.contains("nothing to move"));
+    assert!(ok(&d, "return west").await.contains("no group had to move"));
     trail_has(&d, "return", "done", "nothing to move (of west)").await;
+
+    assert!(harness::run(&d, "cluster promote 1").await.stderr.contains("n1 is a voter already"));
+    let replay = format!(
+        "kafka export evnts --replay -c {}",
+        d.cluster.node(1).unwrap().dir().join("node.toml").display()
+    );
+    assert!(refused(&d, &replay, 1).await.contains("nothing was replayed"));
 
     ok(&d, "access grant on-call operator").await;
     for words in ["access revoke oncall", "access revoke on-call viewer"] {

@@ -43,6 +43,9 @@ async fn a_switchover_to_a_member_that_stops_answering_is_rolled_back() {
     d.group.member("north-a").unwrap().freeze().unwrap();
     let output = crate::harness::run(&d, &format!("switchover {GROUP} --to north-a")).await;
     assert!(matches!(output.status, Some(1 | 3)), "{output:?}");
+    if output.status == Some(1) {
+        crate::no_effect::trail_has(&d, "switchover", "refused", "was rolled back").await;
+    }
     let primary = wait_state(&d, "serving").await;
     assert_eq!(primary["member"], "east-a");
     writes_go_on(&load, 100).await;

@@ -55,7 +55,7 @@ async fn refused(cli: &Cli, words: &str, says: &str) -> String {
     output.stderr
 }
 
-async fn objects(cli: &Cli, words: &str) -> Vec<Value> {
+pub(crate) async fn objects(cli: &Cli, words: &str) -> Vec<Value> {
     let lines = ok(cli, &format!("{words} -o json")).await;
     lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }

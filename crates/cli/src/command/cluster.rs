@@ -107,6 +107,7 @@ pub(crate) async fn run(command: ClusterCommand, global: &Global, screen: Screen
     let ask = &Ask::new(global, screen)?;
     let admin = ask.client.admin();
     let removes = matches!(command, ClusterCommand::Remove(_));
+    let needless = why_needless(&command, ask).await?;
     let answer = match command {
         ClusterCommand::Status(StatusArgs {}) | ClusterCommand::Rejoin(_) | ClusterCommand::Refound(_) => {
             admin.cluster_status(v1::ClusterStatusRequest {}).await
@@ -124,6 +125,9 @@ pub(crate) async fn run(command: ClusterCommand, global: &Global, screen: Screen
         ClusterCommand::Snapshot(SnapshotArgs {}) => return snapshot(ask).await,
     };
     let mut answer = answer.map_err(|error| failure_of(&error))?;
+    if let Some(why) = needless {
+        writeln!(std::io::stderr(), "{why}; nothing was changed")?;
+    }
     if removes {
         answer = once_led(answer, ask).await;
     }
@@ -137,6 +141,21 @@ pub(crate) async fn run(command: ClusterCommand, global: &Global, screen: Screen
         warn_of_deserted_sites(&report, ask).await?;
     }
     Ok(())
+}
+
+/// `add` and `promote` can be repeated, so a wrong id succeeds too.
+async fn why_needless(command: &ClusterCommand, ask: &Ask) -> Result<Option<String>, Failure> {
+    let (ClusterCommand::Add(AddArgs { id, .. }) | ClusterCommand::Promote(PromoteArgs { id })) = command
+    else {
+        return Ok(None);
+    };
+    let nodes = super::rejoin::status(&ask.client).await?.nodes;
+    Ok(nodes.iter().find(|node| node.id == *id).and_then(|node| {
+        if let ClusterCommand::Add(AddArgs { address, .. }) = command {
+            return (node.address == *address).then(|| format!("n{id} is in the cluster already"));
+        }
+        node.voter.then(|| format!("n{id} is a voter already"))
+    }))
 }
 
 /// After the removal of the leader, waits until the answer can name the next one.

@@ -220,6 +220,13 @@ async fn restore(args: RestoreArgs, screen: Screen) -> Result<(), Failure> {
 async fn export(args: ExportArgs, screen: Screen) -> Result<(), Failure> {
     let node = load(&args.config)?;
     let exports = exports::list(&node, &args.group).await.map_err(|error| unreadable(&node, &error))?;
+    if args.replay && exports.is_empty() {
+        let message = format!("this node has no records of {}, so nothing was replayed", args.group);
+        return Err(Failure::failed(message).remedy(format!(
+            "check the name; `primacy status {}` names the node that has them",
+            args.group
+        )));
+    }
     let (mut reports, mut replayed, mut failure) = (Vec::new(), 0, None);
     for mut export in exports {
         // One topic that cannot be written must not keep the others back.
