@@ -106,9 +106,14 @@ fn cookie_prefix(web: &Web) -> String {
     format!("__Secure-primacy-{}=", web.options.node.0)
 }
 
+/// The other cookies of the host may have any bytes, and a proxy may send each in its own header.
 fn session_ids<'a>(web: &Web, headers: &'a HeaderMap) -> impl Iterator<Item = &'a str> {
     let prefix = cookie_prefix(web);
-    text(headers, header::COOKIE).split(';').filter_map(move |pair| pair.trim().strip_prefix(&prefix))
+    let pairs = headers
+        .get_all(header::COOKIE)
+        .into_iter()
+        .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+    pairs.filter_map(move |pair| std::str::from_utf8(pair).ok()?.trim().strip_prefix(&prefix))
 }
 
 /// Without `Path`, the browser limits the cookie to the prefix of a proxy.

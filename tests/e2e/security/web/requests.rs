@@ -108,6 +108,9 @@ async fn foreign_stale_and_unconfirmed_requests_change_nothing() {
     expect(303, nameless, "POST /logout", &first, "").await;
     expect(401, nameless, "GET /", &first, "").await;
     expect(200, nameless, "GET /", &second, "").await;
+    for foreign in ["city=Zürich; ", "theme=dark\r\nCookie: ", "state={\"a\": 1}; flag; "] {
+        expect(200, nameless, "GET /", &second.replace("Cookie: ", &format!("Cookie: {foreign}")), "").await;
+    }
     expect(401, (node, None), "GET /", &second, "").await;
     harness::ok(&d, "access revoke token:screen").await;
     expect(401, nameless, "GET /", &second, "").await;
