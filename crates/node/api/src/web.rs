@@ -8,7 +8,8 @@ use super::{Api, grpc};
 use axum::extract::ConnectInfo;
 use axum::http::{Extensions, HeaderValue, Request, Response, header};
 use primacy_core::{
-    AccessRole, Address, AuditAction, AuditEntry, EventBatch, GroupName, Identity, Revision, Scope,
+    AccessRole, Address, AuditAction, AuditEntry, Epoch, EventBatch, GroupName, Identity, Revision, Scope,
+    Transition,
 };
 use primacy_node_grpc::Origin;
 use primacy_web::{Backend, Committed, Options, Visitor};
@@ -147,6 +148,13 @@ impl Visitor for WebVisitor {
                 (!batch.events.is_empty()).then_some(batch)
             });
             seen.take(batches_max).collect()
+        })
+    }
+
+    fn transition(&self, group: &GroupName, epoch: Epoch) -> Option<Transition> {
+        self.backend.api.consensus.read(|state| {
+            let group = state.groups.get(group).filter(|_| self.caller.sees(state, group.as_str()))?;
+            group.newest_first().find(|transition| transition.epoch == epoch).cloned()
         })
     }
 

@@ -2,7 +2,9 @@
 
 use axum::http::{Extensions, Request, Response};
 use futures::future::BoxFuture;
-use primacy_core::{AccessRole, AuditEntry, EventBatch, GroupName, Identity, NodeId, Revision, Scope};
+use primacy_core::{
+    AccessRole, AuditEntry, Epoch, EventBatch, GroupName, Identity, NodeId, Revision, Scope, Transition,
+};
 use primacy_wire::{Refusal, v1};
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -63,6 +65,8 @@ pub trait Visitor: Send + Sync {
     fn events(&self, batches_max: usize) -> Vec<EventBatch>;
     /// The transitions that a group keeps; none without such a group.
     fn history(&self, group: &GroupName) -> Option<v1::HistoryResponse>;
+    /// One of these.
+    fn transition(&self, group: &GroupName, epoch: Epoch) -> Option<Transition>;
 }
 
 /// The part of a node's state that belongs to no group.

@@ -64,7 +64,7 @@ async fn heavy_persons_watch_a_failover_switch_over_approve_and_lose_their_node(
         operator,
         &format!(
             "see .member.primary | {next}
-         see #events | primary changed: east-a → {next}
+         see #events | east-a stopped. {next} took over
          see #attention | What to do: start east-a"
         ),
     );
@@ -169,7 +169,8 @@ async fn heavy_persons_watch_a_failover_switch_over_approve_and_lose_their_node(
          see #requests | No request waits
          see #decisions | west is fine
          go group?name=features&range=90d
-         see svg.series | Round trip, peak",
+         see svg.series | Round trip, peak
+         see svg.series .mark | failover: east-a to west-a",
     );
     assert_eq!(d.primary().await.unwrap().member.as_deref(), Some("west-a"));
 

@@ -8,6 +8,8 @@ use super::series::{Quantity, SeriesReport};
 use super::words::{date, percent, time};
 use super::{GroupRecoveryReport, IncidentReport, RecoveryReport, verdict};
 use crate::Stamp;
+use crate::transition::TransitionReport;
+use crate::vocabulary::TransitionState;
 use maud::{Markup, html};
 use std::fmt::Write;
 
@@ -22,6 +24,11 @@ const LEFT: f64 = 52.0;
 const WIDTH: f64 = 162.0;
 const TOP: f64 = 22.0;
 const HEIGHT: f64 = 60.0;
+
+/// The class and the meaning of each mark in such a chart.
+const FAILOVER: (&str, &str) = ("failover", "failover");
+const SWITCHOVER: (&str, &str) = ("switchover", "switchover");
+const ROLLED_BACK: (&str, &str) = ("rolled-back", "rolled back");
 
 /// The groups whose series get charts: those with the worst verdicts.
 pub fn charted(report: &RecoveryReport) -> Vec<String> {
@@ -84,7 +91,7 @@ pub(super) fn series(report: &RecoveryReport) -> Markup {
     let axis = TimeAxis { from, to: report.until };
     html! {
         p {
-            (legend(&[("mean", "mean"), ("peak", "peak")])) (prose(&axis.words())) " A gap was not measured."
+            (legend(&[("mean", "mean"), ("peak", "peak")])) (prose(&axis.words())) " A gap was not measured. " (marks_legend())
             @if shown.len() < report.series.len() {
                 " These are the first " (shown.len()) " groups of the verdicts; "
                 code { "primacy report GROUP -o html" } " draws any other."
@@ -93,7 +100,9 @@ pub(super) fn series(report: &RecoveryReport) -> Markup {
         @for series in shown {
             figure {
                 figcaption { (series.group) }
-                @for quantity in Quantity::ALL { (line_chart(series, quantity, axis)) }
+                @let incidents = report.groups.iter().filter(|g| g.group == series.group).flat_map(|g| &g.incidents);
+                @let transitions: Vec<_> = incidents.map(|incident| &incident.transition).collect();
+                @for quantity in Quantity::ALL { (line_chart(series, quantity, axis, &transitions)) }
             }
         }
     }
@@ -143,7 +152,38 @@ fn bar_chart(
     }
 }
 
-pub fn line_chart(series: &SeriesReport, quantity: Quantity, time: TimeAxis) -> Markup {
+/// Explains the marks of [`line_chart`].
+pub fn marks_legend() -> Markup {
+    html! {
+        @for (class, meaning) in [FAILOVER, SWITCHOVER, ROLLED_BACK] {
+            span.key { svg aria-hidden="true" { line.mark.(class) x1="50%" x2="50%" y2="100%" {} } (meaning) } " "
+        }
+    }
+}
+
+fn marks(transitions: &[&TransitionReport], time: TimeAxis) -> Markup {
+    let mark = |t: &TransitionReport| {
+        let from = t.from.as_ref().filter(|_| (time.from..=time.to).contains(&t.started_at))?;
+        let settled = if t.planned { SWITCHOVER } else { FAILOVER };
+        let (class, kind) = if t.outcome == TransitionState::RolledBack { ROLLED_BACK } else { settled };
+        let x = format!("{:.1}", LEFT + WIDTH * time.place(t.started_at));
+        Some(html! {
+            g.mark.(class) {
+                title { (kind) ": " (from) " to " (t.to) ", " (date(t.started_at)) " UTC" }
+                line x1=(x) x2=(x) y1=(TOP - 3.0) y2=(TOP + HEIGHT) {}
+                circle cx=(x) cy=(TOP - 3.0) r="1.8" {}
+            }
+        })
+    };
+    html! { @for one in transitions.iter().copied().filter_map(mark) { (one) } }
+}
+
+pub fn line_chart(
+    series: &SeriesReport,
+    quantity: Quantity,
+    time: TimeAxis,
+    transitions: &[&TransitionReport],
+) -> Markup {
     let whole = quantity.of(&series.points);
     let units = if quantity == Quantity::WriteRate { axis::OF_BYTES_PER_SECOND } else { axis::OF_MS };
     let (top, ticks) = axis::linear(whole.map_or(0.0, |figure| figure.max), units);
@@ -176,6 +216,7 @@ pub fn line_chart(series: &SeriesReport, quantity: Quantity, time: TimeAxis) -> 
                     text x=(x(place)) y=(TOP + HEIGHT + 13.0) text-anchor="middle" { (label) }
                 }
                 path.mean d=(mean) {}
+                (marks(transitions, time))
             }
         }
     }

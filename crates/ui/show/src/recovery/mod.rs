@@ -12,7 +12,7 @@ mod verdict;
 mod words;
 
 pub use axis::TimeAxis;
-pub use charts::{charted, line_chart};
+pub use charts::{charted, line_chart, marks_legend};
 pub use html::{STYLE, html};
 pub use series::{Quantity, SeriesReport};
 pub use text::text;

@@ -14,9 +14,10 @@ use primacy_core::series::STEP_SECONDS;
 use primacy_show::Stamp;
 use primacy_show::mirror::Bar;
 use primacy_show::mirror::MirrorItemReport;
-use primacy_show::recovery::{Quantity, SeriesReport, TimeAxis, line_chart};
+use primacy_show::recovery::{Quantity, SeriesReport, TimeAxis, line_chart, marks_legend};
 use primacy_show::screen::table::Tone;
 use primacy_show::screen::units::{millis, plural};
+use primacy_show::transition::TransitionReport;
 use primacy_wire::v1;
 use std::time::Duration;
 
@@ -31,7 +32,10 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let group = visit.group(name)?;
     let status = &group.status;
     let range = RANGES.into_iter().find(|range| range.0 == params.text("range")).unwrap_or(RANGES[0]);
-    let (key, step) = (format!("charts {name} {}", range.0), Duration::from_secs(STEP_SECONDS));
+    let (key, step) = (
+        format!("charts {name} {} {:?}", range.0, (status.group.epoch_words(), status.transition.is_some())),
+        Duration::from_secs(STEP_SECONDS),
+    );
     let charts = visit.web.fragments.get(key, step, charts(visit, group, range.2)).await;
     let mut verbs = vec![Verb::Switchover, Verb::Failover];
     verbs.extend(status.away.as_ref().map(|_| Verb::Failback));
@@ -74,7 +78,7 @@ fn members(group: &GroupView) -> Markup {
         @for member in &group.status.members {
             tr { @for ((text, tone), column) in member.cells().into_iter().zip(MEMBER_COLUMNS) {
                 td.text[column == "Remark"] {
-                    @if tone == Tone::Plain { span.lines { (text) } } @else { (badge(tone, &text)) }
+                    @if tone == Tone::Plain { span.lines.seen[column == "Seen from"] { (text) } } @else { (badge(tone, &text)) }
                 }
             } }
         }
@@ -154,17 +158,21 @@ async fn charts(visit: &Visit, group: &GroupView, hours: u64) -> Result<Markup, 
     };
     let series =
         visit.series().read_series(request).await?.into_inner().groups.pop().and_then(SeriesReport::new);
+    let transitions: Vec<_> =
+        history::transitions(visit, group)?.iter().map(TransitionReport::from).collect();
+    let transitions: Vec<_> = transitions.iter().collect();
     Ok(html! {
         @if let Some(series) = series {
             @let axis = TimeAxis { from: axis.from.max(series.from), ..axis };
             div.charts {
                 @for quantity in [Quantity::Lag, Quantity::WriteRate, Quantity::GateLatency, Quantity::RoundTrip] {
                     @if quantity != Quantity::GateLatency || group.spec.is_redis() {
-                        (line_chart(&series, quantity, axis))
+                        (line_chart(&series, quantity, axis, &transitions))
                     }
                 }
             }
             p.small {
+                (marks_legend())
                 "The line is the mean, and the area the peak. A gap was not measured. Gate latency is the time for which a Redis gate holds a reply."
             }
         } @else {

@@ -53,7 +53,7 @@ pub(super) fn list(visit: &Visit, group: &GroupView) -> Result<Markup, Problem> 
 }
 
 /// The newest first.
-fn transitions(visit: &Visit, group: &GroupView) -> Result<Vec<Transition>, Problem> {
+pub(super) fn transitions(visit: &Visit, group: &GroupView) -> Result<Vec<Transition>, Problem> {
     let kept = visit.visitor.history(group.name()).unwrap_or_default().transitions;
     Ok(kept.into_iter().rev().map(Transition::try_from).collect::<Result<_, _>>()?)
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod approvals;
 mod audit;
+mod events;
 mod group;
 mod history;
 mod nodes;

@@ -1,20 +1,14 @@
 //! Is anything wrong, what would the loss of a site cost, and what comes next?
 
-use super::{site, topology};
+use super::{events, site, topology};
 use crate::attention;
 use crate::layout::Page;
-use crate::parts::{class, field, is_found, named, paged, select, table, when};
+use crate::parts::{class, field, is_found, paged, select};
 use crate::snapshot::GroupView;
 use crate::visit::Visit;
-use maud::{Markup, html};
-use primacy_core::Event;
-use primacy_show::Stamp;
-use primacy_show::event::EventKind;
+use maud::html;
 use primacy_show::screen::units::plural;
 
-const EVENTS_MAX: usize = 10;
-/// Most commits are steps of a transition, which the history shows.
-const BATCHES_MAX: usize = 100;
 const STATES: [&str; 6] = ["needs attention", "serving", "switching", "blocked", "paused", "unassigned"];
 
 pub(super) fn page(visit: &Visit) -> Page {
@@ -46,7 +40,7 @@ pub(super) fn page(visit: &Visit) -> Page {
             (topology::picture(visit, &sites, shown, empty))
             (pager)
         }
-        section #events { h2 { "Recent events" } (events(visit)) }
+        section #events { h2 { "Recent events" } (events::recent(visit)) }
     };
     Page { title: headline, body }
 }
@@ -58,25 +52,4 @@ fn is_wanted(visit: &Visit, group: &GroupView) -> bool {
         .chain(group.status.members.iter().map(|m| m.member.as_str()));
     (state.is_empty() || state == summary.state.word() || (state == STATES[0] && group.concern.is_some()))
         && names.any(|name| is_found(&visit.params, name))
-}
-
-fn events(visit: &Visit) -> Markup {
-    let batches = visit.visitor.events(BATCHES_MAX);
-    let all = batches.iter().flat_map(|batch| batch.events.iter().rev().map(|event| (batch.at, event)));
-    let is_step = |event: &Event| {
-        matches!(
-            event,
-            Event::PhasePassed { .. } | Event::FenceChanged { .. } | Event::WitnessAppointed { .. }
-        )
-    };
-    let rows = html! {
-        @for (at, event) in all.filter(|(_, event)| !is_step(event)).take(EVENTS_MAX) {
-            tr {
-                td.soft { (when(visit.now_us, Stamp(at.0))) }
-                td { @if let Some(group) = event.group() { (named("group", group.as_str())) } }
-                td.text { (EventKind::from(event).words().1.replace("->", "→")) }
-            }
-        }
-    };
-    table("Recent events", &["When", "Group", "Event"], "Nothing has happened yet.", &rows)
 }

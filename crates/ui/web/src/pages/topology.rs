@@ -87,7 +87,7 @@ fn member(group: &GroupView, member: &MemberReport) -> Markup {
                 @else if !follows(group, member) { (badge(Tone::Busy, "link down")) }
                 @else { "lag " (member.lag_words().as_deref().unwrap_or("unknown")) }
                 @if member.role == Role::Primary { " · epoch " (group.status.group.epoch_words()) }
-                @if let Some(link) = link { " · round trip " (millis(link.round_trip_ms)) }
+                @if let Some(link) = link { " · " span.more { "round trip " (millis(link.round_trip_ms)) } }
             }
         }
     }
