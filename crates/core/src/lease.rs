@@ -283,6 +283,7 @@ mod tests {
             transition: None,
             paused: None,
             blocked: None,
+            lost_sites: crate::lost_sites::LostSites::default(),
             history: VecDeque::new(),
             revision: Revision(1),
         }

@@ -17,6 +17,7 @@ pub mod confirmation;
 pub mod detect;
 pub mod hindered;
 pub mod lease;
+pub mod lost_sites;
 pub mod placement;
 pub mod plan;
 pub mod record;

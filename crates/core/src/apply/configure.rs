@@ -51,6 +51,7 @@ pub(super) fn apply(
                 transition: None,
                 paused: None,
                 blocked: None,
+                lost_sites: crate::lost_sites::LostSites::default(),
                 history: VecDeque::new(),
                 revision,
             };

@@ -21,7 +21,7 @@ pub use rejected::Rejected;
 
 use crate::{
     Acknowledgements, Block, BlockReason, Command, Epoch, Estimate, Event, EventBatch, Group, GroupName,
-    NodeId, Pause, Revision, Term, WallTime,
+    NodeId, Pause, Revision, Term, WallTime, lost_sites,
 };
 use std::collections::{BTreeMap, VecDeque};
 
@@ -147,6 +147,8 @@ impl State {
             Command::SetSyncStandby { group, revision: planned_at, standby, node, at } => {
                 let events = sync_standby::set(self, revision, (group, *planned_at), standby.clone(), *node)?;
                 transition::end_outage_if_complete(self.group_mut(group)?, *at);
+                // A higher stage has no event.
+                lost_sites::follow(self.group_mut(group)?);
                 (events, *at)
             }
             Command::ConfirmOpen { group, epoch, acknowledgements: Acknowledgements::Since(since), at } => {
@@ -174,6 +176,9 @@ impl State {
             Command::Unblock { group, at } => (self.unblock(revision, group)?, *at),
             Command::Admin(command) => return admin::apply(self, index, command),
         };
+        for name in events.iter().filter_map(Event::group) {
+            self.groups.get_mut(name).into_iter().for_each(lost_sites::follow);
+        }
         if cfg!(debug_assertions) {
             events.iter().filter_map(|event| self.groups.get(event.group()?)).for_each(invariants::check);
         }

@@ -5,11 +5,13 @@
 //! happened, forget every primary, and go on at a log index that the old cluster cannot have reached.
 
 use super::{State, transition};
+use crate::lost_sites::LostSites;
 use crate::{
-    Act, ActOutcome, AdminCommand, Command, Group, GroupName, MemberName, NodeId, Revision, SiteName,
-    StartTransition, StepState, WallTime,
+    Act, ActOutcome, AdminCommand, Command, Group, GroupKind, GroupName, Loss, MemberName, MemberSpec,
+    NodeId, Revision, SiteName, StartTransition, StepState, WallTime,
 };
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The log index rises by this much at least, also if the clock is wrong.
@@ -43,12 +45,34 @@ pub struct FormerNode {
 pub struct RefoundRequest {
     /// The primary of each Kafka group and each endpoint group.
     pub primaries: BTreeMap<GroupName, MemberName>,
+    /// Set if the survivor may serve alone: the members that are given up with their sites.
+    pub lost: Option<BTreeSet<(GroupName, MemberName)>>,
     /// The operator.
     pub by: String,
     /// The reason that the operator gave.
     pub reason: Option<String>,
     /// When it was requested.
     pub at: WallTime,
+}
+
+impl RefoundRequest {
+    /// Whether this member is given up.
+    pub fn gives_up(&self, group: &Group, member: &MemberName) -> bool {
+        self.lost.as_ref().is_some_and(|lost| lost.contains(&(group.spec.name.clone(), member.clone())))
+    }
+
+    /// The primary of a Kafka or endpoint group: the named one, or the one that is left to serve alone. Of several
+    /// Kafka clusters, only the operator knows which has the last records.
+    pub fn primary_of<'a>(&'a self, group: &'a Group) -> Option<&'a MemberName> {
+        let was_primary = |m: &MemberSpec| group.primary.as_ref().is_some_and(|p| p.member == m.name);
+        let left = || group.spec.members.iter().filter(|m| m.priority > 0 && !self.gives_up(group, &m.name));
+        let chosen = match group.spec.kind {
+            GroupKind::Redis(_) => None,
+            GroupKind::Endpoint => left().min_by_key(|m| Reverse((was_primary(m), m.priority))),
+            GroupKind::Kafka(_) => left().next().filter(|_| left().count() == 1),
+        };
+        self.primaries.get(&group.spec.name).or(chosen.filter(|_| self.lost.is_some()).map(|m| &m.name))
+    }
 }
 
 /// Why the named primaries do not fit the groups.
@@ -91,14 +115,25 @@ impl State {
         former_nodes: Vec<FormerNode>,
         request: &RefoundRequest,
     ) -> Result<u64, NamingError> {
-        self.check_naming(&request.primaries)?;
+        self.check_naming(request)?;
+        let named = |group: &Group| Some((group.spec.name.clone(), request.primary_of(group)?.clone()));
+        let request = &RefoundRequest {
+            primaries: self.groups.values().filter_map(named).collect(),
+            ..request.clone()
+        };
         let at = request.at;
         let first = Revision(last_index + GAP_ENTRIES_MIN.max(at.0 / 1_000));
-        let act = act(last_index, &former_nodes, request);
+        // No second person can be asked without a majority.
+        let emergency = (request.lost.is_some() && crate::approval::is_needed_for_settings(self))
+            .then(|| request.reason.clone().unwrap_or_else(|| "a majority of the sites is lost".to_owned()));
+        let act = Act { emergency, ..act(last_index, &former_nodes, request) };
         // A watcher has missed changes that no event tells of, so it must list the groups again.
         (self.revision, self.compacted) = (first, first);
         self.events.clear();
-        self.groups.values_mut().for_each(|group| forget_primary(group, first, at));
+        for group in self.groups.values_mut() {
+            forget_primary(group, first, at);
+            group.lost_sites = lost_sites(group, request);
+        }
         self.refounding = Some(Refounding { index: first, at, former_nodes });
         self.end_pending_work(at);
         let mut index = first.0;
@@ -114,7 +149,8 @@ impl State {
         Ok(index)
     }
 
-    fn check_naming(&self, primaries: &BTreeMap<GroupName, MemberName>) -> Result<(), NamingError> {
+    fn check_naming(&self, request: &RefoundRequest) -> Result<(), NamingError> {
+        let primaries = &request.primaries;
         for (name, member) in primaries {
             let group = self.groups.get(name).ok_or_else(|| NamingError::UnknownGroup(name.clone()))?;
             if group.spec.is_redis() {
@@ -127,7 +163,8 @@ impl State {
         let specs = self.groups.values().map(|group| &group.spec);
         let unnamed = specs.filter(|spec| !spec.is_redis() && !primaries.contains_key(&spec.name));
         let unnamed: Vec<GroupName> = unnamed.map(|spec| spec.name.clone()).collect();
-        if unnamed.is_empty() { Ok(()) } else { Err(NamingError::Unnamed(unnamed)) }
+        // To serve alone, one group that waits for its operator must not keep the others waiting.
+        if unnamed.is_empty() || request.lost.is_some() { Ok(()) } else { Err(NamingError::Unnamed(unnamed)) }
     }
 
     /// The old cluster may have decided each request and taken each step. The next leader records the run as failed.
@@ -141,7 +178,9 @@ impl State {
     }
 
     fn start_named(&mut self, index: u64, name: &GroupName, member: &MemberName, request: &RefoundRequest) {
+        let has_data = self.groups.get(name).is_some_and(|group| group.spec.has_data());
         let start = StartTransition {
+            lost: if has_data { Loss::Unknown } else { Loss::Exact(0) },
             requested_by: Some(request.by.clone()),
             reason: Some(REASON.to_owned()),
             ..StartTransition::first(name.clone(), member.clone(), None, request.at)
@@ -159,6 +198,15 @@ fn forget_primary(group: &mut Group, revision: Revision, at: WallTime) {
     (group.primary, group.blocked, group.revision) = (None, None, revision);
 }
 
+fn lost_sites(group: &Group, request: &RefoundRequest) -> LostSites {
+    let mut lost = LostSites::default();
+    if request.lost.is_some() {
+        let members = group.spec.members.iter().map(|m| m.name.clone());
+        lost.declare(&group.spec, members.filter(|member| request.gives_up(group, member)));
+    }
+    lost
+}
+
 fn act(last_index: u64, former_nodes: &[FormerNode], request: &RefoundRequest) -> Act {
     let nodes = former_nodes.iter().map(|node| format!("n{} is shut out", node.id));
     let primaries = request.primaries.iter().map(|(group, member)| format!("{member} is primary of {group}"));
@@ -173,6 +221,12 @@ fn act(last_index: u64, former_nodes: &[FormerNode], request: &RefoundRequest) -
         detail: parts
             .chain(nodes)
             .chain(primaries)
+            .chain(
+                request
+                    .lost
+                    .as_ref()
+                    .map(|lost| format!("it may serve alone, and {} members are given up", lost.len())),
+            )
             .chain(request.reason.clone())
             .collect::<Vec<_>>()
             .join("; "),

@@ -59,10 +59,10 @@ pub(super) fn after_change(group: &mut Group, before: &GroupSpec) {
 
 fn store(group: &mut Group, standby: Option<SyncStandby>) {
     let standby = standby.filter(|standby| sync_standby::eligible(group).any(|m| m.name == standby.member));
-    let spec = &group.spec;
+    let (spec, may_degrade) = (&group.spec, group.may_degrade());
     if let Some(primary) = group.primary.as_mut().filter(|_| spec.is_kafka()) {
         let passes_some = standby.as_ref().is_none_or(|standby| !standby.released.is_empty());
-        primary.degraded = passes_some && spec.has_sync_standby() && spec.may_degrade();
+        primary.degraded = passes_some && spec.has_sync_standby() && may_degrade;
         primary.sync_standby = standby;
     }
 }

@@ -40,7 +40,11 @@ impl Effect {
     /// The effect of a failover: which primary it replaces by which process, under which settings, and its loss.
     pub fn of_failover(state: &State, start: &StartTransition) -> Effect {
         let spec = state.groups.get(&start.group).map(|group| &group.spec);
-        Effect { loss: Some(start.lost), ..Effect::of(&(spec, &start.from, &start.to, &start.to_run_id)) }
+        let off: Vec<_> = start.evidence.iter().filter_map(crate::Evidence::declared_off).collect();
+        Effect {
+            loss: Some(start.lost),
+            ..Effect::of(&(spec, &start.from, &start.to, &start.to_run_id, off))
+        }
     }
 
     /// The same effect, requested by this person. The name of a token can pass to another person.

@@ -8,18 +8,13 @@ mod weakening;
 
 pub use effect::Effect;
 
-use crate::check::{Refusal, Request, Rule};
+use crate::check::{Refusal, Rule};
 use crate::{Approval, CollectOrdered, GroupName, GroupSpec, Identity, RunRequest, Settings, State};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a request waits for its approval.
 pub const WAITS_FOR: Duration = Duration::from_mins(15);
-
-/// Whether a transition needs an approval: it accepts the loss of a protected group's data.
-pub fn is_needed_for_transition(state: &State, request: &Request) -> bool {
-    request.allow_data_loss && is_protected(state, &request.group)
-}
 
 /// The protected groups that a configuration removes or makes less safe, each with what must be approved.
 pub fn needed_for_groups(state: &State, groups: &[GroupSpec], prune: bool) -> Vec<(GroupName, String)> {
@@ -103,6 +98,7 @@ pub fn second_person(
     })
 }
 
-fn is_protected(state: &State, group: &GroupName) -> bool {
+/// Whether the group has `approvals = 2`. A failover that accepts a loss, or declares a host off, then needs an approval.
+pub fn is_protected(state: &State, group: &GroupName) -> bool {
     state.groups.get(group).is_some_and(|group| group.spec.policy.needs_approval)
 }

@@ -40,6 +40,7 @@ kinds! {
     Blocked = "blocked", Risk, "The group needs an operator, although its primary may serve.";
     Paused = "paused", Risk, "The group is paused, so it has no failover.";
     KafkaProblem = "kafka_problem", Risk, "Some partitions take no writes, or a switchover would be refused.";
+    ServesAlone = "serves_alone", Risk, "The group serves from the one site that was left.";
     Degraded = "degraded", Risk, "Gates acknowledge writes that only one site has.";
     StandbyDown = "standby_down", Risk, "A standby does not answer.";
     StandbyUnready = "standby_unready", Risk, "A standby answers, but does not follow the primary or cannot be promoted.";

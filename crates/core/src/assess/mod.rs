@@ -5,6 +5,7 @@
 //!
 //! No rule that acts may depend on this module's results.
 
+mod alone;
 mod blocked;
 mod cluster;
 mod fence;
@@ -39,6 +40,7 @@ use crate::view::Facts;
 /// The rules that need only the facts. Each runs for groups of every kind, also on a node without a leader.
 const GROUP_RULES: &[fn(&Facts<'_>, &Group) -> Vec<Finding>] = &[
     // One file for each.
+    alone::findings,
     fence::findings,
     refusals::findings,
     restarts::findings,

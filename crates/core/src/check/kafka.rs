@@ -46,7 +46,7 @@ pub(super) fn failover(
 ) -> Result<CheckResults, Refusal> {
     let name = &c.group.spec.name;
     let Some(primary) = primary else {
-        if c.group.named_primary().is_some() && request.allow_data_loss {
+        if (c.group.named_primary().is_some() || c.group.has_served()) && request.allow_data_loss {
             return Ok(super::endpoint::failover(c, None, request));
         }
         let message = format!("group {name} has no active cluster yet; `primacy status {name}` says why");

@@ -3,6 +3,7 @@
 mod common;
 mod endpoint;
 pub mod forecast;
+pub mod host_off;
 mod kafka;
 mod lost_host;
 mod redis;
@@ -132,7 +133,7 @@ pub fn failover(
     let (group, primary) = group_and_primary(state, request)?;
     let c = context(group, view, now, wall);
     match group.spec.kind {
-        GroupKind::Redis(_) => Ok(redis::failover(&c, primary, request)),
+        GroupKind::Redis(_) => Ok(redis::failover(&c, primary, request, &[])),
         GroupKind::Endpoint => Ok(endpoint::failover(&c, primary, request)),
         GroupKind::Kafka(_) => kafka::failover(&c, primary, request),
     }

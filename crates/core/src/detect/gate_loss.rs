@@ -59,7 +59,7 @@ pub(crate) fn gates_lose_nothing(
         || (!copy.covers && view.is_heard(node, now) && super::witness_is_silent(group, view, now));
     // The last replies of a degraded group relied on the witness alone.
     let since = view.copy_node_since.get(name).copied().unwrap_or(now);
-    let was_degraded = group.spec.may_degrade() && now < view.times.lease_over(since);
+    let was_degraded = group.may_have_degraded() && now < view.times.lease_over(since);
     (has_ended || tail == Tail::At(node))
         && !was_degraded
         && has_all_of(&|node| view.remote_copies.contains_key(&(name.clone(), node)))

@@ -14,6 +14,7 @@ mod fence;
 mod forecast;
 mod gate_loss;
 mod home;
+pub mod host;
 pub mod kafka;
 mod loss;
 mod loss_time;

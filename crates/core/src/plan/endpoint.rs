@@ -58,6 +58,11 @@ fn first(c: &Context<'_>) -> Option<(&'static str, Command)> {
     let mut preferred: Vec<&MemberSpec> = c.group.spec.members.iter().filter(|m| m.priority > 0).collect();
     preferred.sort_by_key(|m| Reverse(m.priority));
     let named = c.group.named_primary();
+    if named.is_none() && c.group.spec.is_kafka() && c.group.has_served() {
+        let detail =
+            "the cluster was founded anew, and nothing shows which member has the last records".to_owned();
+        return Some((RULE, block(c, BlockReason::NoFirstPrimary { detail })?));
+    }
     preferred.retain(|m| named.is_none_or(|named| *named == m.name));
     for m in &preferred {
         if detect::endpoint(c.group, m, c.view, c.now).is_ok() {

@@ -32,6 +32,12 @@ pub(super) fn check(c: &Context<'_>, Step { rule, kind }: &Step) {
                 "{rule} proves a fence while a lease holds"
             );
         }
+        StepKind::Propose(Command::ConfirmFence { proof: Proof::Waived, .. }) => {
+            debug_assert!(
+                !c.group.spec.has_fence_quorum() || lease::over_at(c.group, c.view) <= c.now,
+                "{rule} takes an operator's word for the fence while a lease holds"
+            );
+        }
         StepKind::Propose(_) => {}
     }
 }

@@ -21,7 +21,7 @@ pub(crate) use endpoint::start as start_endpoint;
 pub use failback::{Away, Failback, away};
 pub(crate) use origin::Origin;
 pub use redis::conclude;
-pub(crate) use redis::{never_fenced, start};
+pub(crate) use redis::{never_fenced, silent_writers, start};
 pub use repeated::{FailoverPause, failover_delay, failover_pause};
 pub use take_leadership::propose_barrier;
 pub use wait::Wait;

@@ -48,7 +48,10 @@ pub(crate) fn refused_partitions(group: &Group, view: &View) -> Option<String> {
 
 /// Why gates refuse the producers of all held topics, and the remedy.
 pub(crate) fn why_refused(group: &Group, view: &View, now: Moment) -> Option<(String, &'static str)> {
-    group.primary.as_ref().filter(|_| group.spec.has_sync_standby() && !group.spec.may_degrade())?;
+    group
+        .primary
+        .as_ref()
+        .filter(|p| group.spec.has_sync_standby() && !group.spec.may_degrade() && !p.degraded)?;
     if let Some(standby) = group.sync_standby() {
         report(group, &standby.member, view).filter(|r| r.copies_nothing && !r.needed.is_empty())?;
     }
@@ -65,7 +68,7 @@ pub(crate) fn why_refused(group: &Group, view: &View, now: Moment) -> Option<(St
 /// Why gates acknowledge records that no standby has, with the remedy.
 pub(crate) fn why_degraded(group: &Group, view: &View, now: Moment) -> Option<String> {
     const EFFECT: &str = "so the group is degraded: gates acknowledge records that only one site has";
-    group.primary.as_ref().filter(|_| group.spec.has_sync_standby() && group.spec.may_degrade())?;
+    group.primary.as_ref().filter(|_| group.spec.has_sync_standby() && group.may_degrade())?;
     let Some(standby) = group.sync_standby() else {
         let remedy =
             if one_answers(group, view, now) { "let the mirror catch up" } else { "bring a standby back" };

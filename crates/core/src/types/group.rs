@@ -4,6 +4,7 @@ use super::{
     Address, Cause, Durability, Epoch, FenceQuorum, GroupKind, GroupName, Hindrance, Lineage, Loss,
     LossBudget, MemberName, NodeId, Phase, Policy, Revision, SiteName, Transition, WallTime,
 };
+use crate::lost_sites::LostSites;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::time::Duration;
@@ -354,6 +355,8 @@ pub struct Group {
     pub blocked: Option<Block>,
     /// Finished transitions, oldest first, at most [`Group::HISTORY_MAX`].
     pub history: VecDeque<Transition>,
+    /// What it does without, since an operator has declared sites lost.
+    pub lost_sites: LostSites,
     /// The revision of its last change.
     pub revision: Revision,
 }
@@ -443,7 +446,8 @@ impl Group {
 
     /// The member that an operator named when the cluster was founded anew, until the group has a primary.
     pub fn named_primary(&self) -> Option<&MemberName> {
-        let named = self.newest_first().find(|t| t.cause == Cause::Initial && t.requested_by.is_some());
+        let mut attempts = self.newest_first().take_while(|t| t.phase != Phase::Settle);
+        let named = attempts.find(|t| t.cause == Cause::Initial && t.requested_by.is_some());
         named.filter(|_| self.primary.is_none()).map(|t| &t.to)
     }
 

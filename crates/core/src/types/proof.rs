@@ -1,6 +1,6 @@
 //! Proofs that the old primary accepts no more writes, and the evidence for them.
 
-use super::{MemberName, NodeId, SiteName};
+use super::{MemberName, NodeId, SiteName, Transition};
 use std::fmt;
 
 /// One finding about one member, and the node that made it.
@@ -58,6 +58,31 @@ pub enum Finding {
         /// The error code, such as `NOREPLICAS`.
         code: String,
     },
+    /// An operator has declared that its host is off, and nothing there has answered.
+    HostIsOff,
+}
+
+impl Evidence {
+    pub(crate) fn host_is_off(member: MemberName) -> Evidence {
+        Evidence { observer: None, member, finding: Finding::HostIsOff }
+    }
+
+    /// The member, if this is an operator's word that its host is off.
+    pub fn declared_off(&self) -> Option<&MemberName> {
+        (self.finding == Finding::HostIsOff).then_some(&self.member)
+    }
+}
+
+impl Transition {
+    /// The members whose hosts are off, by an operator's word.
+    pub fn declared_off(&self) -> impl Iterator<Item = &MemberName> {
+        self.evidence.iter().filter_map(Evidence::declared_off)
+    }
+
+    /// Whether this member is one of them.
+    pub fn declares_off(&self, member: &MemberName) -> bool {
+        self.declared_off().any(|off| off == member)
+    }
 }
 
 impl fmt::Display for Evidence {
@@ -82,6 +107,7 @@ impl fmt::Display for Evidence {
                 write!(f, "the last lease on {m} that no node gave up expired {ms} ms ago")
             }
             Finding::WriteRefused { code } => write!(f, "{m} refused a write ({code})"),
+            Finding::HostIsOff => write!(f, "an operator has declared that the host of {m} is off"),
         }
     }
 }
@@ -111,7 +137,7 @@ pub enum Proof {
     },
     /// There was no primary before.
     Vacant,
-    /// The group says `fence = "none"`: the operator accepts the same risk as with Sentinel.
+    /// The operator accepts the risk: by `fence = "none"`, or for one transition by [`Finding::HostIsOff`].
     Waived,
 }
 

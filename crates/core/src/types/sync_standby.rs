@@ -69,7 +69,7 @@ impl Group {
     pub fn producer_answers(&self) -> ProducerAnswers<'_> {
         match self.sync_standby() {
             Some(standby) => ProducerAnswers::WaitFor(&standby.member),
-            None if self.spec.has_sync_standby() && !self.spec.may_degrade() => ProducerAnswers::Refuse,
+            None if self.spec.has_sync_standby() && !self.may_degrade() => ProducerAnswers::Refuse,
             None => ProducerAnswers::Pass,
         }
     }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 fn request(primaries: &[(&str, &str)]) -> RefoundRequest {
     let primaries = primaries.iter().map(|(group, name)| (group.parse().unwrap(), member(name))).collect();
-    RefoundRequest { primaries, by: "root@west".to_owned(), reason: None, at: WALL }
+    RefoundRequest { primaries, lost: None, by: "root@west".to_owned(), reason: None, at: WALL }
 }
 
 /// Applies a command after the first index of the new cluster, and shows the result to the leader.

@@ -227,6 +227,7 @@ impl From<&Group> for v1::Group {
             paused: group.paused.as_ref().map(Into::into),
             blocked: group.blocked.as_ref().map(Into::into),
             history: group.history.iter().map(Into::into).collect(),
+            lost_sites: super::refounding::lost_sites_to_wire(&group.lost_sites),
             revision: group.revision.0,
         }
     }
@@ -243,6 +244,7 @@ impl TryFrom<v1::Group> for Group {
             paused: optional(group.paused, "paused")?,
             blocked: optional(group.blocked, "blocked")?,
             history: each(group.history, "history")?,
+            lost_sites: optional(group.lost_sites, "lost_sites")?.unwrap_or_default(),
             revision: Revision(group.revision),
         })
     }

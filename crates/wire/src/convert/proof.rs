@@ -123,6 +123,7 @@ impl From<&Finding> for v1::Finding {
             Finding::ConnectRefused => Kind::ConnectRefused(nothing),
             Finding::ProcessExited { pid } => Kind::ProcessExited(ProcessExited { pid: *pid }),
             Finding::Silent { ms } => Kind::Silent(Silent { ms: *ms }),
+            Finding::HostIsOff => Kind::Silent(Silent { ms: 0 }),
             Finding::ReplicaLinkDown => Kind::ReplicaLinkDown(nothing),
             Finding::Restarted { run_id } => Kind::Restarted(Restarted { run_id: run_id.clone() }),
             Finding::NotPrimary => Kind::NotPrimary(nothing),
@@ -163,6 +164,7 @@ impl From<&Evidence> for v1::Evidence {
                 .map(|(node, site)| v1::Observer { node_id: node.0, site: site.as_str().to_owned() }),
             member: evidence.member.as_str().to_owned(),
             finding: Some((&evidence.finding).into()),
+            host_is_off: evidence.finding == Finding::HostIsOff,
         }
     }
 }
@@ -178,7 +180,11 @@ impl TryFrom<v1::Evidence> for Evidence {
         Ok(Self {
             observer,
             member: parsed(&evidence.member, "member")?,
-            finding: required(evidence.finding, "finding")?,
+            finding: if evidence.host_is_off {
+                Finding::HostIsOff
+            } else {
+                required(evidence.finding, "finding")?
+            },
         })
     }
 }

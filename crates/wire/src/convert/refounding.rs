@@ -1,9 +1,11 @@
 //! Converts what the state says about the last time that the cluster was founded anew.
 
 use super::{each, parsed};
+use crate::v1::lost_sites::Waiver;
 use crate::{WireError, v1};
 use primacy_core::apply::{FormerNode, Refounding};
-use primacy_core::{NodeId, Revision, WallTime};
+use primacy_core::lost_sites::{LostSites, SiteWaiver};
+use primacy_core::{Epoch, NodeId, Revision, WallTime};
 
 impl From<&Refounding> for v1::Refounding {
     fn from(refounding: &Refounding) -> Self {
@@ -26,6 +28,31 @@ impl TryFrom<v1::Refounding> for Refounding {
     fn try_from(sent: v1::Refounding) -> Result<Self, WireError> {
         let former_nodes = each(sent.former_nodes, "former_nodes")?;
         Ok(Self { index: Revision(sent.index), at: WallTime(sent.at_us), former_nodes })
+    }
+}
+
+/// None for a group that has lost no site.
+pub(super) fn lost_sites_to_wire(lost: &LostSites) -> Option<v1::LostSites> {
+    let waiver = match lost.waiver {
+        SiteWaiver::NotGiven if lost.members.is_empty() => return None,
+        SiteWaiver::NotGiven => None,
+        SiteWaiver::InForce => Some(Waiver::InForce(true)),
+        SiteWaiver::Ended(epoch) => Some(Waiver::EndedUnderEpoch(epoch.0)),
+    };
+    Some(v1::LostSites { members: lost.members.iter().map(ToString::to_string).collect(), waiver })
+}
+
+impl TryFrom<v1::LostSites> for LostSites {
+    type Error = WireError;
+
+    fn try_from(sent: v1::LostSites) -> Result<Self, WireError> {
+        let waiver = match sent.waiver {
+            None | Some(Waiver::InForce(false)) => SiteWaiver::NotGiven,
+            Some(Waiver::InForce(true)) => SiteWaiver::InForce,
+            Some(Waiver::EndedUnderEpoch(epoch)) => SiteWaiver::Ended(Epoch(epoch)),
+        };
+        let members = sent.members.iter().map(|member| parsed(member, "members"));
+        Ok(Self { members: members.collect::<Result<_, _>>()?, waiver })
     }
 }
 

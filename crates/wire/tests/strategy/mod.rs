@@ -9,6 +9,7 @@ pub(crate) use command::command;
 pub(crate) use seen::{gate_report, observation, witness_report};
 
 use primacy_core::apply::Leadership;
+use primacy_core::lost_sites::{LostSites, SiteWaiver};
 use primacy_core::*;
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
@@ -104,7 +105,7 @@ fn finding() -> impl Strategy<Value = Finding> {
         number().prop_map(|ms| Finding::Silent { ms }),
         Just(Finding::ReplicaLinkDown),
         text().prop_map(|run_id| Finding::Restarted { run_id }),
-        Just(Finding::NotPrimary),
+        prop_oneof![Just(Finding::NotPrimary), Just(Finding::HostIsOff)],
         number().prop_map(|ms| Finding::TakenAway { ms }),
         number().prop_map(|ms| Finding::LeaseOver { ms }),
         text().prop_map(|code| Finding::WriteRefused { code }),
@@ -426,8 +427,12 @@ prop_compose! {
         blocked in option::of(blocked()),
         history in vec(transition(), 0..3),
         revision in number(),
+        (lost, waiver) in (0..3_usize, prop_oneof![
+            Just(SiteWaiver::NotGiven), Just(SiteWaiver::InForce), number().prop_map(|n| SiteWaiver::Ended(Epoch(n)))
+        ]),
     ) -> Group {
-        Group { spec, primary, transition, paused, blocked, history: history.into(), revision: Revision(revision) }
+        let lost_sites = LostSites { members: spec.members.iter().take(lost).map(|m| m.name.clone()).collect(), waiver };
+        Group { spec, primary, transition, paused, blocked, lost_sites, history: history.into(), revision: Revision(revision) }
     }
 }
 

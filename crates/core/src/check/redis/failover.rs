@@ -10,18 +10,28 @@ use crate::{
     WallTime,
 };
 
-pub(crate) fn failover(c: &Context<'_>, primary: Option<&Primary>, request: &Request) -> CheckResults {
+/// `off` are the members whose hosts are off, by the operator's word.
+pub(crate) fn failover(
+    c: &Context<'_>,
+    primary: Option<&Primary>,
+    request: &Request,
+    off: &[MemberName],
+) -> CheckResults {
     let (group, view, now) = (c.group, c.view, c.now);
-    let Some(primary) = primary else { return first_by_hand(group, view, request, now, c.wall) };
+    let Some(primary) = primary else { return first_by_hand(group, view, request, off, now, c.wall) };
     let mut list = Checklist::default();
     no_transition(&mut list, group, Planning::Unplanned);
     // A blocked failover may continue: the new primary refuses writes until the unseen member is fenced.
-    let unseen = never_fenced(c).filter(|_| !group.waits_for_consent());
+    let unseen = never_fenced(c).filter(|m| !group.waits_for_consent() && !off.contains(&m.name));
     if let Some(member) = unseen {
         list.check(Rule::FenceUnproven, false, may_be_open(member.name.as_str()));
     }
     let verdict = detect::verdict(group, &primary.member, view, now);
-    let proof = fence(&mut list, group, primary, &verdict, view, now);
+    let proof = if off.contains(&primary.member) {
+        None
+    } else {
+        fence(&mut list, group, primary, &verdict, view, now)
+    };
     let chosen = choose(&mut list, group, primary, request, view, now);
     let lost = match &chosen {
         Some(Choice { candidate: c, certain: true }) => {
@@ -84,8 +94,8 @@ fn fence(
         }
         Health::Suspected | Health::Silent | Health::Unseen => {
             let why = format!(
-                "{name} does not answer, and nothing proves that it accepts no writes: kill -9 it and try again; \
-                 if its host is off for certain, apply the group with fence = \"none\" and durability = \"async\""
+                "{name} does not answer, and nothing proves that it accepts no writes: if its host is off for \
+                 certain, add --host-is-off"
             );
             (false, why, None)
         }
@@ -171,13 +181,19 @@ fn loss(list: &mut Checklist, group: &Group, request: &Request, lost: Estimate) 
 
 fn may_be_open(members: &str) -> String {
     format!(
-        "{members} does not answer and may accept writes: start it, or stop it for good and put a server that runs in its \
-         place in groups.toml"
+        "{members} does not answer and may accept writes: start it, or add --host-is-off if its host is off for certain"
     )
 }
 
 /// The first primary, chosen by an operator because the members do not show which one it should be.
-fn first_by_hand(group: &Group, view: &View, request: &Request, now: Moment, wall: WallTime) -> CheckResults {
+fn first_by_hand(
+    group: &Group,
+    view: &View,
+    request: &Request,
+    off: &[MemberName],
+    now: Moment,
+    wall: WallTime,
+) -> CheckResults {
     let mut list = Checklist::default();
     no_transition(&mut list, group, Planning::Unplanned);
     let named = request.to.is_some();
@@ -190,8 +206,10 @@ fn first_by_hand(group: &Group, view: &View, request: &Request, now: Moment, wal
         },
     );
     let others = || group.spec.members.iter().filter(|m| request.to.as_ref() != Some(&m.name));
-    let open: Vec<&str> =
-        others().filter(|m| !answers(group, m, view, now)).map(|m| m.name.as_str()).collect();
+    let open: Vec<&str> = others()
+        .filter(|m| !answers(group, m, view, now) && !off.contains(&m.name))
+        .map(|m| m.name.as_str())
+        .collect();
     let shut = open.is_empty() || group.spec.fence() == FencePolicy::None;
     let detail =
         if shut { "every other member can be fenced".to_owned() } else { may_be_open(&open.join(", ")) };

@@ -2,11 +2,11 @@
 //! highest priority.
 //!
 //! Every member must have been seen, so that no data is overwritten unasked. If two members hold data of
-//! different lineages, an operator decides.
+//! different lineages, an operator decides. Only members that an operator has declared lost are left out.
 
 use crate::plan::{Context, Step};
 use crate::view::{MemberRole, MemberStatus, Reach};
-use crate::{BlockReason, Command, MemberSpec, StartTransition};
+use crate::{BlockReason, Command, Evidence, Loss, MemberSpec, StartTransition, lost_sites};
 use std::cmp::Reverse;
 use std::time::Duration;
 
@@ -20,7 +20,12 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
             let (group, to) = (c.group.spec.name.clone(), member.name.clone());
             // If the member restarts before its promotion, it may have lost the data for which it was chosen.
             let run_id = c.view.freshest(&group, &to).map(|(_, status)| status.run_id.clone());
-            let start = StartTransition::first(group, to, run_id, c.wall);
+            let mut start = StartTransition::first(group, to, run_id, c.wall);
+            let lost = c.group.spec.members.iter().filter(|m| is_given_up(c, m));
+            start.evidence.extend(lost.map(|m| Evidence::host_is_off(m.name.clone())));
+            if !start.evidence.is_empty() {
+                start.lost = Loss::Unknown;
+            }
             Context::propose(RULE, Command::StartTransition(Box::new(start)))
         }
         Err(NoChoice::NotSeenYet(detail)) if may_answer_soon(c) => {
@@ -51,6 +56,10 @@ fn may_answer_soon(c: &Context<'_>) -> bool {
     c.now.since(c.view.leading_since) < PATIENCE || !c.group.spec.members.iter().filter(silent).any(is_lost)
 }
 
+fn is_given_up(c: &Context<'_>, member: &MemberSpec) -> bool {
+    lost_sites::is_lost(c.group, &member.name, c.view, c.now)
+}
+
 enum NoChoice {
     NotSeenYet(String),
     Ambiguous(String),
@@ -62,11 +71,18 @@ fn choose<'a>(c: &Context<'a>) -> Result<&'a MemberSpec, NoChoice> {
     for m in &c.group.spec.members {
         match c.view.answer(&c.group.spec.name, &m.name, c.now).filter(|(_, s)| !s.loading) {
             Some((_, status)) => seen.push((m, status)),
+            None if is_given_up(c, m) => {}
             None => missing.push(m.name.as_str()),
         }
     }
     if !missing.is_empty() {
         return Err(NoChoice::NotSeenYet(format!("{} cannot be reached", missing.join(", "))));
+    }
+    // An empty primary would wipe a lost member whose disk is recovered later.
+    let is_blank =
+        |status: &MemberStatus| status.keys == 0 && status.condition.mark.is_none() && !status.is_primary();
+    if seen.len() < c.group.spec.members.len() && seen.iter().all(|(_, status)| is_blank(status)) {
+        return Err(NoChoice::Ambiguous("no member that is left has any data".to_owned()));
     }
     if let Some(member) = serving(&seen) {
         return Ok(member);

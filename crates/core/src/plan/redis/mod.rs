@@ -16,7 +16,7 @@ mod write_access;
 
 pub use conclude::conclude;
 pub(crate) use fail_over::start;
-pub(crate) use write_access::never_fenced;
+pub(crate) use write_access::{never_fenced, silent_writers};
 
 use super::{Context, Step};
 

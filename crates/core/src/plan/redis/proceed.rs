@@ -1,6 +1,7 @@
 //! Continues a transition: one action for each phase, or a rollback if it cannot go on.
 
 mod gates;
+mod host_off;
 mod loss;
 mod recover_tail;
 
@@ -40,6 +41,9 @@ const SETTLE_WITHIN: Duration = Duration::from_secs(5);
 
 pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     let Some(t) = &c.group.transition else { return vec![] };
+    if let Some(why) = host_off::contradiction(c, t) {
+        return give_up(c, t, "host_off", why);
+    }
     match t.phase {
         Phase::Fence => fence(c, t),
         Phase::Rescue => recover_tail::steps(c, t),
@@ -254,7 +258,9 @@ fn is_itself(c: &Context<'_>, status: &MemberStatus) -> bool {
 /// requests. A node on its host kills it, if the group allows that.
 fn wait_out(c: &Context<'_>, t: &Transition, from: &MemberSpec, verdict: &Verdict) -> Vec<Step> {
     const RULE: &str = "wait_out";
-    if let Some(proof) = detect::expired(c.group, t, c.view, c.now) {
+    let waived_at = host_off::counts_from(c, t);
+    let waived = waived_at.filter(|at| *at <= c.now).map(|_| Proof::Waived);
+    if let Some(proof) = detect::expired(c.group, t, c.view, c.now).or(waived) {
         let silent = verdict.since.unwrap_or(c.now);
         return confirm_fence(
             c,
@@ -270,7 +276,7 @@ fn wait_out(c: &Context<'_>, t: &Transition, from: &MemberSpec, verdict: &Verdic
         from.name
     );
     c.wait(reason, phase_since(c), Some(detect::expires_at(c.group, t, c.view)));
-    let stuck = c.now.since(phase_since(c)) >= WAIT_OUT_WITHIN;
+    let stuck = waived_at.is_none() && c.now.since(phase_since(c)) >= WAIT_OUT_WITHIN;
     if stuck && !detect::can_be_waited_out(c.group, c.view, c.now) {
         let failure = format!("{} does not answer, and too few of its standbys do", from.name);
         return give_up(c, t, RULE, failure);

@@ -8,6 +8,7 @@
 //! keep its node. When that acknowledges again, the group returns to it and no reply waits.
 
 use crate::detect::{self, Candidate};
+use crate::lost_sites::SiteWaiver;
 use crate::plan::{Context, Step, StepKind};
 use crate::{Command, Durability, MemberSpec, Moment, NodeId, Primary, SiteName};
 use std::cmp::Reverse;
@@ -40,7 +41,7 @@ fn wanted(c: &Context<'_>, primary: &Primary, site: &SiteName) -> (Option<NodeId
     let unable_for = unable_since(c, primary).map(|since| c.now.since(since));
     let present = primary.copy_node.filter(|id| is_elsewhere(c, *id, site) && !is_away(c, *id));
     let idle = unable_for.is_some_and(|d| d >= IDLE);
-    let (fed, refuses) = (can_be_fed(c, site), !c.group.spec.may_degrade());
+    let (fed, refuses) = (can_be_fed(c, site), !c.group.may_degrade());
     let node = match present {
         Some(id) if (idle || c.view.leaving.contains(&id)) && fed => another(c, primary, site).or(Some(id)),
         Some(id) if fed && is_evacuated(c, id) => {
@@ -53,6 +54,10 @@ fn wanted(c: &Context<'_>, primary: &Primary, site: &SiteName) -> (Option<NodeId
         None => another(c, primary, site),
     };
     let degraded = match (c.group.spec.may_degrade(), unable_for) {
+        // The first commit that is not degraded ends the waiver, so the copy must work by then.
+        _ if c.group.lost_sites.waiver == SiteWaiver::InForce => {
+            unable_for.is_some() || !fed || node != primary.copy_node
+        }
         (false, _) | (true, None) => false,
         (true, Some(unable)) => {
             let no_new_replica = node.is_none() || node == primary.copy_node;

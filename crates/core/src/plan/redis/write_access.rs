@@ -7,11 +7,13 @@
 //!
 //! Before a group's first primary accepts writes, no member has been fenced. So until then each member must
 //! be seen fenced or dead: one that does not answer may serve clients.
+//!
+//! An operator's word that a host is off settles both cases, until the member answers again.
 
 use crate::detect::{self, Health};
 use crate::plan::Context;
 use crate::view::{MemberStatus, Observation};
-use crate::{MemberSpec, Phase, Proof, Transition};
+use crate::{MemberSpec, Moment, Phase, Proof, Transition};
 use std::time::Duration;
 
 /// How long the primary may stay fenced before an operator is told which member is the reason. Until then the
@@ -36,13 +38,13 @@ fn open_beside<'a>(c: &'a Context<'_>) -> Option<&'a MemberSpec> {
     open.or_else(|| waited_out(c).find(|(m, replaced)| is_open_after_all(c, m, replaced)).map(|(m, _)| m))
 }
 
-/// The members whose last replacement as primary was proven by an expired passive bound, with that
-/// transition.
-fn waited_out<'a>(c: &'a Context<'_>) -> impl Iterator<Item = (&'a MemberSpec, &'a Transition)> {
+/// The members whose last replacement as primary was proven by an expired passive bound, or rests on an
+/// operator's word, with that transition.
+fn waited_out<'a>(c: &Context<'a>) -> impl Iterator<Item = (&'a MemberSpec, &'a Transition)> {
     let primary = c.group.primary.as_ref().map(|p| &p.member);
     let others = c.group.spec.members.iter().filter(move |m| Some(&m.name) != primary);
     let replaced = others.filter_map(|m| Some((m, c.group.replacement_of(&m.name)?)));
-    replaced.filter(|(_, t)| matches!(t.proof, Some(Proof::Expired { .. })))
+    replaced.filter(|(m, t)| matches!(t.proof, Some(Proof::Expired { .. })) || t.declares_off(&m.name))
 }
 
 /// Whether such a member has reported since then that it accepts writes, and may still do so. If a replica
@@ -51,9 +53,8 @@ fn is_open_after_all(c: &Context<'_>, m: &MemberSpec, replaced: &Transition) -> 
     let answers = c.view.of(&c.group.spec.name, &m.name).filter_map(|(_, _, seen)| seen.last_answer());
     let last = answers.max_by_key(|(at, _)| *at).filter(|(_, status)| status.accepts_writes());
     let Some((at, status)) = last else { return false };
-    // Seconds pass between the intent and the proof, so clocks may differ by that much.
-    let intent_at = c.now.before(c.wall.since(replaced.started_at));
-    if at <= intent_at.min(detect::known_since(c.group, c.view)) {
+    let declared = c.group.newest_first().find(|t| t.declares_off(&m.name));
+    if is_before(c, at, replaced) || declared.is_some_and(|t| is_before(c, at, t)) {
         return false;
     }
     let kept_open = detect::unmanaged_in(c.group, status) >= status.min_replicas;
@@ -61,7 +62,21 @@ fn is_open_after_all(c: &Context<'_>, m: &MemberSpec, replaced: &Transition) -> 
     (kept_open || notices_soon) && detect::verdict(c.group, &m.name, c.view, c.now).health != Health::Dead
 }
 
-/// The same for a primary that was fenced and stays the primary. If it accepted writes before, it may do so
+/// Whether an answer is older than the intent of a transition. Seconds pass between the intent and the proof, so
+/// clocks may differ by that much.
+fn is_before(c: &Context<'_>, at: Moment, t: &Transition) -> bool {
+    at <= c.now.before(c.wall.since(t.started_at)).min(detect::known_since(c.group, c.view))
+}
+
+/// The members that do not answer, and keep the primary fenced because they may accept writes.
+pub(crate) fn silent_writers<'a>(c: &Context<'a>) -> Vec<&'a MemberSpec> {
+    let stays_open = |m: &MemberSpec| {
+        !was_open(c) && waited_out(c).any(|(other, t)| other.name == m.name && is_open_after_all(c, m, t))
+    };
+    c.group.spec.members.iter().filter(|m| !answers(c, m) && (is_unfenced(c, m) || stays_open(m))).collect()
+}
+
+/// As [`may_open`], for a primary that was fenced and stays the primary. If it accepted writes before, it may do so
 /// again.
 pub(super) fn may_reopen(c: &Context<'_>) -> bool {
     was_open(c) || may_open(c)
@@ -84,20 +99,24 @@ pub(super) fn other_writer<'a>(c: &'a Context<'_>) -> Option<&'a MemberSpec> {
 /// A member that does not answer and may accept writes, because it was never fenced: no primary of the group
 /// has accepted writes yet, and no node saw the member fenced or dead.
 pub(crate) fn never_fenced<'a>(c: &Context<'a>) -> Option<&'a MemberSpec> {
-    let primary = c.group.primary.as_ref()?;
-    let guarded = c.group.spec.has_fence_quorum();
-    if !guarded || !c.group.was_never_open() {
-        return None;
+    c.group.spec.members.iter().find(|m| is_unfenced(c, m) && !answers(c, m))
+}
+
+fn is_unfenced(c: &Context<'_>, m: &MemberSpec) -> bool {
+    let is_other = c.group.primary.as_ref().is_some_and(|p| p.member != m.name) && !is_replaced(c, m);
+    if !(is_other && c.group.spec.has_fence_quorum() && c.group.was_never_open()) {
+        return false;
     }
-    let shut = |m: &MemberSpec| {
-        let seen = c.view.seen.get(&(c.group.spec.name.clone(), m.name.clone()));
-        let answers = seen.into_iter().flat_map(|seen| seen.values()).filter_map(Observation::last_answer);
-        let last = answers.max_by_key(|(at, _)| *at);
-        last.is_some_and(|(_, status)| status.is_fenced())
-            || detect::verdict(c.group, &m.name, c.view, c.now).health == Health::Dead
-    };
-    let mut others = c.group.spec.members.iter().filter(|m| m.name != primary.member && !is_replaced(c, m));
-    others.find(|m| !answers(c, m) && !shut(m))
+    let seen = c.view.seen.get(&(c.group.spec.name.clone(), m.name.clone()));
+    let answers = seen.into_iter().flat_map(|seen| seen.values()).filter_map(Observation::last_answer);
+    let last = answers.max_by_key(|(at, _)| *at);
+    // The word of a transition that has promoted no member may have been contradicted.
+    let attempts = c.group.newest_first().take_while(|t| t.phase != Phase::Settle);
+    let mut declarations = attempts.filter(|t| t.phase == Phase::Redirect && t.declares_off(&m.name));
+    let is_shut = last.is_some_and(|(_, status)| status.is_fenced())
+        || declarations.any(|t| last.is_none_or(|(at, _)| is_before(c, at, t)))
+        || detect::verdict(c.group, &m.name, c.view, c.now).health == Health::Dead;
+    !is_shut
 }
 
 /// Whether the member is the old primary of the running transition. That one is proven to refuse writes,

@@ -13,6 +13,7 @@ use std::sync::Arc;
 fn request() -> RefoundRequest {
     RefoundRequest {
         primaries: BTreeMap::new(),
+        lost: None,
         by: "root".into(),
         reason: None,
         at: primacy_runtime::wall(),

@@ -199,6 +199,7 @@ async fn transition(action: &Action<'_>, mode: Mode) -> Result<Streaming<v1::Tra
                 group,
                 to,
                 allow_data_loss,
+                host_is_off: false,
                 dry_run: mode == Mode::DryRun,
                 reason,
                 requested_by,
