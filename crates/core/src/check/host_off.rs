@@ -30,7 +30,7 @@ pub enum WayOut {
 }
 
 /// The members whose hosts the request is about: the silent ones that keep the group from serving, or else the primary.
-pub fn subjects<'a>(group: &'a Group, view: &'a View, now: Moment, wall: WallTime) -> Vec<&'a MemberSpec> {
+fn subjects<'a>(group: &'a Group, view: &'a View, now: Moment, wall: WallTime) -> Vec<&'a MemberSpec> {
     let is_silent = |m: &&MemberSpec| view.answer(&group.spec.name, &m.name, now).is_none();
     let Some(primary) = group.primary_member() else {
         return group.spec.members.iter().filter(is_silent).collect();
@@ -43,7 +43,7 @@ pub fn subjects<'a>(group: &'a Group, view: &'a View, now: Moment, wall: WallTim
     subjects
 }
 
-/// The checks. `signs` is what the caller has found by new connections to the hosts of the [`subjects`].
+/// The checks. `signs` is what the caller has found by new connections to the hosts of the members.
 ///
 /// # Errors
 /// [`Refusal`] when the group or member does not exist.

@@ -24,6 +24,7 @@ pub mod observe;
 mod open;
 mod open_files;
 mod peers;
+pub mod ports;
 pub mod refound;
 mod reload;
 pub mod site;

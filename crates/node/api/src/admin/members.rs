@@ -8,6 +8,7 @@ use crate::Api;
 use futures::StreamExt;
 use futures::stream;
 use primacy_config::{NAME_CERTIFICATE, Problem, RedisAccess};
+use primacy_core::detect::{self, Health};
 use primacy_core::view::BootFence;
 use primacy_core::{
     Address, CollectOrdered, FencePolicy, GroupName, GroupSpec, MemberName, MemberSpec, State,
@@ -103,6 +104,13 @@ pub(super) async fn inspect_new(
                     None => {}
                 }
             }
+            Err(_) if is_known_and_down(api, group, member) => {
+                let note = format!(
+                    "note: {} does not answer; `primacy status` checks it when it is back",
+                    member.name
+                );
+                results.notes.push((group.name.clone(), note));
+            }
             Err(error) => {
                 let reason = format!("{}: {}", error.key, error.reason);
                 results.problems.push(Problem { key, reason, remedy: error.remedy });
@@ -118,6 +126,17 @@ fn is_new(known: &CommittedMembers, group: &GroupSpec, m: &MemberSpec) -> bool {
     before.is_none_or(|(address, fence)| {
         *address != m.address || (*fence == FencePolicy::None && group.fence() == FencePolicy::Witness)
     })
+}
+
+/// Such a member is inspected only because the fence is switched on. A refusal would leave the group without one.
+fn is_known_and_down(api: &Api, spec: &GroupSpec, member: &MemberSpec) -> bool {
+    let Some(group) = api.consensus.read(|state| state.groups.get(&spec.name).cloned()) else { return false };
+    let now = primacy_runtime::now();
+    group.spec.member(&member.name).is_some_and(|known| known.address == member.address)
+        && api.with_view(now, |view| {
+            matches!(detect::verdict(&group, &member.name, view, now).health, Health::Silent | Health::Dead)
+                && !detect::host::server_runs(&group, &member.name, view, now)
+        })
 }
 
 /// A standby that uses TLS reads a tail only from a node that has a certificate.

@@ -5,6 +5,8 @@
 //! ends early if this node loses its connection to the leader, or if the transition takes too long. The last
 //! message then says how to find out the result.
 
+mod host_off;
+
 use super::Progress;
 use super::approvals::ProtectedRequest;
 use crate::trail::{Operation, Requester};
@@ -12,6 +14,7 @@ use crate::{Api, refuse};
 use futures::StreamExt;
 use primacy_core::approval::Effect;
 use primacy_core::check::{self, CheckResults, Request};
+use primacy_core::detect::host::SignOfLife;
 use primacy_core::{
     AccessRole, AuditAction, Cause, Command, Epoch, GroupName, MemberName, Transition, approval,
 };
@@ -125,15 +128,19 @@ impl TransitionCall {
         let requester = &Requester { within: PROPOSE_WITHIN, ..requester.clone() };
         let _request = api.cluster_view.begin_request();
         api.wait_for_first_reports().await;
+        let host_is_off = matches!(&kind, Kind::Failover(message) if message.host_is_off);
+        let signs = if host_is_off { host_off::signs(api, &request.group).await } else { vec![] };
+        let takes_a_risk = request.allow_data_loss || host_is_off;
         let term = api.read_as_leader(requester).await?;
-        let turn =
-            if request.allow_data_loss && !dry_run { Some(api.turn(term, requester).await?) } else { None };
+        let turn = if takes_a_risk && !dry_run { Some(api.turn(term, requester).await?) } else { None };
         api.versions.check_transition(&request.group)?;
         let checked = match kind {
             Kind::Switchover if !dry_run => self.check_patiently(&request).await?,
+            Kind::Failover(_) if host_is_off => self.check_host(&request, &signs)?,
             Kind::Switchover | Kind::Failover(_) => self.check(&kind, &request)?,
         };
-        let needs_approval = api.consensus.read(|state| approval::is_needed_for_transition(state, &request));
+        let needs_approval =
+            takes_a_risk && api.consensus.read(|state| approval::is_protected(state, &request.group));
         let approval =
             needs_approval.then(|| ("approval", true, "a second operator must approve it".to_owned()));
         let checks =
@@ -157,7 +164,12 @@ impl TransitionCall {
         let accepted =
             if request.allow_data_loss { format!(", with {} accepted", start.lost) } else { String::new() };
         let reason = request.reason.iter().map(|reason| format!(": {reason}")).next().unwrap_or_default();
-        operation.detail = format!("to {}{accepted}{reason}", start.to);
+        let off = start.evidence.iter().filter_map(primacy_core::Evidence::declared_off);
+        let off = off
+            .map(|member| format!(", with the host of {member} declared off"))
+            .collect::<Vec<_>>()
+            .concat();
+        operation.detail = format!("to {}{off}{accepted}{reason}", start.to);
         if let (Kind::Failover(message), Some(turn)) = (kind, &turn)
             && (needs_approval || requester.approved.is_some())
         {
@@ -172,6 +184,11 @@ impl TransitionCall {
         let command = Command::StartTransition(Box::new(start));
         let word = command_word(&command);
         let committed = match turn {
+            // Both are proposed at once, so that no rule starts another transition between them.
+            Some(turn) if host_is_off => {
+                let cleared = host_off::clear_the_way(api, &request.group, term);
+                futures::future::join(cleared, turn.commit(requester, operation, command)).await.1?
+            }
             Some(turn) => turn.commit(requester, operation, command).await?,
             None => api.operate(requester, &operation, command).await?,
         };
@@ -210,6 +227,19 @@ impl TransitionCall {
             None => Err(self.api.router.refuse_as_follower()),
             Some(checked) => checked.map_err(Refusal::from),
         }
+    }
+
+    fn check_host(
+        &self,
+        request: &Request,
+        signs: &[(MemberName, SignOfLife)],
+    ) -> Result<CheckResults, Refusal> {
+        let checked = self.api.cluster_view.read(|view| {
+            self.api
+                .consensus
+                .read(|state| check::host_off::failover(state, view, request, signs, now(), wall()))
+        });
+        Ok(checked.ok_or_else(|| self.api.router.refuse_as_follower())??)
     }
 
     /// Sends each phase once, whichever node performs it.
