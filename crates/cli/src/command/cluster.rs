@@ -25,8 +25,8 @@ To replace a lost node by another host, under a new id:
   3. primacy cluster promote 4
   4. primacy cluster remove 3
 
-If a majority of the nodes is lost for good, on a survivor that is stopped:
-  primacy cluster refound -c node.toml --dry-run")]
+If a majority of the nodes is lost for good, on a survivor:
+  primacy cluster refound --serve-alone --dry-run")]
 pub(crate) enum ClusterCommand {
     Status(StatusArgs),
     Add(AddArgs),
@@ -102,7 +102,7 @@ pub(crate) async fn run(command: ClusterCommand, global: &Global, screen: Screen
         return super::rejoin::run(args, global.timeout, screen).await;
     }
     if let ClusterCommand::Refound(args) = &command {
-        return super::refound::run(args, screen).await;
+        return super::refound::run(args, global, screen).await;
     }
     let ask = &Ask::new(global, screen)?;
     let admin = ask.client.admin();

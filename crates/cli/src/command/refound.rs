@@ -1,31 +1,47 @@
-//! Founds a cluster anew from the stopped node on this host (ADR 0072).
+//! Founds a cluster anew from the node on this host (ADR 0072, ADR 0096).
 
+pub(super) mod suspension;
+
+use self::suspension::Suspension;
 use super::{ReasonArgs, invalid_file, now_us, rejoin, requested_by};
+use crate::args::Global;
 use crate::exit::Failure;
 use crate::screen::Screen;
-use crate::show::refound::RefoundReport;
+use crate::show::refound::{NodeState, RefoundReport};
 use clap::Args;
 use primacy_config::NodeConfig;
 use primacy_core::apply::RefoundRequest;
 use primacy_core::{GroupName, MemberName, WallTime};
-use primacy_node::refound::{RefoundError, Survey, Survivor, survey};
+use primacy_node::refound::{Preview, RefoundError, StorageError, Survey, Survivor, survey};
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tokio::time::Instant;
 
-/// Founds the cluster anew from the stopped node on this host, when a majority of the nodes is lost for good
+const PACKAGED_CONFIG: &str = "/etc/primacy/node.toml";
+/// The unit of systemd gives a node as long to drain.
+const STOPS_WITHIN: Duration = Duration::from_secs(30);
+
+/// Founds the cluster anew from the node on this host, when a majority of the nodes is lost for good
 ///
-/// The node becomes the only voter, and keeps the groups, the grants and the history. Redis primaries are adopted as they are
-/// found. You name the primaries of Kafka and endpoint groups. The other nodes are shut out, and a copy of the old data is kept.
+/// The node becomes the only voter, and keeps the groups, the grants and the history. The other nodes are shut out, and a copy
+/// of the old data is kept. A node that runs stops for the change, and starts again by itself.
+///
+/// Redis primaries are adopted as they are found. Without --serve-alone, each Redis group waits for all its members, and you
+/// name the primaries of Kafka and endpoint groups.
 #[derive(Debug, Args)]
-#[command(after_long_help = "Run it as the node's user. Examples:
-  primacy cluster refound -c node.toml --dry-run
+#[command(after_long_help = "Run it as root, or as the node's user. If the other sites are lost:
+  primacy cluster refound --serve-alone --dry-run
+  primacy cluster refound --serve-alone --others-are-stopped
+
+If only their nodes are lost:
   primacy cluster refound -c node.toml --primary events=north --others-are-stopped")]
 pub(crate) struct RefoundArgs {
-    /// The node's configuration
+    /// The node's configuration; by default that of --as-node, or /etc/primacy/node.toml
     #[arg(short, long, value_name = "FILE")]
-    config: PathBuf,
+    config: Option<PathBuf>,
 
     /// The primary of a Kafka or endpoint group; once for each such group
     #[arg(long, value_name = "GROUP=MEMBER", value_parser = primary)]
@@ -34,6 +50,10 @@ pub(crate) struct RefoundArgs {
     /// Confirm that no other node runs. Nodes that are only cut off go on, and each group may get two primaries
     #[arg(long)]
     others_are_stopped: bool,
+
+    /// Give up the members at other sites that do not answer, and acknowledge writes that only this site has until another is back
+    #[arg(long)]
+    serve_alone: bool,
 
     /// Show what is found and what would be done, and change nothing
     #[arg(long)]
@@ -51,14 +71,58 @@ fn primary(text: &str) -> Result<(GroupName, MemberName), String> {
     ))
 }
 
-pub(super) async fn run(args: &RefoundArgs, screen: Screen) -> Result<(), Failure> {
-    let mut config =
-        NodeConfig::load(&args.config).map_err(|problems| invalid_file(&args.config, &problems))?;
-    check_user(&config.node.data_dir)?;
+pub(super) async fn run(args: &RefoundArgs, global: &Global, screen: Screen) -> Result<(), Failure> {
+    let file = args.config.as_deref().or(global.as_node.as_deref()).unwrap_or(Path::new(PACKAGED_CONFIG));
+    let mut config = NodeConfig::load(file).map_err(|problems| invalid_file(file, &problems))?;
+    become_owner(&config.node.data_dir)?;
     config.node.id = rejoin::stored_id(&config);
-    let request = args.request()?;
-    let (survivor, survey) = survey(&config).await.map_err(|error| failure(&error))?;
-    let mut report = RefoundReport::new(&config, &survivor, &survey, &request);
+    match survey(&config).await {
+        Err(RefoundError::Storage(StorageError::InUse { .. })) => beside_node(args, &config, screen).await,
+        found => {
+            conclude(args, &config, found.map_err(|error| failure(&error))?, NodeState::Stopped, screen).await
+        }
+    }
+}
+
+/// The gates of the node may still serve. So it is stopped only when a copy of its data has passed every check.
+async fn beside_node(args: &RefoundArgs, config: &NodeConfig, screen: Screen) -> Result<(), Failure> {
+    let preview = Preview::of(&config.node.data_dir).map_err(|error| failure(&error.into()))?;
+    let mut of_copy = config.clone();
+    preview.dir().clone_into(&mut of_copy.node.data_dir);
+    let (copy, seen) = survey(&of_copy).await.map_err(|error| failure(&error))?;
+    if args.dry_run || check(args, &copy, &seen, &args.request(&seen)?).is_err() {
+        return conclude(args, config, (copy, seen), NodeState::Running, screen).await;
+    }
+    drop((copy, preview));
+    let (_suspension, until) = (Suspension::request(&config.node.data_dir)?, Instant::now() + STOPS_WITHIN);
+    while Instant::now() < until {
+        // Each attempt waits a while for the lock of the directory.
+        let found = survey(config).await;
+        if !matches!(found, Err(RefoundError::Storage(StorageError::InUse { .. }))) {
+            return conclude(
+                args,
+                config,
+                found.map_err(|error| failure(&error))?,
+                NodeState::Running,
+                screen,
+            )
+            .await;
+        }
+    }
+    Err(Failure::failed("the node on this host does not stop: it is frozen, or older than version 0.5.0")
+        .remedy("stop it, run this again, and start it"))
+}
+
+/// Checks, founds the cluster unless that is refused or a dry run, and prints the report.
+async fn conclude(
+    args: &RefoundArgs,
+    config: &NodeConfig,
+    (survivor, survey): (Survivor, Survey),
+    node_state: NodeState,
+    screen: Screen,
+) -> Result<(), Failure> {
+    let request = args.request(&survey)?;
+    let mut report = RefoundReport::new(config, &survivor, &survey, &request);
     let mut outcome = check(args, &survivor, &survey, &request).map(|index| report.first_index = Some(index));
     if outcome.is_ok() && !args.dry_run {
         // The old cluster may have granted a lease until a moment before the survey.
@@ -67,12 +131,12 @@ pub(super) async fn run(args: &RefoundArgs, screen: Screen) -> Result<(), Failur
         let kept = survivor.refound(&survey.nodes, &request).await.map_err(|error| failure(&error));
         outcome = kept.map(|kept| report.kept_copy = Some(kept.display().to_string()));
     }
-    if screen.json() { screen.object(&report) } else { screen.write(&report.text(screen)) }?;
+    if screen.json() { screen.object(&report) } else { screen.write(&report.text(screen, node_state)) }?;
     outcome
 }
 
 impl RefoundArgs {
-    fn request(&self) -> Result<RefoundRequest, Failure> {
+    fn request(&self, survey: &Survey) -> Result<RefoundRequest, Failure> {
         let mut primaries = BTreeMap::new();
         for (group, member) in &self.primary {
             if primaries.insert(group.clone(), member.clone()).is_some() {
@@ -83,6 +147,7 @@ impl RefoundArgs {
         }
         Ok(RefoundRequest {
             primaries,
+            lost: self.serve_alone.then(|| survey.unreachable.clone()),
             by: requested_by(),
             reason: self.reason.reason.clone(),
             at: WallTime(now_us()),
@@ -117,16 +182,22 @@ fn check(
     Ok(index)
 }
 
-/// The node could not open the files of another user.
-fn check_user(dir: &Path) -> Result<(), Failure> {
-    let owner = |path: &Path| std::fs::metadata(path).map(|metadata| metadata.uid());
-    let is_other = match owner(&dir.join("log")) {
-        Ok(node) => owner(Path::new("/proc/self")).is_ok_and(|own| own != node),
-        Err(error) => error.kind() == std::io::ErrorKind::PermissionDenied,
+/// The node could not open the files of another user. So root goes on as the node's user, in a new process image.
+fn become_owner(dir: &Path) -> Result<(), Failure> {
+    let owner = |path: &Path| std::fs::metadata(path).map(|metadata| (metadata.uid(), metadata.gid()));
+    let is_other = match (owner(&dir.join("log")), owner(Path::new("/proc/self"))) {
+        (Ok((user @ 1.., group)), Ok((0, _))) => {
+            let mut again = std::process::Command::new(std::env::current_exe()?);
+            let error = again.args(std::env::args_os().skip(1)).uid(user).gid(group).exec();
+            tracing::warn!(%error, "this command cannot go on as user {user}");
+            true
+        }
+        (Ok((node, _)), own) => own.is_ok_and(|(own, _)| own != node),
+        (Err(error), _) => error.kind() == std::io::ErrorKind::PermissionDenied,
     };
     if is_other {
         return Err(Failure::usage(format!("{} belongs to another user", dir.display()))
-            .remedy("run this as the node's user: runuser -u primacy -- primacy cluster refound ..."));
+            .remedy("run this as root, or as the node's user"));
     }
     Ok(())
 }

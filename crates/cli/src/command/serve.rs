@@ -1,5 +1,6 @@
 mod groups_file;
 
+use super::refound::suspension;
 use super::reload::Requests;
 use super::{invalid_file, rejoin};
 use crate::args::Global;
@@ -51,6 +52,13 @@ pub(crate) struct ServeArgs {
     advertise: Option<String>,
 }
 
+/// What has asked a node to stop.
+#[derive(Clone, Copy)]
+enum StopCause {
+    Signal,
+    Suspension,
+}
+
 /// Why a node has ended.
 struct Ending {
     failure: Failure,
@@ -73,9 +81,19 @@ pub(crate) async fn run(args: ServeArgs, global: &Global) -> Result<(), Failure>
     let filter = (global.verbose > 0).then_some(if global.verbose == 1 { "debug,h2=info" } else { "trace" });
     let logging = init_logging(format, filter).map_err(|error| Failure::usage(error.to_string()))?;
     log_warnings(&config);
+    tokio::select! {
+        () = suspension::ended(&config.node.data_dir) => {}
+        () = async { feed_watchdog().await; std::future::pending().await } => {}
+    }
     let may_be_empty = rejoin::take_id(&mut config)?;
-    let Err(Ending { failure, is_known_elsewhere }) = serve(&args, &config, hang_up).await else {
-        return Ok(());
+    let Ending { failure, is_known_elsewhere } = match serve(&args, &config, hang_up).await {
+        Ok(StopCause::Signal) => return Ok(()),
+        Ok(StopCause::Suspension) => {
+            tracing::warn!("this node starts again when `primacy cluster refound` has ended");
+            drop(logging);
+            return start_again();
+        }
+        Err(ending) => ending,
     };
     // A successor whose id was used before goes on to the next one.
     let is_permitted = config.node.rejoin == Rejoin::Automatic || config.node.id != config.node.id.original();
@@ -91,11 +109,15 @@ pub(crate) async fn run(args: ServeArgs, global: &Global) -> Result<(), Failure>
     rejoin::permit(&config)?;
     tracing::warn!("{}; this node starts again to rejoin", failure.message);
     drop(logging);
-    // A new process image has none of the ports and locks of this one.
+    start_again()
+}
+
+/// A new process image has none of the ports and locks of this one.
+fn start_again() -> Result<(), Failure> {
     Err(std::process::Command::new(std::env::current_exe()?).args(std::env::args_os().skip(1)).exec().into())
 }
 
-async fn serve(args: &ServeArgs, config: &NodeConfig, hang_up: Signal) -> Result<(), Ending> {
+async fn serve(args: &ServeArgs, config: &NodeConfig, hang_up: Signal) -> Result<StopCause, Ending> {
     let mut stop = Stop::listen()?;
     let (node, reloader) = Node::start(config.clone()).await.map_err(|error| Ending {
         is_known_elsewhere: error.is_known_elsewhere(),
@@ -114,13 +136,15 @@ async fn serve(args: &ServeArgs, config: &NodeConfig, hang_up: Signal) -> Result
         );
         std::future::pending::<()>().await;
     };
-    let asked = async move {
+    let mut cause = StopCause::Signal;
+    let asked = async {
         tokio::select! {
             () = stop.asked() => notify(&NotifyState::Stopping),
+            () = suspension::begun(&config.node.data_dir) => cause = StopCause::Suspension,
             () = beside => {}
         }
     };
-    tokio::select! {
+    let ended = tokio::select! {
         ended = node.run_until(Box::pin(asked)) => ended.map_err(|error| Ending {
             is_known_elsewhere: error.is_known_elsewhere(),
             failure: Failure::failed(format!("the node has ended: {error}")),
@@ -128,7 +152,10 @@ async fn serve(args: &ServeArgs, config: &NodeConfig, hang_up: Signal) -> Result
         () = async { stop_again.asked().await; stop_again.asked().await } => {
             Err(Failure::failed("stopped at once by a second signal, without transferring leadership").into())
         }
-    }
+    };
+    ended?;
+    // A signal during the drain must not be lost with this process image.
+    Ok(if futures::FutureExt::now_or_never(stop.asked()).is_some() { StopCause::Signal } else { cause })
 }
 
 /// Reloads node.toml at each SIGHUP, and for each `primacy reload`.

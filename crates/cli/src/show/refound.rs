@@ -6,9 +6,16 @@ use crate::screen::table::{Table, Tone, left};
 use primacy_config::NodeConfig;
 use primacy_core::apply::RefoundRequest;
 use primacy_core::view::MemberRole;
-use primacy_core::{Group, MemberSpec};
+use primacy_core::{Group, MemberSpec, lost_sites};
 use primacy_node::refound::{NodeFinding, Survey, SurveyedNode, Survivor};
 use serde::Serialize;
+
+/// How the command has found the node on this host.
+#[derive(Clone, Copy)]
+pub(crate) enum NodeState {
+    Running,
+    Stopped,
+}
 
 /// The survivor, and the rest of the old cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -21,6 +28,7 @@ pub(crate) struct RefoundReport {
     pub(crate) kept_copy: Option<String>,
     nodes: Vec<FormerNodeReport>,
     groups: Vec<RefoundGroupReport>,
+    risks: Vec<&'static str>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -45,6 +53,7 @@ struct RefoundGroupReport {
 struct RefoundMemberReport {
     name: String,
     found: Option<FoundRole>,
+    lost: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -65,6 +74,14 @@ impl From<FoundRole> for &str {
     }
 }
 
+/// The risks of `--serve-alone`.
+const RISKS: [&str; 4] = [
+    "writes that only the lost sites had are gone, acknowledged ones too, and their amount is unknown",
+    lost_sites::RISK,
+    "a lost server that is only cut off goes on accepting writes, which are lost",
+    "a lost server that answers again gets the data of this site; copy its files first if you need them",
+];
+
 impl RefoundReport {
     pub(crate) fn new(
         config: &NodeConfig,
@@ -81,6 +98,7 @@ impl RefoundReport {
             last_change_at: state.events.back().map(|batch| batch.at).max(last_act).map(|at| Stamp(at.0)),
             first_index: None,
             kept_copy: None,
+            risks: request.lost.iter().flat_map(|_| RISKS).collect(),
             nodes: survey.nodes.iter().map(FormerNodeReport::new).collect(),
             groups: state
                 .groups
@@ -90,7 +108,7 @@ impl RefoundReport {
         }
     }
 
-    pub(crate) fn text(&self, screen: Screen) -> String {
+    pub(crate) fn text(&self, screen: Screen, node_state: NodeState) -> String {
         let plain = |text: String| (text, Tone::Plain);
         let mut nodes = Table::new(["NODE", "SITE", "ADDRESS", "FOUND"].map(left));
         for FormerNodeReport { id, site, address, found } in &self.nodes {
@@ -103,23 +121,34 @@ impl RefoundReport {
         let Self { cluster, node, last_index, .. } = self;
         let changed =
             self.last_change_at.map_or_else(String::new, |at| format!(", and its last change is of {at}"));
-        let (nodes, groups, end) = (screen.text(&nodes), screen.text(&groups), self.conclusion());
+        let (nodes, groups, end) = (screen.text(&nodes), screen.text(&groups), self.conclusion(node_state));
+        let risks = if self.risks.is_empty() {
+            String::new()
+        } else {
+            format!("Risks of serving alone:\n  - {}\n\n", self.risks.join("\n  - "))
+        };
         format!(
-            "cluster {cluster}: the log of n{node} ends at index {last_index}{changed}\n\n{nodes}\n{groups}\n{end}"
+            "cluster {cluster}: the log of n{node} ends at index {last_index}{changed}\n\n{nodes}\n{groups}\n{risks}{end}"
         )
     }
 
-    fn conclusion(&self) -> String {
+    fn conclusion(&self, node_state: NodeState) -> String {
+        let start = match node_state {
+            NodeState::Running => "the node starts again by itself;",
+            NodeState::Stopped => "start this node, and",
+        };
         let node = self.node;
         match (self.first_index, &self.kept_copy) {
             (Some(index), Some(kept)) => format!(
                 "n{node} is now the only voter, and epochs go on above {index}. The old data is in {kept}.\n\
                  Next:\n  \
-                 1. start this node, and see that each group serves: primacy status\n  \
+                 1. {start} see that each group serves: primacy status\n  \
                  2. repeat the changes that this node has missed, above all revocations: primacy access list\n  \
-                 3. add nodes: primacy cluster --help\n"
+                 3. bring sites back: primacy site --help\n"
             ),
-            (Some(_), None) => format!("nothing was changed; n{node} can become the only voter\n"),
+            (Some(_), None) => format!(
+                "nothing was changed; n{node} can become the only voter, with --others-are-stopped in place of --dry-run\n"
+            ),
             (None, _) => "nothing was changed\n".to_owned(),
         }
     }
@@ -147,28 +176,38 @@ impl RefoundGroupReport {
                 MemberRole::Replica { .. } => FoundRole::Replica,
                 MemberRole::Endpoint | MemberRole::Cluster(_) => FoundRole::Unknown,
             });
-            RefoundMemberReport { name: member.name.to_string(), found: spec.is_redis().then_some(found) }
+            RefoundMemberReport {
+                name: member.name.to_string(),
+                found: spec.is_redis().then_some(found),
+                lost: request.gives_up(group, &member.name),
+            }
         };
         RefoundGroupReport {
             name: spec.name.to_string(),
             kind: spec.kind.word(),
             paused: group.paused.is_some(),
             last_known: group.primary.as_ref().map(|primary| primary.member.to_string()),
-            named: request.primaries.get(&spec.name).map(ToString::to_string),
+            named: request.primary_of(group).map(ToString::to_string),
             members: spec.members.iter().map(member).collect(),
         }
     }
 
     fn cells(&self) -> [String; 5] {
         let member = |member: &RefoundMemberReport| match member.found {
+            _ if member.lost => format!("{} (lost)", member.name),
             Some(found) => format!("{} ({})", member.name, <&str>::from(found)),
             None => member.name.clone(),
         };
         let next = match &self.named {
             Some(named) => named,
+            None if self.members.iter().all(|member| member.lost) => "none is left",
             None if self.members.iter().all(|member| member.found.is_none()) => "name one",
             None if self.paused => "as found, after primacy resume",
-            None if self.members.iter().any(|member| member.found == Some(FoundRole::Unknown)) => {
+            None if self
+                .members
+                .iter()
+                .any(|member| !member.lost && member.found == Some(FoundRole::Unknown)) =>
+            {
                 "as found, when all answer"
             }
             None => "as found",

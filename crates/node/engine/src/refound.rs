@@ -3,17 +3,18 @@
 use crate::credentials::access_for;
 use crate::dial::Dialer;
 use crate::engine::consensus_config;
-use futures::future::LocalBoxFuture;
+use crate::ports::{PortState, state_of};
+use futures::future::{LocalBoxFuture, join_all, join3};
 use futures::{StreamExt, stream};
 use primacy_config::NodeConfig;
 use primacy_consensus::Grpc;
 use primacy_core::{Address, GroupName, GroupSpec, MemberName, MemberSpec};
 use primacy_redis::{Inspection, TailAccess, inspect};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use primacy_consensus::{NodeFinding, RefoundError, SurveyedNode, Survivor};
+pub use primacy_consensus::{NodeFinding, Preview, RefoundError, StorageError, SurveyedNode, Survivor};
 
 const INSPECT_WITHIN: Duration = Duration::from_secs(3);
 /// Most servers may be silent, and each of those takes the whole time.
@@ -26,6 +27,8 @@ pub struct Survey {
     pub nodes: Vec<SurveyedNode>,
     /// The Redis servers that answer.
     pub servers: BTreeMap<(GroupName, MemberName), Inspection>,
+    /// The members at other sites that accept no connection, of any kind.
+    pub unreachable: BTreeSet<(GroupName, MemberName)>,
 }
 
 /// Opens the data directory of a stopped node, and asks the other nodes and the Redis servers. Changes none of them.
@@ -37,13 +40,28 @@ pub fn survey(config: &NodeConfig) -> LocalBoxFuture<'_, Result<(Survivor, Surve
         let survivor = Survivor::open(consensus_config(config)).await?;
         let founding = config.founding_sites().into_keys().collect();
         let dialer = Dialer { tls: config.tls.clone(), founding, consensus: None };
-        let nodes = survivor.survey(Arc::new(Grpc(Arc::new(dialer)))).await;
+        let nodes = survivor.survey(Arc::new(Grpc(Arc::new(dialer))));
         let groups = survivor.state().groups.values().map(|group| &group.spec).filter(|spec| spec.is_redis());
         let looks = groups.flat_map(|spec| spec.members.iter().map(move |member| look(config, spec, member)));
-        let found: Vec<_> = stream::iter(looks).buffer_unordered(INSPECTIONS_AT_ONCE).collect().await;
+        let found = stream::iter(looks).buffer_unordered(INSPECTIONS_AT_ONCE).collect::<Vec<_>>();
+        let (nodes, found, unreachable) = join3(nodes, found, unreachable(config, &survivor)).await;
         let servers = found.into_iter().flatten().collect();
-        Ok((survivor, Survey { nodes, servers }))
+        Ok((survivor, Survey { nodes, servers, unreachable }))
     })
+}
+
+async fn unreachable(config: &NodeConfig, survivor: &Survivor) -> BTreeSet<(GroupName, MemberName)> {
+    let specs = survivor.state().groups.values().map(|group| &group.spec);
+    let members = specs.flat_map(|spec| spec.members.iter().map(move |member| (spec, member)));
+    let tries =
+        members.filter(|(_, member)| member.site != config.node.site).map(|(spec, member)| async move {
+            let ports =
+                join_all(member.addresses().iter().map(|at| async move { state_of(&at.authority()).await }))
+                    .await;
+            (!ports.contains(&PortState::Open)).then(|| (spec.name.clone(), member.name.clone()))
+        });
+    let found: Vec<_> = stream::iter(tries).buffer_unordered(INSPECTIONS_AT_ONCE).collect().await;
+    found.into_iter().flatten().collect()
 }
 
 async fn look(

@@ -44,7 +44,7 @@ pub use consensus::Consensus;
 pub use error::{ChangeError, HaltReason, LeaderHint, ProposeError, ReadError, StartError};
 pub use leadership::LeadershipView;
 pub use membership::{Member, Membership};
-pub use primacy_storage::{SeriesStore, StorageError, archive, node_of, renumber};
+pub use primacy_storage::{Preview, SeriesStore, StorageError, archive, node_of, renumber};
 pub use propose::CommitResult;
 pub use refound::{NodeFinding, RefoundError, SurveyedNode, Survivor};
 pub use service::{ProvenNode, RaftService};

@@ -38,7 +38,7 @@ pub use open::{Store, open};
 pub use owner::{node_of, renumber};
 pub use proposal::{EncodedCommand, Proposal};
 pub use record::read_as_every_record;
-pub use refound::{is_shut_out, keep_copy, mark_shut_out};
+pub use refound::{Preview, is_shut_out, keep_copy, mark_shut_out};
 pub use seam::{SeamInstant, SeamRng, SeamRuntime, SeamWatch, SeamWatchReceiver, SeamWatchSender};
 pub use series::SeriesStore;
 pub use snapshot::SnapshotStore;

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! before-refound-N/   on the survivor: its log, which ended at index N, and its snapshot
+//! refound-preview/    on the survivor: the same, while the command looks at a node that runs
 //! shut-out            on a former node: it must never take part again
 //! ```
 
@@ -31,6 +32,35 @@ pub fn keep_copy(dir: &Path, last_index: u64) -> Result<PathBuf, StorageError> {
     files::rename(&draft, &kept)?;
     files::sync_dir(dir)?;
     Ok(kept)
+}
+
+/// A copy of the log and the snapshot of a node that runs. It is deleted with this value.
+#[derive(Debug)]
+pub struct Preview(PathBuf);
+
+impl Preview {
+    /// Copies them from `dir`. Like a crash, the copy may cut the last record short.
+    ///
+    /// # Errors
+    /// [`StorageError::Io`].
+    pub fn of(dir: &Path) -> Result<Preview, StorageError> {
+        let preview = Preview(dir.join("refound-preview"));
+        files::remove_tree(&preview.0)?;
+        KEPT.iter().try_for_each(|name| copy(&dir.join(name), &preview.0.join(name)))?;
+        Ok(preview)
+    }
+
+    /// It can be opened as a data directory.
+    pub fn dir(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for Preview {
+    fn drop(&mut self) {
+        // The next preview removes what is left.
+        let _ = files::remove_tree(&self.0);
+    }
 }
 
 /// Notes durably that the node of `dir` is shut out.
