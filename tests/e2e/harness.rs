@@ -178,9 +178,14 @@ pub async fn last_transition(d: &Deployment, count: usize) -> Value {
     transitions(d, count).await.pop().unwrap()
 }
 
-/// The largest possible loss of a transition, in bytes of the replication stream.
+/// The proven or estimated loss of a transition, in bytes of the replication stream; none if it is unknown.
+pub fn reported_bytes(transition: &Value) -> Option<u64> {
+    transition["lost"]["bytes"].as_u64().or(transition["lost"]["estimated_bytes"].as_u64())
+}
+
+/// The same for a loss that must be known.
 pub fn lost_bytes(transition: &Value) -> u64 {
-    transition["lost"]["bytes"].as_u64().expect("the loss is bounded")
+    reported_bytes(transition).expect("the loss has a figure")
 }
 
 /// Waits until the group is in `state`, and returns the answer of `primacy primary`.

@@ -101,8 +101,8 @@ async fn is_replaced_at_each_rate(members: usize) {
         fence_is_whole(&d, members as u64 - 1).await;
         // The count of what only the old primary had would raise a figure that was too low.
         let counted = harness::last_transition(&d, before + 1).await;
-        assert_eq!(counted["lost"], t["lost"], "{counted}");
-        reported_bytes += harness::lost_bytes(&t);
+        assert!(harness::lost_bytes(&counted) <= harness::lost_bytes(&t), "{counted} after {t}");
+        reported_bytes += harness::lost_bytes(&counted);
     }
     harness::reckon(&d, load, reported_bytes).await;
 }
@@ -195,7 +195,8 @@ async fn a_size_that_would_block_is_named_beforehand_and_the_remedy_works() {
     harness::place_leader(&d).await;
     assert!(d.apply().await.unwrap().stdout.contains("a lost host"));
     let _writer = bulk(&d, "east-a", 300_000).await;
-    let outlook = outlook_is(&d, "a warning", |o| o["would_block"].to_string().contains("up to")).await;
+    let outlook =
+        outlook_is(&d, "a warning", |o| o["would_block"].to_string().contains("an estimated")).await;
     assert!(outlook["forecasts"][2]["ms"].is_null(), "{outlook}");
     let outlook = outlook_is(&d, "no time for a frozen process", |o| o["forecasts"][1]["ms"].is_null()).await;
     assert!(outlook["forecasts"][0]["ms"].is_number(), "{outlook}");

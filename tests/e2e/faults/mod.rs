@@ -157,7 +157,7 @@ impl Scene {
         let reported: u64 = all
             .iter()
             .skip(1)
-            .map(|t| t["lost"]["bytes"].as_u64().unwrap_or(u64::MAX))
+            .map(|t| crate::harness::reported_bytes(t).unwrap_or(u64::MAX))
             .fold(0, u64::saturating_add);
         let server = d.group.member(primary.member.as_deref().unwrap()).unwrap();
         let address = RedisAddress::new(server.address());

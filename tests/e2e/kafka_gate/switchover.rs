@@ -37,7 +37,10 @@ async fn clients_follow_switchovers_to_and_fro_and_lose_nothing() {
         let since_ms = now_ms();
         let transition = d.switch_to(to).await.unwrap();
         assert_eq!(transition["proof"], "acknowledged");
-        assert_eq!(transition["lost"], serde_json::json!({"bytes": 0, "records": 0, "exact": true}));
+        assert_eq!(
+            transition["lost"],
+            serde_json::json!({"bytes": 0, "records": 0, "exact": true, "precision": "exact", "estimated_bytes": null})
+        );
         tokio::join!(goes_on(&producer), writer.goes_on());
         let last = writer.acknowledged.lock().last().cloned();
         consumers_have(&consumers, last.as_slice()).await;

@@ -15,7 +15,7 @@ use primacy_wire::v1;
 
 DETECTED is the time from the first sign of trouble to the decision. OUTAGE is the time without an
 open primary. LOST is what the old primary had acknowledged and the new one lacks: an exact number,
-an upper bound, or unknown.
+a proven bound (up to), an estimate, or unknown.
 
 For a Kafka group, it also lists what each mirror did lately, and its largest lag. The nodes that
 ran the mirrors keep the last 32 periods of each, and lose them when they restart.")]

@@ -55,11 +55,14 @@ impl DemoEvent {
             problems.push(format!("{event}: no write was acknowledged, so nothing is proven"));
         }
         let (lost, lost_bytes) = (count(self.lost), bytes(self.lost_bytes));
-        match self.reported {
+        match self.reported.map(LostReport::any_bytes) {
             _ if self.lost == 0 => {}
-            _ if self.planned => problems.push(format!("{event}: {lost} acknowledged writes are missing ({lost_bytes})")),
-            None => problems.push(format!("{event}: {lost} acknowledged writes are missing, and no loss was reported")),
-            Some(LostReport { bytes: Some(reported), .. }) if self.lost_bytes > reported => problems.push(format!(
+            _ if self.planned => {
+                problems.push(format!("{event}: {lost} acknowledged writes are missing ({lost_bytes})"))
+            }
+            None => problems
+                .push(format!("{event}: {lost} acknowledged writes are missing, and no loss was reported")),
+            Some(Some(reported)) if self.lost_bytes > reported => problems.push(format!(
                 "{event}: {lost} acknowledged writes are missing, {lost_bytes}, and only {} were reported",
                 bytes(reported)
             )),
@@ -110,6 +113,7 @@ mod tests {
     use super::*;
     use crate::screen::Format;
     use expect_test::expect;
+    use primacy_core::Loss;
 
     const PLAIN: Screen = Screen { format: Format::Table, tty: false, colour: false };
 
@@ -122,7 +126,7 @@ mod tests {
             acknowledged: 120_322,
             lost: 2,
             lost_bytes: 120,
-            reported: Some(LostReport { bytes: Some(4_096), records: None, exact: false }),
+            reported: Some(Loss::AboutBytes(4_096).into()),
             writers_at_once: 1,
         }
     }
@@ -135,7 +139,7 @@ mod tests {
             outage_ms: 3.1,
             lost: 0,
             lost_bytes: 0,
-            reported: Some(LostReport { bytes: Some(0), records: None, exact: true }),
+            reported: Some(Loss::Exact(0).into()),
             ..killed()
         }
     }
@@ -144,10 +148,7 @@ mod tests {
     fn only_a_failover_may_lose_writes_and_only_as_many_as_it_reports() {
         assert_eq!(problems(&[killed(), switched()]), Vec::<String>::new());
         let hidden = DemoEvent { lost_bytes: 5_000, ..killed() };
-        let unknown = DemoEvent {
-            reported: Some(LostReport { bytes: None, records: None, exact: false }),
-            ..hidden.clone()
-        };
+        let unknown = DemoEvent { reported: Some(Loss::Unknown.into()), ..hidden.clone() };
         let lossy = DemoEvent { lost: 1, lost_bytes: 60, ..switched() };
         let leader = DemoEvent { event: "kill -9 of the leader".into(), reported: None, ..killed() };
         let split = DemoEvent { writers_at_once: 2, ..switched() };
@@ -165,9 +166,9 @@ mod tests {
     fn the_report_is_a_table() {
         expect![[r#"
 
-            EVENT                   DETECTION  OUTAGE  ACKNOWLEDGED  LOST  REPORTED            WRITERS AT ONCE
-            kill -9 of the primary      21 ms   61 ms       120,322     2  up to 4.0 KiB lost                1
-            switchover to west-a            -  3.1 ms       120,322     0  0 lost                            1
+            EVENT                   DETECTION  OUTAGE  ACKNOWLEDGED  LOST  REPORTED                   WRITERS AT ONCE
+            kill -9 of the primary      21 ms   61 ms       120,322     2  an estimated 4.0 KiB lost                1
+            switchover to west-a            -  3.1 ms       120,322     0  0 lost                                   1
 
             No two members accepted writes at once, no switchover lost a write, no failover lost more than it reported.
         "#]]
@@ -177,7 +178,7 @@ mod tests {
     #[test]
     fn json() {
         let rows = [switched()];
-        expect![[r#"{"passed":true,"events":[{"event":"switchover to west-a","planned":true,"detection_ms":null,"outage_ms":3.1,"acknowledged":120322,"lost":0,"lost_bytes":0,"reported":{"bytes":0,"records":null,"exact":true},"writers_at_once":1}],"problems":[]}"#]]
+        expect![[r#"{"passed":true,"events":[{"event":"switchover to west-a","planned":true,"detection_ms":null,"outage_ms":3.1,"acknowledged":120322,"lost":0,"lost_bytes":0,"reported":{"bytes":0,"records":null,"exact":true,"precision":"exact","estimated_bytes":null},"writers_at_once":1}],"problems":[]}"#]]
             .assert_eq(&serde_json::to_string(&DemoReport::new(&rows, &[])).unwrap());
     }
 }

@@ -173,6 +173,9 @@ pub(super) fn abandon(group: &mut Group, why: &str, at: WallTime) {
     record(&mut transition, why.to_owned(), at);
     transition.failure = transition.phase.refuses_writes().then(|| why.to_owned());
     let is_open = transition.failure.is_none();
+    if !is_open && transition.from.is_some() && group.spec.has_data() {
+        (transition.lost, transition.lost_time) = (Loss::Unknown, None);
+    }
     let outcome = if is_open { TransitionOutcome::Settled } else { TransitionOutcome::RolledBack };
     finish(group, transition, outcome, None);
 }

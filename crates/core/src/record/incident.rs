@@ -1,7 +1,7 @@
 //! A change of primary beside the objectives of its time.
 
 use super::{Outage, outage};
-use crate::{Cause, Loss, LossTime, Policy, Rpo, Transition, WallTime};
+use crate::{Loss, LossTime, Policy, Rpo, Transition, WallTime};
 
 /// What a change of primary has cost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,12 +23,12 @@ pub struct ClientLoss {
     pub lost: Loss,
     /// The lost writes were accepted within so many milliseconds; none if that is unknown.
     pub lost_ms: Option<u64>,
-    /// None without an objective, or if only a bound above it is known.
+    /// None without an objective, or if nothing proves either verdict.
     pub rpo_met: Option<bool>,
 }
 
 impl Incident {
-    /// None for the first primary of a group, and for a change that ended before `since`.
+    /// None for the first primary of a new group, and for a change that ended before `since`.
     pub fn of(t: &Transition, objectives: &Policy, outages: &[Outage], since: WallTime) -> Option<Incident> {
         let mut span = outage::of_transition(t);
         if t.holds_acknowledgements() {
@@ -37,19 +37,24 @@ impl Incident {
                 .filter(|outage| outage.span.start <= span.end)
                 .fold(span.end, |end, outage| end.max(outage.span.end));
         }
-        if t.cause == Cause::Initial || span.end < since {
+        if (t.from.is_none() && t.lost.is_nothing()) || span.end < since {
             return None;
         }
-        let recovery = span.end.since(span.start);
-        let around = outages.iter().find(|outage| outage.epochs.contains(&t.epoch));
+        // A first primary ends an outage that began before it. How long before is not known.
+        let is_first = t.from.is_none();
+        let around = outages.iter().find(|outage| {
+            outage.epochs.contains(&t.epoch) || (is_first && outage.span.contains(&t.started_at))
+        });
+        let recovery =
+            span.end.since(around.filter(|_| is_first).map_or(span.start, |outage| outage.span.start));
         let whole = around.map_or(recovery, Outage::lasted);
-        let loss = |lost| ClientLoss::of(lost, t.lost_time, objectives.rpo);
+        let loss = |lost| ClientLoss::of(lost, t.proven_lost_time(), objectives.rpo);
         Some(Incident {
             recovery_us: recovery.as_micros() as u64,
             rto_met: objectives
                 .rto_ms
                 .map(|_| !outage::misses(objectives.rto_ms, whole))
-                .filter(|is_met| !(*is_met && t.holds_acknowledgements())),
+                .filter(|is_met| !(*is_met && (is_first || t.holds_acknowledgements()))),
             gates: loss(t.lost_through_gates()),
             direct: loss(t.lost),
         })
@@ -58,12 +63,12 @@ impl Incident {
 
 impl ClientLoss {
     fn of(lost: Loss, time: Option<LossTime>, rpo: Option<Rpo>) -> ClientLoss {
-        let is_nothing = lost.exact() && lost.records().or(lost.bytes()) == Some(0);
-        let lost_ms = if is_nothing { Some(0) } else { time.map(LossTime::ms) };
+        let lost_ms = if lost.is_nothing() { Some(0) } else { time.map(LossTime::ms) };
+        let proven = if lost.precision().is_proven() { lost } else { Loss::Unknown };
         let rpo_met = rpo.and_then(|rpo| {
             // A time is always a bound, so it proves no miss.
             let is_counted = lost.exact() && (rpo.is_zero() || !matches!(rpo, Rpo::Ms(_)));
-            rpo.allows(lost.bytes(), lost.records(), lost_ms).filter(|met| *met || is_counted)
+            rpo.allows(proven.bytes(), proven.records(), lost_ms).filter(|met| *met || is_counted)
         });
         ClientLoss { lost, lost_ms, rpo_met }
     }

@@ -248,7 +248,7 @@ mod tests {
 
     fn events() -> Vec<EventReport> {
         let group = || "features".to_owned();
-        let lost = LostReport { bytes: Some(0), records: None, exact: true };
+        let lost = primacy_core::Loss::Exact(0).into();
         [
             EventKind::LeadershipAssumed { node: 2, term: 5 },
             EventKind::TransitionStarted {

@@ -87,9 +87,7 @@ impl From<v1::Run> for RunReport {
         };
         let (request, steps) =
             (run.request.unwrap_or_default(), run.steps.into_iter().map(step).collect::<Vec<_>>());
-        let losses = || steps.iter().filter_map(|step| step.lost);
-        let bytes = losses().filter(|lost| lost.records.is_none()).map(|lost| lost.bytes).sum();
-        let records = losses().filter_map(|lost| lost.records).reduce(|a, b| a + b);
+        let losses: Vec<_> = steps.iter().filter_map(|step| step.lost).collect();
         let outcome = match (run.ended_at_us, run.passed) {
             (None, _) if run.id == 0 => RunOutcome::Planned,
             (None, _) => RunOutcome::UnderWay,
@@ -113,7 +111,7 @@ impl From<v1::Run> for RunReport {
                 .map(|v1::Check { name, passed, detail }| CheckReport { name, passed, detail })
                 .collect(),
             outage_ms: steps.iter().filter_map(|step| step.outage_ms).fold(0.0, f64::max),
-            lost: LostReport { bytes, records, exact: losses().all(|lost| lost.exact) },
+            lost: LostReport::sum(&losses),
             steps,
         }
     }
@@ -137,26 +135,18 @@ impl RunReport {
         checks.collect::<Vec<_>>().concat() + "\n" + &steps
     }
 
-    /// Redis counts bytes and Kafka records, so a sum may have both.
     pub fn result(&self) -> String {
         if self.steps.is_empty() {
             return "no group had to move".to_owned();
         }
-        let of_redis = LostReport { records: None, ..self.lost };
-        let of_kafka = self
-            .lost
-            .records
-            .filter(|records| *records > 0)
-            .map(|records| format!(", and {}", plural(records, "record")));
         let done = self.steps.iter().filter(|step| step.state == StepState::Done).count();
         let took = self.ended_at.map_or(0.0, |ended| ms(ended.0.saturating_sub(self.started_at.0)));
         let (all, longest) = (plural(self.steps.len() as u64, "step"), millis(self.outage_ms));
         let undone = if self.steps.iter().any(|step| step.undoes) { ", with a roll back" } else { "" };
         format!(
-            "{done} of {all} done in {}{undone}; at most {longest} without writes, {}{}{}",
+            "{done} of {all} done in {}{undone}; at most {longest} without writes, {}{}",
             millis(took),
-            of_redis.words(),
-            of_kafka.unwrap_or_default(),
+            self.lost.words(),
             CanaryReport::sum(self.steps.iter().filter_map(|step| step.canary.as_ref()))
                 .map(|canary| format!("; {}", canary.words()))
                 .unwrap_or_default()
@@ -200,10 +190,8 @@ impl RunReport {
 
 impl StepReport {
     pub fn line(&self) -> String {
-        let cost = self
-            .outage_ms
-            .zip(self.lost)
-            .map(|(ms, lost)| format!("{} without writes, {}; ", millis(ms), lost.words()));
+        let lost = self.lost.map(|lost| format!(", {}", lost.words())).unwrap_or_default();
+        let cost = self.outage_ms.map(|ms| format!("{} without writes{lost}; ", millis(ms)));
         let back = if self.undoes { " (back)" } else { "" };
         format!(
             "{:<7} {}: {} -> {}{back}: {}{}{}",

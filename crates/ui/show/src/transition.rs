@@ -1,5 +1,9 @@
 //! Transitions: the history, the progress, and the sentence that ends one.
 
+mod lost;
+
+pub use lost::LostReport;
+
 use super::{Stamp, ms, to_the_us};
 use crate::evidence::{EvidenceLine, gathered};
 use crate::screen::Screen;
@@ -7,37 +11,9 @@ use crate::screen::table::{Table, Tone, left, right, wrapped, wrapped_findings};
 use crate::screen::units::{ago, bytes, millis, plural};
 use crate::vocabulary::{TransitionCause, TransitionState};
 use primacy_core::check::Rule;
-use primacy_core::{Loss, OrphanedPartition, PhaseRecord, Proof, Transition};
+use primacy_core::{OrphanedPartition, PhaseRecord, Precision, Proof, Transition};
 use primacy_wire::v1;
 use serde::Serialize;
-
-/// The loss. Redis counts it in bytes of the replication stream.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub struct LostReport {
-    /// None if it is unknown.
-    pub bytes: Option<u64>,
-    /// None for kinds that do not count records.
-    pub records: Option<u64>,
-    /// Whether the number is exact. Otherwise bytes are an upper bound, and records an estimate.
-    pub exact: bool,
-}
-
-impl LostReport {
-    /// `0 lost`, `up to 12 KiB lost`, `an unknown amount lost`.
-    pub fn words(self) -> String {
-        match (self.records, self.exact) {
-            (Some(records), false) => return format!("about {} lost", plural(records, "record")),
-            (Some(records @ 1..), true) => return format!("{} lost", plural(records, "record")),
-            (Some(0) | None, _) => {}
-        }
-        match (self.bytes, self.exact) {
-            (None, _) => "an unknown amount lost".to_owned(),
-            (Some(0), true) => "0 lost".to_owned(),
-            (Some(n), true) => format!("{} lost", bytes(n)),
-            (Some(n), false) => format!("up to {} lost", bytes(n)),
-        }
-    }
-}
 
 /// A completed phase.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -130,9 +106,19 @@ impl TransitionReport {
         self.losses().join(", ")
     }
 
+    /// Whether it has only chosen the primary of a new group. That ended no outage, and replaced no data.
+    pub fn is_first_ever(&self) -> bool {
+        self.from.is_none() && self.lost.is_nothing()
+    }
+
+    /// A transition that is rolled back after its promotion has lost its data all the same.
+    fn has_promoted(&self) -> bool {
+        self.serves() || self.phases.iter().any(|phase| phase.name == primacy_core::Phase::Redirect.word())
+    }
+
     fn losses(&self) -> Vec<String> {
         match self.lost.words() {
-            lost if self.gates_lost_nothing && !self.lost.exact && self.serves() => {
+            lost if self.gates_lost_nothing && !self.lost.exact && self.has_promoted() => {
                 vec!["0 lost through gates".to_owned(), format!("{lost} otherwise")]
             }
             lost => vec![lost],
@@ -142,10 +128,13 @@ impl TransitionReport {
     /// `3m ago  death  61 ms  0 lost`, for a table of groups.
     pub fn summary(&self, now_us: u64) -> String {
         let when = ago(now_us, self.opened_at.unwrap_or(self.started_at).0);
-        match (&self.outcome, self.outage_ms) {
-            (TransitionState::RolledBack, _) => format!("{when}  {}  rolled back", self.cause),
-            // The first primary of a group ended no outage and lost nothing.
-            _ if self.cause == TransitionCause::Initial => format!("{when}  initial"),
+        match (&self.outcome, self.outage_ms.filter(|_| self.from.is_some())) {
+            (TransitionState::RolledBack, outage) => {
+                let outage = outage.map(|ms| format!("{}  ", millis(ms))).unwrap_or_default();
+                format!("{when}  {}  {outage}rolled back", self.cause)
+            }
+            _ if self.is_first_ever() => format!("{when}  {}", self.cause),
+            _ if self.from.is_none() => format!("{when}  {}  {}", self.cause, self.lost.words()),
             (_, Some(outage)) => {
                 format!("{when}  {}  {}  {}", self.cause, millis(outage), self.losses().join(",\n"))
             }
@@ -160,7 +149,7 @@ impl TransitionReport {
     pub fn conclusion(&self, site: Option<&str>) -> String {
         let place = site.map(|site| format!(" ({site})")).unwrap_or_default();
         let loss = self.loss_words();
-        match (self.outage_ms, self.planned) {
+        match (self.outage_ms.filter(|_| self.from.is_some()), self.planned) {
             (Some(outage), true) => format!(
                 "{} is served by {}{place}, epoch {}. Writes were refused for {}, {loss}.",
                 self.group,
@@ -243,7 +232,7 @@ pub fn history_text(transitions: &[TransitionReport], now_us: u64, screen: Scree
         left("WHY"),
     ]);
     for transition in transitions {
-        let outage = transition.outage_ms.filter(|_| transition.cause != TransitionCause::Initial);
+        let outage = transition.outage_ms.filter(|_| transition.from.is_some());
         let unknown = if transition.producers_wait() { ("lasts", Tone::Bad) } else { ("-", Tone::Plain) };
         table.row([
             (transition.epoch.to_string(), Tone::Plain),
@@ -253,7 +242,10 @@ pub fn history_text(transitions: &[TransitionReport], now_us: u64, screen: Scree
             (transition.outcome.word().replace('_', " "), outcome_tone(&transition.outcome)),
             (millis(transition.detected_ms), Tone::Plain),
             outage.map_or_else(|| (unknown.0.to_owned(), unknown.1), |ms| (millis(ms), Tone::Plain)),
-            (transition.losses().join(",\n"), Tone::Plain),
+            (
+                if transition.is_first_ever() { "-".to_owned() } else { transition.losses().join(",\n") },
+                Tone::Plain,
+            ),
             (
                 why(transition).iter().map(|line| wrapped(line, 60)).collect::<Vec<_>>().join("\n"),
                 Tone::Plain,
@@ -326,11 +318,7 @@ pub fn why(transition: &TransitionReport) -> Vec<String> {
         let lag = if lag_ms > 0 { format!(" and a lag of {}", millis(lag_ms as f64)) } else { String::new() };
         lines.push(format!("only writes of a window of {}{lag} can be lost", millis(window_ms as f64)));
     }
-    if let (Some(orphaned), Some(from)) = (transition.orphaned_bytes, &transition.from) {
-        let done = if transition.lost.records.is_some() { "exported" } else { "dropped" };
-        let told = format!("{} that only {from} had were {done} when it returned", bytes(orphaned));
-        lines.extend((orphaned > 0).then_some(told));
-    }
+    lines.extend(loss_basis(transition));
     lines.extend(transition.orphaned_partitions.iter().take(PARTITIONS_SHOWN).map(|p| {
         format!("{}-{}: {} from offset {}", p.topic, p.partition, plural(p.records, "record"), p.offset)
     }));
@@ -342,15 +330,36 @@ pub fn why(transition: &TransitionReport) -> Vec<String> {
     lines
 }
 
-impl From<v1::Check> for CheckReport {
-    fn from(check: v1::Check) -> Self {
-        CheckReport { name: check.name, passed: check.passed, detail: check.detail }
+/// Where the figure of the loss comes from, and what the old primary had when it returned.
+fn loss_basis(t: &TransitionReport) -> Option<String> {
+    let Some(from) = &t.from else {
+        return (!t.is_first_ever()).then(|| format!("nothing proves that {} has all earlier writes", t.to));
+    };
+    let size = bytes(t.orphaned_bytes.unwrap_or_default());
+    match (t.orphaned_bytes, t.lost.precision) {
+        (None, Precision::Estimate) => {
+            Some("the estimate is from the rate before the fault; the loss can be larger".to_owned())
+        }
+        (None, _) | (Some(0), Precision::Estimate | Precision::Unknown) => None,
+        (Some(0), _) => (!t.planned).then(|| format!("measured when {from} returned: it had nothing more")),
+        (Some(_), _) if t.lost.records.is_some() || !t.orphaned_partitions.is_empty() => {
+            Some(format!("{size} that only {from} had were exported when it returned"))
+        }
+        (Some(_), Precision::Exact) => Some(format!(
+            "after its fence {from} wrote {size} by itself, such as expiries; no client's write is among them"
+        )),
+        (Some(_), Precision::Bound) => {
+            Some(format!("measured when {from} returned: {size} that only it had were dropped"))
+        }
+        (Some(_), Precision::Estimate | Precision::Unknown) => {
+            Some(format!("at least {size} that only {from} had were dropped when it returned"))
+        }
     }
 }
 
-impl From<Loss> for LostReport {
-    fn from(loss: Loss) -> Self {
-        LostReport { bytes: loss.bytes(), records: loss.records(), exact: loss.exact() }
+impl From<v1::Check> for CheckReport {
+    fn from(check: v1::Check) -> Self {
+        CheckReport { name: check.name, passed: check.passed, detail: check.detail }
     }
 }
 
@@ -399,8 +408,8 @@ impl From<&Transition> for TransitionReport {
             outage_ms: transition.outage_ms().map(to_the_us),
             lost: transition.lost.into(),
             lag_ms: transition.lost_time.map(|time| time.lag_ms),
-            window_ms: transition.lost_time.map(|time| time.window_ms),
-            gates_lost_nothing: transition.lost_through_gates() == Loss::Exact(0),
+            window_ms: transition.proven_lost_time().map(|time| time.window_ms),
+            gates_lost_nothing: transition.lost_through_gates().is_nothing(),
         }
     }
 }
@@ -412,7 +421,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::evidence::tests::seen_by;
     use expect_test::expect;
-    use primacy_core::Finding;
+    use primacy_core::{Finding, Loss};
 
     pub(crate) const NOW_US: u64 = 1_795_511_696_123_999;
 
@@ -448,7 +457,7 @@ pub(crate) mod tests {
             opened_at: Some(Stamp(started + 40_000)),
             detected_ms: 21.3,
             outage_ms: Some(61.3),
-            lost: LostReport { bytes: Some(0), records: None, exact: true },
+            lost: Loss::Exact(0).into(),
             lag_ms: None,
             window_ms: None,
             gates_lost_nothing: true,
@@ -479,7 +488,7 @@ pub(crate) mod tests {
 
     #[test]
     fn the_json_has_the_documented_fields() {
-        expect![[r#"{"group":"features","epoch":42,"from":"west-a","to":"east-a","cause":"death","planned":false,"requested_by":null,"reason":null,"evidence":["n1 (east): connection to west-a ended by EOF"],"proof":"detached","proof_evidence":["n1 (east): connection to west-a ended by EOF","n1 (east): west-a refuses connections"],"rescued_from_node":3,"rescued_bytes":12288,"orphaned_bytes":null,"orphaned_partitions":[],"phases":[{"name":"fence","started_at":"2026-11-24T09:11:46.123Z","ms":0.4,"note":"detached"},{"name":"promote","started_at":"2026-11-24T09:11:46.124Z","ms":1.1,"note":"verified"}],"outcome":"settled","failure":null,"detected_at":"2026-11-24T09:11:46.102Z","started_at":"2026-11-24T09:11:46.123Z","opened_at":"2026-11-24T09:11:46.163Z","detected_ms":21.3,"outage_ms":61.3,"lost":{"bytes":0,"records":null,"exact":true},"lag_ms":null,"window_ms":null,"gates_lost_nothing":true}"#]]
+        expect![[r#"{"group":"features","epoch":42,"from":"west-a","to":"east-a","cause":"death","planned":false,"requested_by":null,"reason":null,"evidence":["n1 (east): connection to west-a ended by EOF"],"proof":"detached","proof_evidence":["n1 (east): connection to west-a ended by EOF","n1 (east): west-a refuses connections"],"rescued_from_node":3,"rescued_bytes":12288,"orphaned_bytes":null,"orphaned_partitions":[],"phases":[{"name":"fence","started_at":"2026-11-24T09:11:46.123Z","ms":0.4,"note":"detached"},{"name":"promote","started_at":"2026-11-24T09:11:46.124Z","ms":1.1,"note":"verified"}],"outcome":"settled","failure":null,"detected_at":"2026-11-24T09:11:46.102Z","started_at":"2026-11-24T09:11:46.123Z","opened_at":"2026-11-24T09:11:46.163Z","detected_ms":21.3,"outage_ms":61.3,"lost":{"bytes":0,"records":null,"exact":true,"precision":"exact","estimated_bytes":null},"lag_ms":null,"window_ms":null,"gates_lost_nothing":true}"#]]
             .assert_eq(&serde_json::to_string(&report()).unwrap());
     }
 
@@ -502,7 +511,7 @@ pub(crate) mod tests {
 
     #[test]
     fn a_summary_fits_into_a_cell() {
-        let initial = TransitionReport { cause: "initial".into(), ..report() };
+        let initial = TransitionReport { cause: "initial".into(), from: None, ..report() };
         let under_way =
             TransitionReport { opened_at: None, outage_ms: None, outcome: "waiting".into(), ..report() };
         let all = [report(), rolled_back(), initial, under_way].map(|report| report.summary(NOW_US));
@@ -510,7 +519,7 @@ pub(crate) mod tests {
             all,
             [
                 "3m ago  death  61 ms  0 lost",
-                "3m ago  operator  rolled back",
+                "3m ago  operator  61 ms  rolled back",
                 "3m ago  initial",
                 "3m ago  death  under way"
             ]
@@ -520,10 +529,7 @@ pub(crate) mod tests {
     #[test]
     fn the_conclusion_names_the_new_primary_and_the_price() {
         let planned = TransitionReport { planned: true, outage_ms: Some(2.9), ..report() };
-        let lossy = TransitionReport {
-            lost: LostReport { bytes: Some(12_400), records: None, exact: false },
-            ..report()
-        };
+        let lossy = TransitionReport { lost: Loss::Measured(12_400).into(), ..report() };
         expect![[r"
             features is served by east-a (east), epoch 42. Writes were refused for 2.9 ms, 0 lost.
             features is served by east-a, epoch 42. There was no primary for 61 ms, 0 lost through gates, up to 12 KiB lost otherwise."]]

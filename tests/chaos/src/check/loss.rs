@@ -80,7 +80,12 @@ fn epoch(transition: &Value) -> u64 {
 
 /// The reported loss of a transition. An unknown loss covers everything.
 fn bytes(transition: &Value) -> u64 {
-    if transition["from"].is_null() { 0 } else { transition["lost"]["bytes"].as_u64().unwrap_or(u64::MAX) }
+    let lost = &transition["lost"];
+    if transition["from"].is_null() {
+        0
+    } else {
+        lost["bytes"].as_u64().or(lost["estimated_bytes"].as_u64()).unwrap_or(u64::MAX)
+    }
 }
 
 async fn history(d: &Deployment) -> Result<Vec<Value>> {

@@ -265,7 +265,7 @@ fn judge(
     let in_stream =
         |key: &String| format!("*3\r\n$3\r\nSET\r\n${}\r\n{key}\r\n$1\r\n1\r\n", key.len()).len() as u64;
     let lost_bytes: u64 = clients().flat_map(|client| &client.lost).map(in_stream).sum();
-    let reported_bytes = group.reported.map_or(0, |lost| lost.bytes.unwrap_or(u64::MAX));
+    let reported_bytes = group.reported.map_or(0, |lost| lost.any_bytes().unwrap_or(u64::MAX));
     let found = [
         (!has_writer, "no direct write was accepted, so nothing is proven"),
         (group.has_overlap, "two members accepted writes at once"),
@@ -332,7 +332,7 @@ mod tests {
         let loses = |bytes| {
             move |c: &mut [ClientRecord], g: &mut [GroupRecord]| {
                 c[0].lost.push("k".into());
-                g[0].reported = Some(LostReport { bytes: Some(bytes), records: None, exact: true });
+                g[0].reported = Some(primacy_core::Loss::Exact(bytes).into());
             }
         };
         assert_eq!(problems(Phase::Failover, loses(27)), "");

@@ -97,7 +97,7 @@ fn quarter(names: &[String]) -> RecoveryReport {
         records.extend(match number % 20 {
             0 => Some(failover(group, at_us, 48_000, Loss::Exact(0))),
             1 => Some(failover(group, at_us, (200 + number) * SECOND, Loss::Exact(0))),
-            2 => Some(failover(group, at_us, 3 * SECOND, Loss::AboutBytes(12_288))),
+            2 => Some(failover(group, at_us, 3 * SECOND, Loss::Measured(12_288))),
             _ => None,
         });
     }

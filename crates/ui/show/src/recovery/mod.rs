@@ -25,7 +25,7 @@ use super::transition::{LostReport, TransitionReport};
 use super::{Stamp, ms};
 use crate::vocabulary::{AffectedClients, SpanKind};
 use primacy_core::record::{self, Availability, ClientLoss, Incident, Outage, Tier};
-use primacy_core::{GroupName, GroupSpec, Period, PeriodKind, Policy, Transition, WallTime};
+use primacy_core::{GroupName, GroupSpec, Period, PeriodKind, Policy, Rpo, Transition, WallTime};
 use primacy_wire::WireError;
 use primacy_wire::v1;
 use serde::Serialize;
@@ -147,7 +147,7 @@ pub struct ClientLossReport {
     pub lost: LostReport,
     /// The lost writes were accepted within this time. `null`: unknown.
     pub lost_ms: Option<u64>,
-    /// `null` without an objective, or if only a bound above it is known.
+    /// `null` without an objective, or if nothing proves either verdict.
     pub rpo_met: Option<bool>,
 }
 
@@ -209,6 +209,8 @@ struct GroupRecords {
     periods: Vec<Period>,
     present: Option<(GroupSpec, Option<v1::Outlook>, String)>,
     memory: Option<u64>,
+    /// When the last transition that may have lost writes began, if the journal does not have it yet.
+    unrecorded_at: Option<WallTime>,
 }
 
 impl RecoveryReport {
@@ -236,8 +238,16 @@ impl RecoveryReport {
         }
         for group in status.groups {
             let spec = GroupSpec::try_from(group.spec.ok_or_else(|| WireError::missing("spec"))?)?;
-            let site = group.summary.and_then(|summary| summary.primary?.site).unwrap_or_default();
+            let summary = group.summary.unwrap_or_default();
+            let latest = [summary.transition, summary.last_transition];
+            let site = summary.primary.and_then(|primary| primary.site).unwrap_or_default();
             let recorded = groups.entry(spec.name.to_string()).or_default();
+            let is_unrecorded = |t: &&v1::Transition| {
+                t.lost.is_none_or(|lost| lost.amount != Some(v1::loss::Amount::ExactBytes(0)))
+                    && recorded.transitions.iter().all(|(known, _)| known.epoch.0 != t.epoch)
+            };
+            let unrecorded = latest.iter().flatten().find(is_unrecorded);
+            recorded.unrecorded_at = unrecorded.map(|t| WallTime(t.started_at_us));
             recorded.present = Some((spec, group.outlook, site));
         }
         for memory in all.memory {
@@ -333,18 +343,43 @@ impl GroupRecords {
         managed.map(|period| period.from).chain(self.transitions.iter().map(|(t, _)| t.started_at)).min()
     }
 
+    fn note_earlier_primaries(&mut self) {
+        if self.present.as_ref().is_some_and(|(spec, ..)| !spec.has_data()) {
+            return;
+        }
+        for period in self.periods.iter().filter(|period| period.kind == PeriodKind::Managed) {
+            let within = self.transitions.iter_mut().map(|(t, _)| t);
+            within
+                .filter(|t| period.from < t.started_at && period.to.is_none_or(|to| t.started_at < to))
+                .for_each(Transition::note_earlier_primary);
+        }
+    }
+
+    /// Whether writes may be lost that no recorded transition accounts for.
+    fn has_open_loss(&self, window: &std::ops::Range<WallTime>, outages: &[Outage]) -> bool {
+        let is_canary_loss =
+            |period: &Period| period.kind == PeriodKind::Canary && period.to == Some(period.from);
+        let allows_none =
+            self.present.as_ref().is_some_and(|(spec, ..)| spec.policy.rpo.is_some_and(Rpo::is_zero));
+        self.unrecorded_at.is_some_and(|at| window.contains(&at))
+            || outages.iter().any(|outage| outage.lasts)
+            || (allows_none && self.periods.iter().any(is_canary_loss))
+    }
+
     fn report(
-        self,
+        mut self,
         group: String,
         window: &std::ops::Range<WallTime>,
         unwatched: &[Period],
         prices: Prices,
     ) -> GroupRecoveryReport {
+        self.note_earlier_primaries();
         let transitions: Vec<_> = self.transitions.iter().map(|(t, ..)| t).collect();
         let periods: Vec<_> = self.periods.iter().chain(unwatched).collect();
         let availability = Availability::of(window, &transitions, &periods);
         let judged: Vec<_> = self.transitions.iter().map(|(t, objectives)| (t, objectives.rto_ms)).collect();
         let outages = Outage::all(window, &judged, &periods);
+        let has_open_loss = self.has_open_loss(window, &outages);
         let incidents = self.transitions.iter();
         let incidents: Vec<_> =
             incidents.filter_map(|(t, objectives)| incident(t, objectives, &outages, window.start)).collect();
@@ -369,7 +404,7 @@ impl GroupRecords {
                 !met || availability.could_show_miss(rto_ms.or(incidents.last().and_then(|one| one.rto_ms)))
             }),
             rpo_met: all_met(with_rpo.map(|one| one.rpo_met), rpo.is_some())
-                .filter(|met| !met || availability.could_show_miss(None)),
+                .filter(|met| !met || (availability.could_show_miss(None) && !has_open_loss)),
             availability: availability.into(),
             incidents,
             outages: outages.iter().map(Into::into).collect(),

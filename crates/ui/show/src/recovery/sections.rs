@@ -65,8 +65,8 @@ fn of_record(report: &RecoveryReport) -> [Section; 6] {
         },
         Section {
             title: RECOVERIES,
-            remark: "Each change of primary beside the objectives of its time. RPO is not proven where only a bound \
-                     of the loss is known.",
+            remark: "Each change of primary beside the objectives of its time. An estimate proves no RPO, and a \
+                     bound proves no miss.",
             columns: "GROUP,TIME,TOOK,RTO,CLIENTS,LOSS,RPO",
             rows: groups().flat_map(|group| &group.incidents).flat_map(incident).collect(),
         },

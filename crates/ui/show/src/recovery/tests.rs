@@ -29,6 +29,7 @@ fn change(planned: bool, from: u64, to: u64, lost: Loss) -> v1::RecoveryRecord {
     let [from, to] = [from, to].map(|hour| BEGIN + hour * HOUR);
     let transition = v1::Transition {
         group: "g".into(),
+        from: Some("a".into()),
         to: "b".into(),
         cause: if planned { v1::Cause::Operator } else { v1::Cause::Death }.into(),
         phase: v1::Phase::Settle.into(),
@@ -144,7 +145,45 @@ fn an_objective_is_missed_only_by_what_is_known() {
         let one = &report(0, 10, vec![change(false, 1, 1 + hours, lost)]).groups[0].incidents[0];
         (one.rto_met.unwrap(), one.rpo_met)
     });
-    assert_eq!(verdicts, [(true, Some(true)), (false, Some(false)), (true, None), (true, None)]);
+    assert_eq!(
+        verdicts,
+        [(true, Some(true)), (false, Some(false)), (true, None), (true, None), (true, None), (true, None)]
+    );
+}
+
+#[test]
+fn no_rpo_is_met_while_an_outage_lasts_or_by_a_first_primary_that_follows_others() {
+    let first = |hour| {
+        let mut record = change(false, hour, hour, Loss::Exact(0));
+        let t = record.transition.as_mut().unwrap();
+        (t.from, t.cause) = (None, v1::Cause::Initial.into());
+        record
+    };
+    let met = |last| report(0, 10, vec![change(true, 1, 2, Loss::Exact(0)), last]).groups[0].rpo_met;
+    assert_eq!([first(0), first(5), period(PeriodKind::Outage, 9, None)].map(met), [Some(true), None, None]);
+}
+
+#[test]
+fn a_transition_that_is_given_up_counts_in_full() {
+    for planned in [false, true] {
+        for is_replaced in [false, true] {
+            let mut record = change(planned, 1, 3, Loss::Exact(0));
+            let t = record.transition.as_mut().unwrap();
+            (t.closed_at_us, t.outcome) = (None, Some(v1::TransitionOutcome::RolledBack.into()));
+            t.opened_at_us.take_if(|_| is_replaced);
+            t.phases = vec![v1::PhaseRecord {
+                phase: v1::Phase::Fence.into(),
+                started_at_us: BEGIN + HOUR,
+                us: 2 * HOUR,
+                note: String::new(),
+            }];
+            let report = report(0, 10, vec![record]);
+            assert_eq!(
+                (hours(&report).0[0], report.groups[0].incidents[0].transition.outage_ms),
+                (8.0, Some(7.2e6))
+            );
+        }
+    }
 }
 
 #[test]
@@ -176,13 +215,13 @@ fn a_loss_is_judged_for_clients_of_gates_and_for_direct_ones_in_bytes_and_in_tim
         assert_eq!(incident.direct.lost_ms, Some(4_500));
         (incident.gates.rpo_met, incident.direct.rpo_met)
     };
-    for rpo in ["0 bytes", "1s"] {
+    for rpo in ["0 bytes", "1s", "2 KiB"] {
         assert_eq!(
             [true, false].map(|is_proven| verdicts(rpo, is_proven)),
             [(Some(true), None), (None, None)]
         );
     }
-    assert_eq!(["2 KiB", "4s 500ms"].map(|rpo| verdicts(rpo, false)), [(Some(true), Some(true)); 2]);
+    assert_eq!(verdicts("4s 500ms", false), (Some(true), Some(true)));
 }
 
 #[test]
