@@ -46,5 +46,5 @@ pub use pace::{Writes, next_tick};
 pub use probe::{Prober, ProberHandle, ServerProcess, Sighting, end_process};
 pub use server::{CommandInfo, Server, ServerPosition, offset_in_role};
 pub use witness::{
-    Read, Tail, TailAccess, TailGap, TailOffer, TailServer, Witness, WitnessOptions, WitnessStatus,
+    Read, Replay, Tail, TailAccess, TailGap, TailOffer, TailServer, Witness, WitnessOptions, WitnessStatus,
 };

@@ -8,7 +8,7 @@ use crate::header::{self, Body};
 const LENGTH_MAX: usize = u32::MAX as usize;
 
 /// Follows one stream of RESP2 or RESP3, from its first byte on.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Scanner {
     line: Vec<u8>,
     /// The bytes up to the next line. The last one must be `\n`.

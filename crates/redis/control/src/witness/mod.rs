@@ -13,14 +13,17 @@
 
 mod attach;
 mod awaited;
+mod cursor;
 mod options;
 mod reconnect;
+mod replay;
 mod serve;
 mod socket;
 mod tail;
 mod wire;
 
 pub use options::{WitnessOptions, WitnessStatus};
+pub use replay::Replay;
 pub use serve::{TailAccess, TailOffer, TailServer};
 pub use tail::{Read, Tail, TailGap};
 

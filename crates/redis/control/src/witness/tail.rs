@@ -4,8 +4,9 @@
 //! this is a hundred megabytes a second, and storing them must cost next to nothing. The idea: read the
 //! socket directly into blocks of memory. A full block never changes, so readers share it without a copy.
 //!
-//! This module must not know commands: the stream is bytes at offsets.
+//! This module must not know commands: the stream is bytes at offsets. It only shows the dropped ones to a [`Cursor`].
 
+use super::cursor::Cursor;
 use bytes::{Bytes, BytesMut};
 use parking_lot::{Mutex, MutexGuard};
 use primacy_runtime::watch;
@@ -51,6 +52,8 @@ struct TailBytes {
     open: BytesMut,
     filled: usize,
     start: u64,
+    /// It has passed all bytes up to `start`.
+    cursor: Cursor,
     end: u64,
     sealed: bool,
 }
@@ -104,6 +107,7 @@ impl Tail {
             open: BytesMut::new(),
             filled: 0,
             start: start_bytes,
+            cursor: Cursor::default(),
             end: start_bytes,
             sealed: false,
         };
@@ -254,6 +258,7 @@ impl Tail {
             open: BytesMut::new(),
             filled: 0,
             start: kept.start,
+            cursor: kept.cursor.clone(),
             end: kept.end,
             sealed: false,
         };
@@ -261,6 +266,10 @@ impl Tail {
         drop(kept);
         self.seal();
         Tail::of(replid, self.shared.bytes_max, next)
+    }
+
+    pub(super) fn cursor_at_start(&self) -> Cursor {
+        self.kept().cursor.clone()
     }
 
     fn kept(&self) -> MutexGuard<'_, TailBytes> {
@@ -300,7 +309,11 @@ impl TailBytes {
     }
 
     fn drop_oldest(&mut self, bytes_max: u64) {
-        self.start = self.start.max(self.end.saturating_sub(bytes_max));
+        while self.end - self.start > bytes_max {
+            let dropped = self.after(self.start, (self.end - self.start - bytes_max) as usize);
+            self.cursor.skip(&dropped);
+            self.start += dropped.len() as u64;
+        }
         while self.blocks.front().is_some_and(|(at, block)| at + block.len() as u64 <= self.start) {
             self.blocks.pop_front();
         }
