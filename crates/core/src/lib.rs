@@ -13,6 +13,7 @@ pub mod approval;
 pub mod archive;
 pub mod canary;
 pub mod check;
+pub mod compare;
 pub mod confirmation;
 pub mod detect;
 pub mod hindered;

@@ -246,6 +246,8 @@ pub struct View {
     pub homes: BTreeMap<GroupName, HealthyHome>,
     /// How long the event loop of a group's primary takes for a turn.
     pub turns: BTreeMap<GroupName, Turns>,
+    /// How the standbys of each Redis group differ from its primary, by this node's own readings.
+    pub comparisons: BTreeMap<GroupName, Arc<crate::compare::Comparison>>,
     /// The actions that run now.
     pub running: BTreeSet<ActionKey>,
     /// Since when the start of a group's transition waits for those of other groups.

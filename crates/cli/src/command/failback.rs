@@ -17,7 +17,7 @@ pub(crate) struct FailbackArgs {
     #[arg(value_name = "GROUP")]
     group: String,
 
-    /// Accept what clients of a Kafka group would find changed; the check `differences` names it
+    /// Accept what clients would find changed, such as a missing user; the check `differences` names it
     #[arg(long)]
     allow_differences: bool,
 

@@ -37,7 +37,7 @@ pub(crate) struct SwitchoverArgs {
     #[arg(long, conflicts_with = "from")]
     from_node: bool,
 
-    /// Accept what clients of a Kafka group would find changed; the check `differences` names it
+    /// Accept what clients would find changed, such as a missing user; the check `differences` names it
     #[arg(long)]
     allow_differences: bool,
 
@@ -56,6 +56,7 @@ pub(crate) async fn run(args: SwitchoverArgs, ask: &Ask) -> Result<(), Failure> 
         .from_node
         .then(|| ask.login.site.as_ref().map(ToString::to_string).ok_or_else(no_node))
         .transpose()?;
+    let mut allow_differences = args.allow_differences;
     if let Some(from) = args.from.as_ref().or(site.as_ref()) {
         let answer = ask.client.get_primary(&args.group, Consistency::Linearizable).await;
         let primary = answer.map_err(|error| failure_of(&error))?;
@@ -72,6 +73,8 @@ pub(crate) async fn run(args: SwitchoverArgs, ask: &Ask) -> Result<(), Failure> 
             }
             return warn_of_unknown_member(&args, ask).await;
         }
+        // The server stops either way, and a failover would end at the same standby.
+        allow_differences |= primary.kind() == v1::GroupKind::Redis;
     }
     let wanted = TransitionRequest { verb: "switchover", group: &args.group, dry_run: args.dry_run };
     let request = v1::SwitchoverRequest {
@@ -81,7 +84,7 @@ pub(crate) async fn run(args: SwitchoverArgs, ask: &Ask) -> Result<(), Failure> 
         reason: args.asked.reason,
         requested_by: requested_by(),
         failback: false,
-        allow_differences: args.allow_differences,
+        allow_differences,
         seen_epoch: None,
     };
     let news = ask.client.admin().switchover(request).await.map_err(|error| failure_of(&error))?;

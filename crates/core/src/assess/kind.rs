@@ -39,12 +39,15 @@ kinds! {
     NoPrimary = "no_primary", Risk, "A new group has no primary yet.";
     Blocked = "blocked", Risk, "The group needs an operator, although its primary may serve.";
     Paused = "paused", Risk, "The group is paused, so it has no failover.";
+    UserLockedOut = "user_locked_out", Risk, "A change of the primary has locked out a user in the last hour.";
     KafkaProblem = "kafka_problem", Risk, "Some partitions take no writes, or a switchover would be refused.";
     ServesAlone = "serves_alone", Risk, "The group serves from the one site that was left.";
     Degraded = "degraded", Risk, "Gates acknowledge writes that only one site has.";
     StandbyDown = "standby_down", Risk, "A standby does not answer.";
     StandbyUnready = "standby_unready", Risk, "A standby answers, but does not follow the primary or cannot be promoted.";
     CannotAttach = "cannot_attach", Risk, "A standby fails to attach to the primary.";
+    WouldLockOut = "would_lock_out", Risk, "A standby would lock out a user of applications, or a replica.";
+    StandbyDiffers = "standby_differs", Risk, "A standby lacks a module, databases, memory or connections, or has another setting or time.";
     RefusesWrites = "refuses_writes", Risk, "A member refuses writes, or would as the primary.";
     RefusesNodes = "refuses_nodes", Risk, "A member refuses the queries of nodes.";
     NotCopied = "not_copied", Risk, "A mirror does not reach a cluster, or leaves out topics.";
@@ -55,6 +58,7 @@ kinds! {
     HookFails = "hook_fails", Risk, "A hook fails.";
 
     FailoverPauses = "failover_pauses", Warning, "After repeated failovers the next one would pause.";
+    MinorDifference = "minor_difference", Warning, "A standby admits more than the primary, persists less, or has an earlier module.";
     DrillFailed = "drill_failed", Warning, "The last drill has failed.";
     DrillOverdue = "drill_overdue", Warning, "A drill has missed its window.";
     DrillWaits = "drill_waits", Warning, "Something holds back a drill that is due.";
@@ -78,8 +82,14 @@ kinds! {
 
 impl FindingKind {
     /// A standby with a finding of these kinds is not ready.
-    pub(super) const UNREADY: &[FindingKind] =
-        &[Self::StandbyDown, Self::StandbyUnready, Self::CannotAttach, Self::RefusesWrites];
+    pub(super) const UNREADY: &[FindingKind] = &[
+        Self::StandbyDown,
+        Self::StandbyUnready,
+        Self::CannotAttach,
+        Self::WouldLockOut,
+        Self::StandbyDiffers,
+        Self::RefusesWrites,
+    ];
 
     /// None for the word of a later version.
     pub fn from_word(word: &str) -> Option<FindingKind> {

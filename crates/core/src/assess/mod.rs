@@ -8,6 +8,7 @@
 mod alone;
 mod blocked;
 mod cluster;
+mod differences;
 mod fence;
 mod finding;
 mod group;
@@ -41,6 +42,7 @@ use crate::view::Facts;
 const GROUP_RULES: &[fn(&Facts<'_>, &Group) -> Vec<Finding>] = &[
     // One file for each.
     alone::findings,
+    differences::findings,
     fence::findings,
     refusals::findings,
     restarts::findings,

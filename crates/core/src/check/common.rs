@@ -5,12 +5,13 @@ use crate::detect::{self, Candidate};
 use crate::view::View;
 use crate::{
     Cause, CollectOrdered, Estimate, Group, MemberName, MemberSpec, Moment, NodeId, Primary, SiteName,
+    compare,
 };
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-/// The requested member, or else the candidate with the highest priority. For a failback the present primary
-/// counts as well.
+/// The requested member, or else the candidate that differs least from the primary, then the one with the highest
+/// priority. A failback goes by priority alone, and the present primary counts as well.
 pub(super) fn target<'a>(
     group: &'a Group,
     primary: &Primary,
@@ -26,11 +27,14 @@ pub(super) fn target<'a>(
     let members = group.spec.members.iter();
     let wanted = members.filter(|m| able(m) || (request.cause == Cause::Failback && is_primary(m)));
     // An operator who asks for a failback wants the home, wherever it is.
-    let is_avoided = |m: &MemberSpec| request.cause != Cause::Failback && view.is_evacuated(&m.site);
+    let is_avoided = |m: &MemberSpec| request.cause != Cause::Failback && view.avoids_member(group, m);
     // Among equals only the home is a reason to leave the primary.
     let is_no_better =
         |m: &&MemberSpec| !is_primary(m) && group.spec.home().is_none_or(|home| home.name != m.name);
-    wanted.min_by_key(|m| (is_avoided(m), Reverse(m.priority), is_no_better(m))).map(|m| &m.name)
+    let rank = |m: &MemberSpec| {
+        (request.cause != Cause::Failback).then(|| compare::switchover_rank(group, view, &m.name))
+    };
+    wanted.min_by_key(|m| (is_avoided(m), rank(m), Reverse(m.priority), is_no_better(m))).map(|m| &m.name)
 }
 
 /// Whether `to` is not already the primary. For a failback it also reports each preferred member that cannot

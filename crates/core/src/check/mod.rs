@@ -59,7 +59,7 @@ pub struct Request {
     pub reason: Option<String>,
     /// Whether losing more than the budget is accepted: failover only.
     pub allow_data_loss: bool,
-    /// Whether what clients of a Kafka group would find changed is accepted: switchover only.
+    /// Whether what clients would find changed is accepted: switchover only.
     pub allow_differences: bool,
     /// `Operator`, or `Failback` for a switchover to the healthy member with the highest priority.
     pub cause: Cause,

@@ -55,6 +55,7 @@ rules! {
     UnknownGroup = "unknown_group",
     UnknownMember = "unknown_member",
     UnknownSite = "unknown_site",
+    Warning = "warning",
 }
 
 impl std::fmt::Display for Rule {

@@ -2,7 +2,7 @@
 
 use super::{Health, Tail, verdict};
 use crate::view::{FENCED_MIN_REPLICAS, MemberRole, MemberStatus, View};
-use crate::{Group, GroupKind, MemberName, MemberSpec, Moment, Primary, confirmation, hindered};
+use crate::{Group, GroupKind, MemberName, MemberSpec, Moment, Primary, compare, confirmation, hindered};
 use std::cmp::Reverse;
 
 /// A member that may be promoted.
@@ -21,36 +21,39 @@ pub struct Candidate<'a> {
 
 /// The members that can replace the present primary, best first. The order: those that completed their link
 /// in the present lineage, those that would accept writes, the highest offset read live, priority, the order
-/// of the file. A member at an evacuated site comes after those that would lose no more.
+/// of the file. Among those that would lose no more than the first, a member that is avoided comes last, and one
+/// that differs from the primary comes after those that differ less.
 pub fn candidates<'a>(group: &'a Group, view: &View, now: Moment) -> Vec<Candidate<'a>> {
     let Some(primary) = &group.primary else { return vec![] };
     let mut found: Vec<Candidate<'a>> =
         group.spec.members.iter().filter_map(|m| candidate(group, primary, m, view, now).ok()).collect();
     found.sort_by_key(|c| (Reverse(c.in_lineage), Reverse(c.reach_bytes), Reverse(c.member.priority)));
     hindered::writable_first(group, view, &mut found, now);
-    evacuated_last(group, view, &mut found, now);
+    order_equals(group, view, &mut found, now);
     found
 }
 
-fn evacuated_last(group: &Group, view: &View, found: &mut [Candidate<'_>], now: Moment) {
-    let Some(best) = found.first().filter(|best| view.is_evacuated(&best.member.site)).cloned() else {
-        return;
-    };
-    let witness = group.primary.as_ref().and_then(|primary| primary.witness);
+fn order_equals(group: &Group, view: &View, found: &mut [Candidate<'_>], now: Moment) {
+    let drawbacks =
+        |c: &Candidate<'_>| (view.avoids_member(group, c.member), compare::rank(group, view, &c.member.name));
+    let Some(best) = found.first().filter(|best| drawbacks(best) != (false, None)).cloned() else { return };
+    // A witness that has lost its connection may have less than a standby.
+    let witness =
+        view.witness(group).filter(|(_, report)| report.attached || report.end_bytes >= best.reach_bytes);
+    let witness = witness.map(|(node, _)| node);
     let accepts = |c: &Candidate<'_>| hindered::would_refuse(group, &c.member.name, view).is_none();
     let gets_as_much = |c: &Candidate<'_>| {
         c.reach_bytes >= best.reach_bytes
             || match super::tail(group, view, &c.member.name, now) {
-                Tail::Held => true,
                 Tail::At(node) => {
                     Some(node) == witness || super::copied_to(group, view, node) >= best.reach_bytes
                 }
-                Tail::None => false,
+                Tail::Held | Tail::None => false,
             }
     };
     found.sort_by_key(|c| {
         let is_as_good = c.in_lineage == best.in_lineage && accepts(c) >= accepts(&best) && gets_as_much(c);
-        view.is_evacuated(&c.member.site) || !is_as_good
+        (!is_as_good, is_as_good.then(|| drawbacks(c)))
     });
 }
 

@@ -5,10 +5,13 @@ use crate::detect::{self, Health};
 use crate::view::Facts;
 use crate::{
     Cause, EvacuatedGroup, Group, MemberName, MemberSpec, OnFailure, Run, RunCheck, RunKind, RunRequest,
-    RunStep, StartTransition,
+    RunStep, StartTransition, compare,
 };
 use std::cmp::Reverse;
 use std::time::Duration;
+
+/// A run names the differences of so many groups. `status` has all.
+const WARNINGS_MAX: usize = 20;
 
 /// Plans a run. `rtt` is the longest round trip between two sites.
 ///
@@ -16,11 +19,12 @@ use std::time::Duration;
 /// The group or the site does not exist, or the group of a drill has no primary.
 pub fn plan(facts: &Facts<'_>, request: RunRequest, rtt: Duration) -> Result<Run, Refusal> {
     let planner = Planner { facts, request: &request, rtt };
-    let (steps, checks) = match request.kind {
+    let (steps, mut checks) = match request.kind {
         RunKind::Drill => planner.drill()?,
         RunKind::Evacuation => planner.evacuation()?,
         RunKind::Return => planner.return_to_site()?,
     };
+    checks.extend(steps.iter().filter_map(|step| warning(facts, step)).take(WARNINGS_MAX));
     Ok(Run { id: 0, request, started_at: facts.wall, ended_at: None, steps, checks, passed: false })
 }
 
@@ -29,7 +33,9 @@ pub(super) fn standbys_outside<'a>(facts: &Facts<'_>, group: &'a Group, site: &s
     let candidates = detect::candidates(group, facts.view, facts.now).into_iter().filter(|c| c.in_lineage);
     let is_outside = |m: &&MemberSpec| m.site.as_str() != site && !facts.view.is_evacuated(&m.site);
     let mut members: Vec<_> = candidates.map(|c| c.member).filter(is_outside).collect();
-    members.sort_by_key(|member| (Reverse(member.priority), &member.name));
+    members.sort_by_key(|member| {
+        (compare::switchover_rank(group, facts.view, &member.name), Reverse(member.priority), &member.name)
+    });
     members
 }
 
@@ -54,7 +60,9 @@ pub(super) fn transition(
         requested_by: run.requested_by.clone(),
         reason: Some(reason),
         allow_data_loss: false,
-        allow_differences: false,
+        // A drill and a return can wait until no user would be locked out.
+        allow_differences: group.spec.is_redis()
+            && (run.kind == RunKind::Evacuation || direction == StepDirection::Back),
         cause: Cause::Operator,
     };
     let planned = check::switchover(state, view, &request, now, wall).and_then(|checked| checked.start);
@@ -206,6 +214,12 @@ impl Planner<'_> {
         let step = RunStep::new(spec.name.clone(), (from, to.cloned()), expected_ms, spec.policy.rto_ms);
         (RunStep { note, ..step }, start.err().map(|why| format!("{}: {why}", spec.name)))
     }
+}
+
+/// What applications will find changed after a step.
+fn warning(facts: &Facts<'_>, step: &RunStep) -> Option<RunCheck> {
+    let found = compare::warning(facts.state.groups.get(&step.group)?, facts.view, step.to.as_ref()?)?;
+    Some(condition(Rule::Warning.word(), None, &format!("{}: {found}", step.group)))
 }
 
 /// A check that passes if there are no problems. `passed` is its detail then.

@@ -66,6 +66,23 @@ fn shown(caller: &Caller, state: &State, record: v1::RecoveryRecord) -> Option<v
     is_seen.then_some(record)
 }
 
+/// The groups that a run may move. An ungraceful evacuation waits for no reading.
+fn groups_to_compare(state: &State, request: &RunRequest) -> Vec<GroupName> {
+    match request.kind {
+        RunKind::Drill => Vec::from_iter(request.drilled_group()),
+        RunKind::Evacuation if request.ungraceful => vec![],
+        RunKind::Evacuation => {
+            let is_there = |member: &MemberSpec| member.site.as_str() == request.subject;
+            let leaving = state.groups.values().filter(|group| group.primary_member().is_some_and(is_there));
+            leaving.map(|group| group.spec.name.clone()).collect()
+        }
+        RunKind::Return => {
+            let evacuated = state.admin.journal.progress.evacuated.iter();
+            evacuated.filter(|one| one.site == request.subject).map(|one| one.group.clone()).collect()
+        }
+    }
+}
+
 impl Api {
     async fn records(
         &self,
@@ -138,6 +155,7 @@ impl Api {
         request.requested_by.clone_from(&requester.by);
         request.ungraceful &= kind == RunKind::Evacuation;
         request.reason = request.reason.map(|reason| reason.chars().take(500).collect());
+        self.services.compare_now(self.consensus.read(|state| groups_to_compare(state, &request))).await;
         let (_writing, mut draft) = self.recovery.draft().await;
         let rtt = self.neighbours.times().rtt();
         let planned = self

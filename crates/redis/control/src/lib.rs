@@ -25,6 +25,7 @@ mod link;
 mod offset;
 mod pace;
 mod probe;
+mod profile;
 mod reply;
 mod resources;
 mod sentinels;
@@ -44,6 +45,7 @@ pub use link::{Controller, Link, Links};
 pub use offset::StreamOffset;
 pub use pace::{Writes, next_tick};
 pub use probe::{Prober, ProberHandle, ServerProcess, Sighting, end_process};
+pub use profile::CommandTables;
 pub use server::{CommandInfo, Server, ServerPosition, offset_in_role};
 pub use witness::{
     Read, Replay, Tail, TailAccess, TailGap, TailOffer, TailServer, Witness, WitnessOptions, WitnessStatus,

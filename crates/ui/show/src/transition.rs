@@ -193,8 +193,8 @@ pub enum ProgressReport {
     Ended { transition: Box<TransitionReport> },
 }
 
-/// The check that names the member that a failback would prefer. It is always shown, although it never fails.
-const PREFERRED: &str = Rule::Preferred.word();
+/// These checks are always shown, although they never fail.
+const REMARKS: [&str; 2] = [Rule::Preferred.word(), Rule::Warning.word()];
 
 /// One line with the result. Adds a line for each failed check, or for all of them with `all`.
 pub fn checks_text(checks: &[CheckReport], all: bool, screen: Screen) -> String {
@@ -204,7 +204,8 @@ pub fn checks_text(checks: &[CheckReport], all: bool, screen: Screen) -> String 
         _ => format!("checks    {failed} of {} failed\n", checks.len()),
     };
     let mut table = Table::new([left(""), left(""), left("")]);
-    for check in checks.iter().filter(|check| all || !check.passed || check.name == PREFERRED) {
+    for check in checks.iter().filter(|check| all || !check.passed || REMARKS.contains(&check.name.as_str()))
+    {
         let verdict = if check.passed { ("ok", Tone::Good) } else { ("FAILED", Tone::Bad) };
         table.row([
             (format!("  {}", check.name), Tone::Plain),

@@ -1,5 +1,6 @@
 //! Switchover and failover of a Redis group by an operator.
 
+mod differences;
 mod failover;
 mod switchover;
 

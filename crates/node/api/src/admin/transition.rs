@@ -131,6 +131,9 @@ impl TransitionCall {
         let host_is_off = matches!(&kind, Kind::Failover(message) if message.host_is_off);
         let signs = if host_is_off { host_off::signs(api, &request.group).await } else { vec![] };
         let takes_a_risk = request.allow_data_loss || host_is_off;
+        if matches!(kind, Kind::Switchover) {
+            api.services.compare_now(groups.clone()).await;
+        }
         let term = api.read_as_leader(requester).await?;
         let turn = if takes_a_risk && !dry_run { Some(api.turn(term, requester).await?) } else { None };
         api.versions.check_transition(&request.group)?;

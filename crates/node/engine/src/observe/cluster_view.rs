@@ -12,6 +12,7 @@ use crate::observe::vouches::Vouches;
 use leader_state::LeaderState;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_consensus::Consensus;
+use primacy_core::compare::Comparison;
 use primacy_core::view::{
     CanaryReport, Facts, Failure, GateReport, MemberStatus, MirrorReport, NodeVersion, Observation,
     RemoteCopyReport, SafetyTimes, View, WitnessGrant, WitnessReport,
@@ -103,6 +104,9 @@ struct ViewState {
     remote_copies: BTreeMap<GroupName, RemoteCopyReport>,
     /// The reports of the mirrors that this node runs, or ran last.
     mirrors: BTreeMap<(GroupName, MemberName), MirrorReport>,
+    comparisons: BTreeMap<GroupName, Arc<Comparison>>,
+    /// The groups that are compared before their turn.
+    groups_with_news: BTreeSet<GroupName>,
     /// The version of each other node, by its last report to this node.
     versions: BTreeMap<NodeId, String>,
     leader_state: Option<LeaderState>,
@@ -495,6 +499,7 @@ pub fn learners(consensus: &Consensus) -> BTreeMap<NodeId, SiteName> {
 }
 
 mod canaries;
+mod comparisons;
 mod in_step;
 mod leader_state;
 mod mirrors;

@@ -13,6 +13,7 @@
 
 mod ask;
 pub(crate) mod canary;
+mod comparisons;
 mod covered;
 mod drain;
 mod early_leases;
@@ -89,6 +90,7 @@ pub struct SiteServices {
     witness_sessions: Mutex<BTreeMap<GroupName, WitnessSession>>,
     /// The remote copies: streams of primaries at other sites.
     remote_copies: Mutex<BTreeMap<GroupName, RemoteCopy>>,
+    comparisons: comparisons::Comparisons,
     leases: Leases,
     /// Locked before the cluster view.
     mirrors: Mirrors,
@@ -139,6 +141,7 @@ impl SiteServices {
             gates,
             witness_sessions: Mutex::default(),
             remote_copies: Mutex::default(),
+            comparisons: comparisons::Comparisons::default(),
             leases: Leases::new(now(), wall()),
             mirrors: Mirrors::default(),
             kafka_spares: Mutex::default(),

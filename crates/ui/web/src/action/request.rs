@@ -146,9 +146,9 @@ impl<'a> Action<'a> {
             "the best standby",
             members.iter().map(|m| m.member.as_str()).collect(),
         );
-        let is_mirrored = members.iter().any(|member| member.cluster.is_some());
+        let has_data = matches!(self.subject, Subject::Group(group) if group.spec.has_data());
         let differences =
-            is_mirrored.then(|| switch("allow-differences", "Accept what clients would find changed"));
+            has_data.then(|| switch("allow-differences", "Accept what clients would find changed"));
         let at_once = choice("at-once", "Groups at once", "4", vec!["1", "16", "64"]);
         let on_failure =
             choice("on-failure", "If a group cannot move", "stop", vec!["continue", "roll-back"]);

@@ -8,7 +8,7 @@ use crate::detect;
 use crate::plan::{Context, repeated};
 use crate::{
     Cause, Evidence, FailoverMode, Finding, Hindrance, MemberName, MemberSpec, StartTransition,
-    TransitionOutcome, WriteObstacle, check, hindered,
+    TransitionOutcome, WriteObstacle, check, compare, hindered,
 };
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -27,7 +27,8 @@ pub(super) fn start(c: &Context<'_>) -> Option<StartTransition> {
     }
     let candidates = detect::candidates(c.group, c.view, c.now);
     let better = candidates.iter().map(|candidate| candidate.member).filter(|m| accepts(c, m));
-    let to = better.min_by_key(|m| Reverse(m.priority))?;
+    let to =
+        better.min_by_key(|m| (compare::switchover_rank(c.group, c.view, &m.name), Reverse(m.priority)))?;
     if repeated::must_wait(c) {
         return None;
     }
@@ -37,7 +38,7 @@ pub(super) fn start(c: &Context<'_>) -> Option<StartTransition> {
         requested_by: String::new(),
         reason: Some(format!("{} {}", primary.member, Hindrance::RefusesWrites(obstacle))),
         allow_data_loss: false,
-        allow_differences: false,
+        allow_differences: true,
         cause: Cause::Refusal,
     };
     let start = check::redis_switchover(c, primary, &request).start.ok()?;

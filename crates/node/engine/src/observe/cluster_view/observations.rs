@@ -23,6 +23,9 @@ impl ClusterView {
                 self.wake.notify_one();
             }
         }
+        if news && observation.status().is_some() {
+            view_state.groups_with_news.insert(group.clone());
+        }
         let before = view_state.own.insert(key.clone(), observation.clone());
         let are_offsets_new = || before.as_ref().is_none_or(|before| before.offsets != observation.offsets);
         if !observation.offsets.is_empty() && (news || are_offsets_new()) {

@@ -1,0 +1,162 @@
+//! The last profile of each member of one group, and the comparison that follows from them.
+
+use super::{Difference, Extent, Harm, Profile, Profiles, settings, users};
+use crate::{CollectOrdered, Group, MemberName, Moment};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// For how long the users are named that a change of the primary has locked out. They may no longer be needed.
+const LOCKED_OUT_SHOWN: Duration = Duration::from_hours(1);
+
+/// The standbys of a group, compared with its primary.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Comparison {
+    /// The member that they were compared with.
+    pub primary: MemberName,
+    /// Those that were read.
+    pub standbys: BTreeMap<MemberName, StandbyComparison>,
+    /// The members that do not show all their users.
+    pub unlisted: Vec<MemberName>,
+    /// The users that a former primary admitted, and this one does not.
+    pub locked_out: Option<LockedOut>,
+}
+
+/// One standby, compared with its primary.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StandbyComparison {
+    /// The process that was read.
+    pub run_id: String,
+    /// The worst comes first.
+    pub differences: Vec<Difference>,
+}
+
+/// What a change of the primary has done to users. All members that still run may be equal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LockedOut {
+    /// The former primary.
+    pub former: MemberName,
+    /// How the present primary differs from it.
+    pub differences: Vec<Difference>,
+    /// The members that still admit these users.
+    pub admitted_by: Vec<MemberName>,
+}
+
+/// What one node remembers of a group.
+#[derive(Debug, Default)]
+pub struct Readings {
+    last: Profiles,
+    /// The last profile of a promoted process. It outlasts that process, because a failover needs it.
+    primary: Option<(MemberName, Arc<Profile>)>,
+    former: Option<FormerPrimary>,
+}
+
+#[derive(Debug)]
+struct FormerPrimary {
+    member: MemberName,
+    profile: Arc<Profile>,
+    /// Those at the change that still exist. A later one is the operator's wish.
+    lockouts: Vec<Difference>,
+    until: Moment,
+}
+
+impl Readings {
+    /// The last profile of each member.
+    pub fn last(&self) -> &Profiles {
+        &self.last
+    }
+
+    /// Takes in the profiles of the members that have answered. None while the present primary was never read.
+    pub fn take_in(
+        &mut self,
+        group: &Group,
+        fresh: Profiles,
+        control_user: Option<&str>,
+        now: Moment,
+    ) -> Option<Comparison> {
+        self.last.extend(fresh);
+        self.last.retain(|member, _| group.spec.member(member).is_some());
+        let committed = group.primary.as_ref()?;
+        if let Some(profile) =
+            self.last.get(&committed.member).filter(|read| read.run_id == committed.lineage.run_id).cloned()
+        {
+            self.note_primary(&committed.member, &profile, control_user, now);
+        }
+        let (name, primary) = self.primary.as_ref().filter(|(name, _)| *name == committed.member)?;
+        let standbys = self.last.iter().filter(|(member, _)| *member != name);
+        let unlisted = self.last.iter().filter(|(_, read)| read.users.extent != Extent::All);
+        Some(Comparison {
+            primary: name.clone(),
+            standbys: standbys
+                .map(|(member, standby)| {
+                    (member.clone(), self.compare(primary, (member, standby), control_user))
+                })
+                .collect_ordered(),
+            unlisted: unlisted.map(|(member, _)| member.clone()).collect(),
+            locked_out: self.locked_out(control_user),
+        })
+    }
+
+    fn note_primary(
+        &mut self,
+        name: &MemberName,
+        present: &Arc<Profile>,
+        control_user: Option<&str>,
+        now: Moment,
+    ) {
+        if let Some(former) = &mut self.former {
+            let still = lockouts(&former.profile, present, control_user);
+            former.lockouts.retain(|lockout| still.contains(lockout));
+        }
+        self.former.take_if(|former| former.lockouts.is_empty() || former.until <= now);
+        let before = self.primary.replace((name.clone(), present.clone()));
+        if let Some((member, profile)) = before.filter(|(_, before)| before.run_id != present.run_id) {
+            let lockouts = lockouts(&profile, present, control_user);
+            if !lockouts.is_empty() {
+                self.former =
+                    Some(FormerPrimary { member, profile, lockouts, until: now.after(LOCKED_OUT_SHOWN) });
+            }
+        }
+    }
+
+    fn compare(
+        &self,
+        primary: &Profile,
+        (name, standby): (&MemberName, &Profile),
+        control_user: Option<&str>,
+    ) -> StandbyComparison {
+        let mut differences = Vec::new();
+        for (member, other) in self.last.iter().filter(|(member, _)| *member != name) {
+            if other
+                .replicates_as
+                .as_ref()
+                .is_some_and(|login| users::refuses_replica(primary, standby, login))
+            {
+                differences.push(Difference::RefusesReplica(member.clone()));
+            }
+        }
+        differences.extend(users::of_applications(primary, standby, control_user));
+        differences.extend(settings::differences(primary, standby));
+        differences.sort_by_key(|difference| Reverse(difference.harm()));
+        StandbyComparison { run_id: standby.run_id.clone(), differences }
+    }
+
+    fn locked_out(&self, control_user: Option<&str>) -> Option<LockedOut> {
+        let former = self.former.as_ref()?;
+        let admitting = self.last.iter().filter(|(_, read)| {
+            read.users.extent == Extent::All && lockouts(&former.profile, read, control_user).is_empty()
+        });
+        Some(LockedOut {
+            former: former.member.clone(),
+            differences: former.lockouts.clone(),
+            admitted_by: admitting.map(|(member, _)| member.clone()).collect(),
+        })
+    }
+}
+
+fn lockouts(wanted: &Profile, found: &Profile, control_user: Option<&str>) -> Vec<Difference> {
+    let mut all = users::of_applications(wanted, found, control_user);
+    all.retain(|difference| difference.harm() == Harm::LocksOut);
+    all
+}

@@ -1,0 +1,122 @@
+//! Compares the users of two servers.
+
+use super::rights::{Gap, RightsRule};
+use super::{Difference, Extent, Login, Profile, User};
+
+const REPLICATION_PREFIX: &str = "primacy-repl-";
+const LEDGER: &str = "primacy-ledger";
+/// Primacy takes these from `default`, wholly or in part, and on each member at another moment.
+const TAKEN_FROM_DEFAULT: [&str; 10] =
+    ["psync", "sync", "replconf", "replicaof", "slaveof", "failover", "debug", "config", "acl", "module"];
+
+/// How a user on a standby differs from the one of that name on the primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UserDifference {
+    /// It is switched off.
+    Off,
+    /// It refuses a login that the primary accepts.
+    LacksPassword,
+    /// It lacks keys, channels, databases or ordinary commands.
+    LacksRights,
+    /// It lacks only commands of the category `@dangerous`.
+    LacksDangerousRights,
+    /// It is switched on.
+    On,
+    /// It accepts a login that the primary refuses.
+    HasOtherPassword,
+    /// It has rights that it lacks on the primary.
+    HasMoreRights,
+}
+
+/// Whether a user is none of Primacy's own.
+pub fn is_of_applications(name: &str, control_user: Option<&str>) -> bool {
+    name == "default"
+        || !(Some(name) == control_user || name == LEDGER || name.starts_with(REPLICATION_PREFIX))
+}
+
+/// How `found` differs from `wanted`, whatever the versions of their servers print.
+pub fn user_differences(
+    name: &str,
+    (wanted, of_wanted): (&User, &Profile),
+    (found, of_found): (&User, &Profile),
+) -> Vec<UserDifference> {
+    let is_default = name == "default";
+    let rights = RightsRule {
+        tables: of_wanted.commands.as_deref().zip(of_found.commands.as_deref()),
+        ignored: if is_default { &TAKEN_FROM_DEFAULT } else { &[] },
+    };
+    let admits =
+        |user: &User, like: &User| user.nopass || (!like.nopass && like.hashes.is_subset(&user.hashes));
+    // `AUTH PASSWORD` is an error while `default` needs no password.
+    let refuses_auth = is_default && found.nopass && !wanted.hashes.is_empty();
+    let gap = rights.gap(wanted, found);
+    let all = [
+        (wanted.on && !found.on, UserDifference::Off),
+        (!admits(found, wanted) || refuses_auth, UserDifference::LacksPassword),
+        (gap == Some(Gap::Ordinary), UserDifference::LacksRights),
+        (gap == Some(Gap::Dangerous), UserDifference::LacksDangerousRights),
+        (found.on && !wanted.on, UserDifference::On),
+        (!admits(wanted, found), UserDifference::HasOtherPassword),
+        (rights.gap(found, wanted).is_some(), UserDifference::HasMoreRights),
+    ];
+    all.into_iter().filter_map(|(holds, difference)| holds.then_some(difference)).collect()
+}
+
+/// The differences among the users of applications. A user that cannot log in to the primary loses nothing.
+pub(super) fn of_applications(
+    primary: &Profile,
+    standby: &Profile,
+    control_user: Option<&str>,
+) -> Vec<Difference> {
+    let is_compared = |(name, _): &(&String, &User)| is_of_applications(name, control_user);
+    let mut all = Vec::new();
+    for (name, wanted) in primary.users.by_name.iter().filter(is_compared) {
+        let differs = |how| Difference::User { name: name.clone(), how };
+        match standby.users.by_name.get(name) {
+            Some(found) if can_log_in(wanted) => {
+                all.extend(
+                    user_differences(name, (wanted, primary), (found, standby)).into_iter().map(differs),
+                );
+            }
+            Some(found) if can_log_in(found) => {
+                all.push(differs(if wanted.on {
+                    UserDifference::HasOtherPassword
+                } else {
+                    UserDifference::On
+                }));
+            }
+            None if can_log_in(wanted) && standby.users.extent == Extent::All => {
+                all.push(Difference::MissingUser(name.clone()));
+            }
+            Some(_) | None => {}
+        }
+    }
+    for (name, found) in standby.users.by_name.iter().filter(is_compared) {
+        if primary.users.extent == Extent::All
+            && !primary.users.by_name.contains_key(name)
+            && can_log_in(found)
+        {
+            all.push(Difference::ExtraUser(name.clone()));
+        }
+    }
+    all
+}
+
+/// Whether a member could replicate from the primary, and not from the standby. The fence switches these users on
+/// and off, so that does not count.
+pub(super) fn refuses_replica(primary: &Profile, standby: &Profile, login: &Login) -> bool {
+    let admits = |server: &Profile| {
+        server.users.by_name.get(&login.user).is_some_and(|user| {
+            let may_run = |command: &&str| user.may_run(command, &["@admin", "@dangerous", "@slow"]);
+            (user.nopass || user.hashes.contains(&login.hash)) && ["psync", "replconf"].iter().all(may_run)
+        })
+    };
+    login.user.starts_with(REPLICATION_PREFIX)
+        && standby.users.extent >= Extent::Known
+        && admits(primary)
+        && !admits(standby)
+}
+
+fn can_log_in(user: &User) -> bool {
+    user.on && (user.nopass || !user.hashes.is_empty())
+}
