@@ -178,9 +178,8 @@ impl State {
     }
 
     fn start_named(&mut self, index: u64, name: &GroupName, member: &MemberName, request: &RefoundRequest) {
-        let has_data = self.groups.get(name).is_some_and(|group| group.spec.has_data());
         let start = StartTransition {
-            lost: if has_data { Loss::Unknown } else { Loss::Exact(0) },
+            lost: self.groups.get(name).map_or(Loss::Unknown, Group::first_loss),
             requested_by: Some(request.by.clone()),
             reason: Some(REASON.to_owned()),
             ..StartTransition::first(name.clone(), member.clone(), None, request.at)

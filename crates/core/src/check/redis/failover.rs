@@ -35,7 +35,15 @@ pub(crate) fn failover(
     let chosen = choose(&mut list, group, primary, request, view, now);
     let lost = match &chosen {
         Some(Choice { candidate: c, certain: true }) => {
-            detect::expected_loss(group, view, c, Until::of(&verdict, now), now)
+            let (to, until) = (&c.member.name, Until::of(&verdict, now));
+            let tail = detect::tail(group, view, to, now);
+            detect::expected_loss(group, view, c, until, now).for_gates(detect::gates_lose_nothing(
+                group,
+                view,
+                (to, tail),
+                until,
+                now,
+            ))
         }
         Some(_) | None => Estimate::UNKNOWN,
     };

@@ -6,7 +6,7 @@
 
 use crate::plan::{Context, Step};
 use crate::view::{MemberRole, MemberStatus, Reach};
-use crate::{BlockReason, Command, Evidence, Loss, MemberSpec, StartTransition, lost_sites};
+use crate::{BlockReason, Command, Evidence, MemberSpec, StartTransition, lost_sites};
 use std::cmp::Reverse;
 use std::time::Duration;
 
@@ -23,9 +23,7 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
             let mut start = StartTransition::first(group, to, run_id, c.wall);
             let lost = c.group.spec.members.iter().filter(|m| is_given_up(c, m));
             start.evidence.extend(lost.map(|m| Evidence::host_is_off(m.name.clone())));
-            if !start.evidence.is_empty() {
-                start.lost = Loss::Unknown;
-            }
+            start.lost = c.group.first_loss();
             Context::propose(RULE, Command::StartTransition(Box::new(start)))
         }
         Err(NoChoice::NotSeenYet(detail)) if may_answer_soon(c) => {
