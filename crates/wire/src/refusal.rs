@@ -21,6 +21,8 @@ pub const DOMAIN: &str = "primacy";
 pub const NO_IDENTITY: &str = "no_identity";
 /// The rule that refuses the certificate of a node without which the cluster was founded anew.
 pub const FORMER_NODE: &str = "former_node";
+/// The rule that refuses the certificate and the id of a node that has left for good.
+pub const RETIRED_NODE: &str = "retired_node";
 
 /// The rule that refuses a caller without the role for its request.
 pub const MISSING_ROLE: &str = "missing_role";

@@ -126,6 +126,7 @@ async fn serve(args: &ServeArgs, config: &NodeConfig, hang_up: Signal) -> Result
     let requests = Requests::listen(&config.node.data_dir);
     notify(&NotifyState::Ready);
     let mut stop_again = Stop::listen()?;
+    let retired = reloader.retired();
     let beside = async move {
         let groups = groups_file::follow(config, reloader.problems());
         tokio::join!(
@@ -141,6 +142,7 @@ async fn serve(args: &ServeArgs, config: &NodeConfig, hang_up: Signal) -> Result
         tokio::select! {
             () = stop.asked() => notify(&NotifyState::Stopping),
             () = suspension::begun(&config.node.data_dir) => cause = StopCause::Suspension,
+            () = retired => tracing::warn!("this node has left the cluster for good, and stops; disable its service"),
             () = beside => {}
         }
     };

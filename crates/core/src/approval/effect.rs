@@ -87,7 +87,8 @@ fn amount(loss: Option<Loss>) -> u64 {
 
 /// What `settings` have, and `other` do not.
 fn only_in(settings: &Settings, other: &Settings) -> String {
-    let Settings { version: _, grants, tokens, retention, drills } = settings;
+    // No approval is needed to retire a node.
+    let Settings { version: _, grants, tokens, retention, drills, retired_nodes: _ } = settings;
     let grants: Vec<_> = grants.difference(&other.grants).collect();
     let tokens: Vec<_> =
         tokens.iter().filter(|(name, token)| other.tokens.get(*name) != Some(token)).collect();

@@ -1,6 +1,6 @@
 //! The replicated settings that belong to no group.
 
-use super::{AccessRole, Grant, GroupPattern, Identity, Retention, Scope, Token, WallTime};
+use super::{AccessRole, Grant, GroupPattern, Identity, NodeId, Retention, Scope, Token, WallTime};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Grants, tokens, drills and the retention of the audit trail.
@@ -16,6 +16,8 @@ pub struct Settings {
     pub retention: Retention,
     /// The drills that start by themselves. The first that matches a group holds for it.
     pub drills: Vec<DrillPlan>,
+    /// The nodes that have left for good, by the ids in their certificates. Those certificates prove nothing.
+    pub retired_nodes: BTreeSet<NodeId>,
 }
 
 /// `[[drill]]`.

@@ -94,7 +94,13 @@ impl<S> Admission<S> {
         let origin = request.extensions().get::<Arc<Origin>>().cloned().ok_or_else(unknown)?;
         let (guard, path) = (&self.guard, request.uri().path());
         let (needs, is_raft) = (needs(path), path.starts_with("/primacy.v1.Raft/"));
-        let proven = guard.identify(&origin, bearer(request.headers()))?;
+        let token = bearer(request.headers());
+        // The answer to this question stops a node that the cluster was founded anew without.
+        let proven = if path == "/primacy.v1.Raft/Identify" {
+            guard.identify_even_retired(&origin, token)?
+        } else {
+            guard.identify(&origin, token)?
+        };
         let mut metadata = MetadataMap::from_headers(std::mem::take(request.headers_mut()));
         let mut caller = Caller { identity: proven.clone(), via: None, ..Caller::of(&metadata) };
         if let Some(Identity::Node(node)) = proven {

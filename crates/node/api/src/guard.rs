@@ -11,7 +11,7 @@ use primacy_core::{AccessRole, GroupName, Identity, NodeId, Scope};
 use primacy_node_grpc::Origin;
 use primacy_runtime::wall;
 use primacy_wire::Refusal;
-use primacy_wire::refusal::{FORMER_NODE, MISSING_ROLE, NO_IDENTITY};
+use primacy_wire::refusal::{FORMER_NODE, MISSING_ROLE, NO_IDENTITY, RETIRED_NODE};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -28,6 +28,18 @@ impl Guard {
     pub(super) fn may_be_member(&self, node: NodeId) -> bool {
         let nodes = self.consensus.membership().nodes;
         nodes.is_empty() || nodes.keys().any(|member| *member == node || member.succeeds(node))
+    }
+
+    /// Refuses a node that has left for good, and its successors.
+    pub(super) fn check_not_retired(&self, node: NodeId) -> Result<(), Refusal> {
+        if !self.consensus.read(|state| state.admin.settings.retired_nodes.contains(&node.original())) {
+            return Ok(());
+        }
+        let message = format!(
+            "node {node} has left the cluster for good, and its certificates are revoked; `primacy site add` and \
+             `primacy site replace` write the files of a new node"
+        );
+        Err(Refusal::rule(RETIRED_NODE, message))
     }
 
     /// The refusal of a node that is no member. The key of a former node may be lost with its host, so an admin decides.
@@ -63,6 +75,18 @@ impl Guard {
 
     /// The identity that a token proves, or else the certificate of the connection.
     pub(crate) fn identify(&self, origin: &Origin, token: Option<&str>) -> Result<Option<Identity>, Refusal> {
+        let identity = self.identify_even_retired(origin, token)?;
+        if let Some(Identity::Node(node)) = identity {
+            self.check_not_retired(node).inspect_err(|_| count_stranger(origin))?;
+        }
+        Ok(identity)
+    }
+
+    pub(super) fn identify_even_retired(
+        &self,
+        origin: &Origin,
+        token: Option<&str>,
+    ) -> Result<Option<Identity>, Refusal> {
         match (token, &origin.certified) {
             // A node without `[tls]` knows no tokens, and serves every caller.
             (Some(_), _) if self.config.tls.is_none() => Ok(None),
@@ -149,9 +173,13 @@ impl Guard {
     }
 }
 
-/// Strangers are only counted, so that they cannot fill the log of Raft.
 fn stranger(origin: &Origin, message: &str) -> Refusal {
+    count_stranger(origin);
+    Refusal::rule(NO_IDENTITY, message)
+}
+
+/// Strangers are only counted, so that they cannot fill the log of Raft.
+fn count_stranger(origin: &Origin) {
     counter!("primacy_requests_refused_total", "reason" => "no_identity").increment(1);
     origin.refusals.fetch_add(1, Ordering::Relaxed);
-    Refusal::rule(NO_IDENTITY, message)
 }

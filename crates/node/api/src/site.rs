@@ -417,7 +417,11 @@ impl Site for SiteService {
 
     async fn ping(&self, _: Request<v1::Nothing>) -> Result<Response<v1::NodeFacts>, Status> {
         let gates = self.0.neighbours.gates.at(self.0.services.me);
-        Ok(Response::new(v1::NodeFacts { gates, ..self.0.neighbours.own_facts() }))
+        let retired_nodes = self
+            .0
+            .consensus
+            .read(|state| state.admin.settings.retired_nodes.iter().map(|node| node.0).collect());
+        Ok(Response::new(v1::NodeFacts { retired_nodes, gates, ..self.0.neighbours.own_facts() }))
     }
 
     async fn list_kafka_gates(&self, _: Request<v1::Nothing>) -> Result<Response<v1::KafkaGates>, Status> {

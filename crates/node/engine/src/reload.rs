@@ -51,6 +51,12 @@ impl Reloader {
         })
     }
 
+    /// Ends when this node learns that it has left the cluster for good.
+    pub fn retired(&self) -> BoxFuture<'static, ()> {
+        let neighbours = self.neighbours.clone();
+        Box::pin(async move { neighbours.retired.notified().await })
+    }
+
     /// Where the problems of this node's files are noted, so that `primacy status` shows them.
     pub fn problems(&self) -> impl Fn(&'static str, Option<String>) + use<> {
         let neighbours = self.neighbours.clone();

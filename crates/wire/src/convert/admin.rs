@@ -46,6 +46,7 @@ impl From<&Settings> for v1::Settings {
             grants: settings.grants.iter().map(Into::into).collect(),
             tokens: settings.tokens.iter().map(token).collect(),
             retention: Some(v1::Retention { days, bytes }),
+            retired_nodes: settings.retired_nodes.iter().map(|node| node.0).collect(),
             drills: settings.drills.iter().map(Into::into).collect(),
         }
     }
@@ -65,6 +66,7 @@ impl TryFrom<v1::Settings> for Settings {
             grants: each(settings.grants, "grants")?,
             tokens: settings.tokens.into_iter().map(token).collect(),
             retention: Retention { days, bytes },
+            retired_nodes: settings.retired_nodes.into_iter().map(primacy_core::NodeId).collect(),
             drills: each(settings.drills, "drills")?,
         })
     }

@@ -33,6 +33,7 @@ fn settings() -> impl Strategy<Value = Settings> {
             grants,
             tokens,
             retention,
+            retired_nodes: [primacy_core::NodeId(version)].into(),
             drills: vec![DrillPlan {
                 groups: vec![GroupPattern::all()],
                 every_ms: version,

@@ -73,6 +73,7 @@ impl Api {
         if id.0 == 0 {
             return Err(WireError::new("id", "it is zero; ids begin with 1").into());
         }
+        self.guard.check_not_retired(id)?;
         let parsed: Result<primacy_core::Address, _> = address.parse();
         let dialled = parsed.map_err(|e| WireError::new("address", e.to_string()))?;
         if dialled.tls || address.contains("://") {

@@ -6,8 +6,8 @@ use crate::caller::quoted;
 use crate::trail::{Operation, Requester};
 use primacy_core::approval::Effect;
 use primacy_core::{
-    AccessRole, AdminCommand, CollectOrdered, Grant, Identity, LossBudget, Retention, Settings, Token,
-    WallTime, approval,
+    AccessRole, AdminCommand, CollectOrdered, Grant, Identity, LossBudget, NodeId, Retention, Settings,
+    Token, WallTime, approval,
 };
 use primacy_runtime::wall;
 use primacy_wire::v1::waiting_request::Request;
@@ -35,6 +35,13 @@ impl Api {
             .consensus
             .read(|state| (state.admin.settings.clone(), approval::is_needed_for_settings(state)));
         let next = changed(&before, &request, requester)?;
+        next.retired_nodes
+            .difference(&before.retired_nodes)
+            .try_for_each(|node| self.check_retirement(*node))?;
+        // A node that is no member protects no data, and is no person.
+        let rest =
+            Settings { version: before.version, retired_nodes: before.retired_nodes.clone(), ..next.clone() };
+        let needs_approval = needs_approval && rest != before;
         let lines = differences(&before, &next);
         let mut operation = Operation::new("settings", vec![], lines.join("; "));
         let checked = self.consensus.read(|state| state.admin.check_settings(&next));
@@ -55,6 +62,27 @@ impl Api {
         turn.commit(requester, operation, AdminCommand::ChangeSettings(next).into()).await?;
         Ok(lines)
     }
+
+    /// Only a node that is no member retires, and only when every member would store that.
+    fn check_retirement(&self, retired: NodeId) -> Result<(), Refusal> {
+        let nodes = self.cluster_status().nodes;
+        if let Some(node) = nodes.iter().find(|node| NodeId(node.id).original() == retired) {
+            return Err(invalid(
+                "retire_nodes",
+                format!("n{} is in the cluster", node.id),
+                "remove it first",
+            ));
+        }
+        let is_old =
+            |version: &str| ["0.1.", "0.2.", "0.3.", "0.4."].iter().any(|old| version.starts_with(old));
+        nodes.iter().find(|node| node.version.as_deref().is_none_or(is_old)).map_or(Ok(()), |node| {
+            let message = format!(
+                "n{} has not reported version 0.5.0 or later; start it, upgrade it or remove it first",
+                node.id
+            );
+            Err(Refusal::rule("old_node", message))
+        })
+    }
 }
 
 fn invalid(field: &str, reason: String, remedy: &str) -> Refusal {
@@ -67,6 +95,7 @@ fn changed(
     requester: &Requester,
 ) -> Result<Settings, Refusal> {
     let mut next = Settings { version: before.version + 1, ..before.clone() };
+    next.retired_nodes.extend(request.retire_nodes.iter().map(|id| NodeId(*id).original()));
     let is_revoked = |grant: &v1::Grant| {
         let covers = |r: &v1::Grant| {
             r.identity == grant.identity
@@ -188,7 +217,16 @@ fn differences(before: &Settings, next: &Settings) -> Vec<String> {
         of.drills.iter().filter(|_| of.drills != other.drills).map(line).collect::<Vec<_>>()
     };
     let drills = [drills(before, next, "removed"), drills(next, before, "scheduled")].concat();
-    created.chain(granted).chain(revoked).chain(tokens_left(before, next)).chain(kept).chain(drills).collect()
+    let retired =
+        next.retired_nodes.difference(&before.retired_nodes).map(|node| format!("retired: n{node}"));
+    created
+        .chain(granted)
+        .chain(revoked)
+        .chain(retired)
+        .chain(tokens_left(before, next))
+        .chain(kept)
+        .chain(drills)
+        .collect()
 }
 
 /// A person who loses a role still knows the tokens that they have created. Programs may depend on those.

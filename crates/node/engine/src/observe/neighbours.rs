@@ -13,8 +13,9 @@ use primacy_consensus::{Consensus, Peer};
 use primacy_core::record::{ClusterTimes, SiteDelay, Trend};
 use primacy_core::{CollectOrdered, Moment, NodeId, SiteName};
 use primacy_runtime::{addresses_of, blocking, interval, now, timeout};
-use primacy_wire::v1;
+use primacy_wire::refusal::RETIRED_NODE;
 use primacy_wire::v1::site_client::SiteClient;
+use primacy_wire::{Refusal, v1};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -32,6 +33,8 @@ pub struct Neighbours {
     /// What each node has last said about its gates.
     pub gates: GateTable,
     known: Mutex<NodeReports>,
+    /// Notified when another node says that this one has left the cluster for good.
+    pub(crate) retired: tokio::sync::Notify,
 }
 
 #[derive(Default)]
@@ -58,7 +61,13 @@ impl NodeHosts {
 
 impl Neighbours {
     pub(crate) fn new(config: Arc<NodeConfig>) -> Neighbours {
-        Neighbours { config, hosts: Arc::default(), gates: GateTable::default(), known: Mutex::default() }
+        Neighbours {
+            config,
+            hosts: Arc::default(),
+            gates: GateTable::default(),
+            known: Mutex::default(),
+            retired: tokio::sync::Notify::new(),
+        }
     }
 
     /// Notes the last runs of this node's hooks, for the other nodes.
@@ -128,6 +137,7 @@ impl Neighbours {
             knows_producer_tags: true,
             hooks: known.hooks.clone(),
             gates: Vec::new(),
+            retired_nodes: Vec::new(),
             file_problems: known.file_problems.values().cloned().collect(),
         }
     }
@@ -182,8 +192,20 @@ impl Neighbours {
         let asked = now();
         let ping = async { (client.ping(v1::Nothing {}).await, now()) };
         let both = async { tokio::join!(ping, consensus.open_link(peer)).0 };
-        let Ok((Ok(facts), at)) = timeout(EVERY, both).await else { return };
-        let mut facts = facts.into_inner();
+        let Ok((mut answer, at)) = timeout(EVERY, both).await else { return };
+        let is_retired = match &mut answer {
+            Ok(facts) => {
+                std::mem::take(&mut facts.get_mut().retired_nodes).contains(&self.config.node.id.original().0)
+            }
+            Err(status) => {
+                matches!(Refusal::from_status(status), Some(Refusal::Rule { code, .. }) if code == RETIRED_NODE)
+            }
+        };
+        // A node that hears its leader stays: the address of a lost node may belong to another cluster by now.
+        if is_retired && consensus.staleness().is_none_or(|age| age > self.config.cluster.timings.lease_ttl) {
+            self.retired.notify_one();
+        }
+        let Ok(mut facts) = answer.map(tonic::Response::into_inner) else { return };
         self.gates.note(peer.id, std::mem::take(&mut facts.gates));
         let mut known = self.known.lock();
         let before = known.facts.insert(peer.id, (facts, at));
