@@ -151,7 +151,8 @@ pub(super) async fn apply(
     groups: Vec<v1::GroupSpec>,
     ApplyOptions { prune, dry_run }: ApplyOptions,
 ) -> Result<ApplyReport, Failure> {
-    let request = v1::ApplyGroupsRequest { groups, prune, dry_run, requested_by: requested_by() };
+    let request =
+        v1::ApplyGroupsRequest { groups, prune, dry_run, requested_by: requested_by(), expected: vec![] };
     let answer = ask.client.admin().apply_groups(request).await.map_err(|error| failure_of(&error))?;
     Ok(ApplyReport::new(answer, dry_run))
 }

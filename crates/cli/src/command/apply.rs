@@ -92,16 +92,27 @@ pub(super) struct ApplyOptions {
 /// Returns the changes of the groups, and those of the settings.
 pub(super) async fn apply(
     file: &Path,
-    ApplyOptions { prune, dry_run }: ApplyOptions,
+    options: ApplyOptions,
     client: &Client,
 ) -> Result<(v1::ApplyGroupsResponse, Vec<String>), Failure> {
     let (groups, settings) = GroupsFile::load_all(file).map_err(|problems| invalid_file(file, &problems))?;
-    check_versions(&groups, client).await?;
+    apply_loaded(&groups, &settings, options, client).await
+}
+
+/// The same for the content of a file.
+pub(super) async fn apply_loaded(
+    groups: &[GroupSpec],
+    settings: &FileSettings,
+    ApplyOptions { prune, dry_run }: ApplyOptions,
+    client: &Client,
+) -> Result<(v1::ApplyGroupsResponse, Vec<String>), Failure> {
+    check_versions(groups, client).await?;
     super::users::check_key(&groups, client).await?;
     let groups = groups.iter().map(v1::GroupSpec::from).collect();
-    let request = v1::ApplyGroupsRequest { groups, prune, dry_run, requested_by: requested_by() };
+    let request =
+        v1::ApplyGroupsRequest { groups, prune, dry_run, requested_by: requested_by(), expected: vec![] };
     let admin = client.admin();
-    let change = async |dry_run| match settings_request(&settings, prune, dry_run) {
+    let change = async |dry_run| match settings_request(settings, prune, dry_run) {
         Some(request) => admin
             .change_settings(request)
             .await

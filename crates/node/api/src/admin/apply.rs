@@ -114,6 +114,14 @@ impl Api {
         request: v1::ApplyGroupsRequest,
     ) -> Result<(Vec<v1::Change>, u64), Refusal> {
         let (turn, prune) = (self.turn(term, requester).await?, request.prune);
+        let is_committed = |spec: &GroupSpec| {
+            self.consensus.read(|state| state.groups.get(&spec.name).is_some_and(|group| group.spec == *spec))
+        };
+        if let Some(spec) = specs(request.expected.clone())?.iter().find(|spec| !is_committed(spec)) {
+            let message =
+                format!("another request has changed {} meanwhile; request this one again", spec.name);
+            return Err(Refusal::rule("groups_changed", message));
+        }
         let (changes, effect) = self.consensus.read(|state| {
             let is_protected = requester.approved.is_some()
                 || !approval::needed_for_groups(state, &groups, prune).is_empty();

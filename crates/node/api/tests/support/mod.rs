@@ -128,6 +128,7 @@ impl Deployment {
         let request = v1::ApplyGroupsRequest {
             groups: groups.iter().map(Into::into).collect(),
             prune: true,
+            expected: vec![],
             dry_run,
             requested_by: "test".into(),
         };
