@@ -49,7 +49,7 @@ impl GroupsFile {
         GroupsFile::from_table(&table).map(|(groups, _)| groups)
     }
 
-    fn from_table(table: &Table) -> Result<(Vec<GroupSpec>, FileSettings), Problems> {
+    pub(crate) fn from_table(table: &Table) -> Result<(Vec<GroupSpec>, FileSettings), Problems> {
         let findings = Findings::default();
         let root = Section::new("", table, &findings);
         let listed: [(Reader, Vec<Section<'_>>); 3] = [

@@ -14,6 +14,7 @@ mod identity;
 mod kafka;
 mod node;
 mod problem;
+pub mod rewrite;
 mod section;
 mod sentinel;
 mod settings;

@@ -178,7 +178,10 @@ impl NodeConfig {
         root.finish();
         if let (Some(node), Some(cluster)) = (&node, &cluster) {
             check_self(&findings, node, cluster);
-            check_spread(&warned, cluster);
+            // The list of a node that joins later only says whom it asks first.
+            if cluster.peers.iter().any(|peer| peer.id == node.id) {
+                check_spread(&warned, cluster);
+            }
         }
         check_listeners(&findings, node.as_ref(), &gates);
         let (node, cluster) = findings.conclude(node.zip(cluster))?;

@@ -1,0 +1,255 @@
+//! Writes the groups of a cluster as a groups.toml.
+
+use super::{quoted, tables};
+use crate::{FileSettings, GroupsFile};
+use primacy_core::{
+    DrillPlan, FailoverMode, FencePolicy, GroupKind, GroupPattern, GroupSpec, KafkaSpec, LossBudget,
+    MemberSpec, MirrorSpec, OnNoSite, Policy, Probe, RedisSpec, Settings,
+};
+use std::fmt::Display;
+use std::time::Duration;
+
+/// Keys with their values in TOML. A key without a value is left out.
+type Keys = Vec<(&'static str, Option<String>)>;
+
+/// A file that changes nothing in a cluster with these groups and settings. It keeps what is in force of the file `before`.
+/// None if a group has a setting that no file gives.
+pub fn groups(before: &str, groups: &[GroupSpec], settings: &Settings) -> Option<String> {
+    let tables = tables(before);
+    let named = |name| tables.iter().filter(move |table| table.name == name).map(|table| table.text.clone());
+    let mut parts = Vec::new();
+    for spec in groups {
+        let members: String = spec.members.iter().map(|m| member(spec, m)).collect();
+        let fits = |head: &String| {
+            GroupsFile::parse(&format!("{head}{members}"))
+                .is_ok_and(|read| read == std::slice::from_ref(spec))
+        };
+        let kept = named(spec.kind.word()).filter(|head| head.contains(spec.name.as_str())).find(fits);
+        parts.push(kept.or_else(|| shortest_head(spec, fits))? + &members);
+    }
+    let is_granted = |text: &String| {
+        settings_in(text)
+            .and_then(|file| file.grants)
+            .is_some_and(|grants| grants.iter().all(|grant| settings.grants.contains(grant)))
+    };
+    parts.extend(named("grant").filter(is_granted));
+    for plan in &settings.drills {
+        let fits = |text: &String| {
+            settings_in(text).and_then(|file| file.drills).is_some_and(|plans| plans.contains(plan))
+        };
+        parts.push(named("drill").find(fits).unwrap_or_else(|| drill(plan)));
+    }
+    Some(parts.iter().map(|part| part.trim_start()).collect::<Vec<_>>().join("\n"))
+}
+
+fn settings_in(text: &str) -> Option<FileSettings> {
+    GroupsFile::from_table(&text.parse().ok()?).ok().map(|(_, settings)| settings)
+}
+
+/// Leaves out each key that has its default. Only the parser knows the defaults, and some depend on other keys.
+fn shortest_head(spec: &GroupSpec, fits: impl Fn(&String) -> bool) -> Option<String> {
+    let (name, mut keys) = (spec.kind.word(), keys(spec));
+    for n in (0..keys.len()).rev() {
+        let value = keys[n].1.take();
+        if !fits(&table(name, &keys)) {
+            keys[n].1 = value;
+        }
+    }
+    Some(table(name, &keys)).filter(fits)
+}
+
+/// The patterns name every field, so that a new one cannot be forgotten.
+fn keys(spec: &GroupSpec) -> Keys {
+    let GroupSpec { name, kind, failover, down_after_ms, policy, members: _ } = spec;
+    let Policy { needs_approval, rto_ms, rpo, after, priority, failback_ms, canary } = policy;
+    let failover = match failover {
+        FailoverMode::Automatic => "automatic",
+        FailoverMode::Manual => "manual",
+    };
+    let mut keys = vec![
+        word("name", name),
+        word("failover", failover),
+        ("down_after", Some(time(*down_after_ms))),
+        ("approvals", needs_approval.then(|| "2".to_owned())),
+        ("rto", rto_ms.map(time)),
+        ("rpo", rpo.map(quoted)),
+        ("after", list(after)),
+        ("priority", Some(priority.to_string())),
+        ("failback", failback_ms.map(time)),
+        ("canary", spec.has_data().then(|| quoted(canary.word()))),
+    ];
+    keys.extend(match kind {
+        GroupKind::Redis(redis) => redis_keys(redis),
+        GroupKind::Kafka(kafka) => kafka_keys(kafka),
+        GroupKind::Endpoint => vec![],
+    });
+    keys
+}
+
+fn redis_keys(redis: &RedisSpec) -> Keys {
+    let RedisSpec {
+        max_loss,
+        fence,
+        tail_max_bytes,
+        may_kill,
+        busy_max_ms,
+        durability,
+        on_no_site,
+        announced: _,
+        sentinel_name,
+        users,
+    } = redis;
+    let fence = match fence {
+        FencePolicy::Witness => "witness",
+        FencePolicy::None => "none",
+    };
+    vec![
+        word("max_loss", max_loss),
+        word("fence", fence),
+        word("tail_max", LossBudget::Bytes(*tail_max_bytes)),
+        ("may_kill", Some(may_kill.to_string())),
+        ("busy_max", Some(time(*busy_max_ms))),
+        word("durability", durability.word()),
+        word("on_no_site", answer(*on_no_site)),
+        ("sentinel_name", sentinel_name.as_ref().map(quoted)),
+        word("users", users.word()),
+    ]
+}
+
+fn kafka_keys(kafka: &KafkaSpec) -> Keys {
+    let KafkaSpec { durability, mirror, site_topics, on_no_site, enforce_lag } = kafka;
+    let MirrorSpec {
+        engine,
+        topics,
+        groups,
+        rate_max_bytes,
+        gaps,
+        max_lag,
+        entrance,
+        rejoin,
+        delete_after_ms,
+    } = mirror;
+    vec![
+        ("topics", list(topics)),
+        ("groups", list(groups)),
+        word("durability", durability.word()),
+        ("site_topics", list(site_topics)),
+        word("on_no_site", answer(*on_no_site)),
+        ("enforce_lag", Some(enforce_lag.to_string())),
+        word("mirror", engine.word()),
+        ("mirror_rate", rate_max_bytes.map(|rate| format!("\"{}/s\"", LossBudget::Bytes(rate)))),
+        word("entrance", entrance.word()),
+        word("gaps", gaps.word()),
+        word("max_lag", max_lag),
+        word("rejoin", rejoin.word()),
+        ("delete_after", Some(time(*delete_after_ms))),
+    ]
+}
+
+fn member(spec: &GroupSpec, member: &MemberSpec) -> String {
+    let MemberSpec { name, site, address, priority, probe } = member;
+    let mut keys = vec![word("name", name), word("site", site)];
+    match probe {
+        Probe::Native | Probe::Tcp => keys.push(word("address", address)),
+        Probe::Http { path } => {
+            keys.extend([word("address", address), word("probe", format!("http:{path}"))])
+        }
+        Probe::Cluster { bootstrap } => keys.push(("bootstrap", list(bootstrap))),
+    }
+    let announced = spec.redis().and_then(|redis| redis.announced.get(name));
+    keys.extend([("announce", announced.map(quoted)), ("priority", Some(priority.to_string()))]);
+    table(&format!("{}.member", spec.kind.word()), &keys)
+}
+
+fn drill(DrillPlan { groups, every_ms, notice_ms, window }: &DrillPlan) -> String {
+    let keys = vec![
+        ("groups", list(groups.iter().map(GroupPattern::as_str))),
+        ("every", Some(time(*every_ms))),
+        ("notice", Some(time(*notice_ms))),
+        ("window", window.as_ref().map(quoted)),
+    ];
+    table("drill", &keys)
+}
+
+fn table(name: &str, keys: &Keys) -> String {
+    let given = || keys.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
+    let width = given().map(|(key, _)| key.len()).max().unwrap_or(0);
+    let lines: Vec<String> = given().map(|(key, value)| format!("{key:width$} = {value}\n")).collect();
+    format!("\n[[{name}]]\n{}", lines.concat())
+}
+
+fn word(key: &'static str, value: impl Display) -> (&'static str, Option<String>) {
+    (key, Some(quoted(value)))
+}
+
+fn time(ms: u64) -> String {
+    quoted(humantime::format_duration(Duration::from_millis(ms)))
+}
+
+fn list(items: impl IntoIterator<Item: Display>) -> Option<String> {
+    let items: Vec<String> = items.into_iter().map(quoted).collect();
+    (!items.is_empty()).then(|| format!("[{}]", items.join(", ")))
+}
+
+fn answer(on_no_site: OnNoSite) -> &'static str {
+    match on_no_site {
+        OnNoSite::Refuse => "refuse",
+        OnNoSite::Degrade => "degrade",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    const FILE: &str = r#"
+# Ours.
+[[redis]]
+name = "features"
+max_loss = "1500ms"
+approvals = 2
+failback = "90s"
+sentinel_name = "shop:cache"
+[[redis.member]]
+name = "a"
+site = "east"
+address = "rediss://[::1]:1"
+announce = "localhost:9"
+[[redis.member]]
+name = "b"
+site = "west"
+address = "rediss://[::1]:2"
+priority = 0
+[[kafka]]
+name = "events"
+topics = ['a\..*']
+durability = "site"
+failover = "manual"
+mirror_rate = "5 MiB/s"
+member = [{ name = "a", site = "east", bootstrap = ["localhost:3", "localhost:4"] }, { name = "b", site = "west", bootstrap = ["localhost:5"] }]
+[[endpoint]]
+name = "model"
+after = ["features"]
+member = [{ name = "a", site = "east", address = "localhost:6", probe = "http:/up" }, { name = "b", site = "west", address = "localhost:7" }]
+[[grant]]
+identity = "revoked"
+role = "admin"
+[[drill]]
+groups = ["*"]
+every = "45d"
+"#;
+
+    #[test]
+    fn a_rewritten_file_has_what_is_in_force_and_keeps_comments() {
+        let (specs, drills) = (GroupsFile::parse(FILE).unwrap(), settings_in(FILE).unwrap().drills);
+        let settings = Settings { drills: drills.clone().unwrap(), ..Settings::default() };
+        for before in ["", FILE, &FILE.replace("1500ms", "2s")] {
+            let text = groups(before, &specs, &settings).unwrap();
+            assert_eq!(GroupsFile::parse(&text).unwrap(), specs);
+            assert_eq!(settings_in(&text).unwrap(), FileSettings { grants: None, drills: drills.clone() });
+            assert_eq!(text.contains("# Ours."), before == FILE, "{text}");
+            assert!(!text.contains("tail_max"), "{text}");
+        }
+    }
+}
