@@ -1,3 +1,4 @@
+mod changed_sites;
 mod groups_file;
 
 use super::refound::suspension;

@@ -3,20 +3,24 @@
 //! A node keeps a copy of the file that it applied last. So a restart does not undo what an operator has applied since.
 //! For the same reason a node without that copy applies its file only to a cluster without groups.
 
-use super::in_one_line;
+use super::{changed_sites, in_one_line};
 use crate::command::apply::ApplyOptions;
-use crate::command::apply::{apply, refuse_problems};
-use crate::command::ask::client_of_node;
-use crate::command::failure_of;
+use crate::command::apply::{apply_loaded, refuse_problems};
+use crate::command::ask::client_at;
+use crate::command::{failure_of, invalid_file, rejoin, understood};
 use crate::exit::{Exit, Failure};
 use crate::show::apply::ApplyReport;
-use primacy_config::NodeConfig;
+use primacy_client::Client;
+use primacy_config::{GroupsFile, NodeConfig};
+use primacy_core::GroupSpec;
 use primacy_wire::v1;
 use std::path::Path;
 use std::time::Duration;
 use tokio::fs;
 use tokio::time::sleep;
 
+/// The copy in the data directory.
+const APPLIED: &str = "groups.applied";
 const READ_EVERY: Duration = Duration::from_secs(1);
 /// Each attempt inspects the new servers. So after this many failures of one file, only every tenth read is one.
 const FAILURES_QUICK: u32 = 120;
@@ -43,7 +47,7 @@ enum Content {
 /// Runs until it is dropped.
 pub(super) async fn follow(config: &NodeConfig, note_problem: impl Fn(&'static str, Option<String>)) {
     let Some(file) = &config.node.groups_file else { return };
-    let copy = config.node.data_dir.join("groups.applied");
+    let copy = config.node.data_dir.join(APPLIED);
     let (mut applied, mut attempts, mut problem) = (fs::read(&copy).await.ok(), Attempts::default(), None);
     loop {
         // The attempt says why a file cannot be read.
@@ -81,10 +85,42 @@ pub(super) async fn follow(config: &NodeConfig, note_problem: impl Fn(&'static s
     }
 }
 
+async fn with_changed_sites(
+    config: &NodeConfig,
+    listed: &[GroupSpec],
+    client: &Client,
+) -> Result<Vec<GroupSpec>, Failure> {
+    let nodes = rejoin::status(client).await?.nodes;
+    let unchanged = changed_sites::unchanged(&config.cluster.peers, &nodes);
+    let of_members = listed.iter().flat_map(|spec| &spec.members).map(|member| member.site.as_str());
+    let is_unchanged = |site: &str| unchanged.iter().any(|other| other.as_str() == site);
+    if nodes.iter().map(|node| node.site.as_str()).chain(of_members).all(is_unchanged) {
+        return Ok(listed.to_vec());
+    }
+    let status =
+        client.admin().status(v1::StatusRequest { group: None }).await.map_err(|error| failure_of(&error))?;
+    let before = GroupsFile::load(&config.node.data_dir.join(APPLIED)).unwrap_or_default();
+    let mut groups = listed.to_vec();
+    for committed in status.groups.into_iter().filter_map(|group| group.spec) {
+        let committed = understood(GroupSpec::try_from(committed))?;
+        if let Some(spec) = groups.iter_mut().find(|spec| spec.name == committed.name) {
+            let before = before.iter().find(|before| before.name == spec.name).unwrap_or(spec);
+            *spec = changed_sites::merged(spec, before, &committed, &unchanged);
+        }
+    }
+    Ok(groups)
+}
+
 impl Attempts {
     async fn attempt(&mut self, config: &NodeConfig, file: &Path, content: Content) -> Result<(), Failure> {
-        let client = client_of_node(config, REQUEST_WITHIN)?;
-        let (answer, settings) = apply(file, ApplyOptions { prune: false, dry_run: true }, &client).await?;
+        // The founding nodes may all have been replaced.
+        let client = client_at(config, vec![config.node.advertise.clone()], REQUEST_WITHIN)?;
+        let (listed, settings) =
+            GroupsFile::load_all(file).map_err(|problems| invalid_file(file, &problems))?;
+        let groups = with_changed_sites(config, &listed, &client).await?;
+        let apply =
+            |dry_run| apply_loaded(&groups, &settings, ApplyOptions { prune: false, dry_run }, &client);
+        let (answer, settings) = apply(true).await?;
         let is_unchanged = |change: &v1::Change| change.kind() == v1::ChangeKind::Unchanged;
         let is_in_force = settings.is_empty() && answer.changes.iter().all(is_unchanged);
         refuse_problems(file, &ApplyReport::new(answer, true))?;
@@ -94,14 +130,19 @@ impl Attempts {
         if content != Content::Changed {
             let status = client.admin().status(v1::StatusRequest { group: None }).await;
             if content == Content::Applied || !status.map_err(|error| failure_of(&error))?.groups.is_empty() {
-                let file = file.display();
+                // `primacy apply` would take the members as they are listed.
+                let or_apply = if groups == listed {
+                    format!(", or run: primacy apply -f {}", file.display())
+                } else {
+                    String::new()
+                };
                 return Err(Failure::failed(format!(
-                    "it differs from the cluster, and may be older; give all nodes the same file, or run: primacy apply -f {file}"
+                    "it differs from the cluster, and may be older; give all nodes the same file{or_apply}"
                 )));
             }
         }
         self.refusal.clone().map_or(Ok(()), Err)?;
-        let applied = apply(file, ApplyOptions { prune: false, dry_run: false }, &client).await;
+        let applied = apply(false).await;
         self.refusal = applied.as_ref().err().filter(|failure| failure.exit == Exit::Refused).cloned();
         refuse_problems(file, &ApplyReport::new(applied?.0, false))?;
         tracing::info!(file = %file.display(), "the groups are applied");
