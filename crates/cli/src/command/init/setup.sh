@@ -14,10 +14,24 @@ fail() {
 command -v primacy >/dev/null || fail "install the package of Primacy first"
 id primacy >/dev/null 2>&1 || fail "there is no user primacy; install the package of Primacy first"
 primacy check -c node.toml -f groups.toml >/dev/null
-for file in node.toml groups.toml redis.password; do
-    [ ! -e "/etc/primacy/$file" ] || cmp -s "$file" "/etc/primacy/$file" ||
-        fail "/etc/primacy/$file exists and differs; this host is set up already, or for another site"
-done
+
+# value KEY FILE: the first value of that key.
+value() {
+    sed -n "s/^$1[ =][ =]*\([^ #]*\).*/\1/p" "$2" | head -n 1
+}
+installed=/etc/primacy/node.toml
+# The id of the node that `primacy site` replaces on this very host.
+former=
+if [ -e $installed ] && cmp -s redis.password /etc/primacy/redis.password &&
+    [ "$(value advertise $installed)" = "$(value advertise node.toml)" ] &&
+    [ "$(value id $installed)" -lt "$(value id node.toml)" ]; then
+    former=$(value id $installed)
+else
+    for file in node.toml groups.toml redis.password; do
+        [ ! -e "/etc/primacy/$file" ] || cmp -s "$file" "/etc/primacy/$file" ||
+            fail "/etc/primacy/$file exists and differs; this host is set up already, or for another site"
+    done
+fi
 
 # is_here KEY: whether a value of that key in node.toml names an address of this host.
 is_here() {
@@ -46,8 +60,29 @@ if ! grep -qxF "include $included" "$conf" && systemctl is-active --quiet "$unit
         fail "$unit has data or a password, so it may be in use; take it over as /usr/share/doc/primacy/deploy/manual/adopt.md says"
 fi
 
+# rename_member UNIT FILE INSTALLED: stops a server that was another member until now, and gives it its new lines.
+rename_member() {
+    [ -e "$2" ] && [ -e "$3" ] && [ "$(value masteruser "$2")" != "$(value masteruser "$3")" ] || return 0
+    systemctl stop "$1"
+    install -m 640 -g "$server" "$2" "$3"
+}
+if [ -n "$former" ]; then
+    rename_member "$unit" primacy.conf "$included"
+    for file in servers/*.conf; do
+        name=$server-$(basename "$file" .conf)
+        rename_member "$name" "$file" "/etc/$server/$name.conf"
+    done
+    systemctl stop primacy
+    kept=$(mktemp -d "/var/lib/primacy-n$former.XXXXXX")
+    cp -a /etc/primacy "$kept/etc"
+    # The directory itself may be a mount point.
+    [ ! -d /var/lib/primacy ] || find /var/lib/primacy/ -mindepth 1 -maxdepth 1 -exec mv -t "$kept" {} +
+    [ ! -d certs ] || install -m 640 -g primacy certs/* /etc/primacy/certs/
+    echo "Node $former is stopped, and its files are in $kept."
+fi
+
 install -d /etc/primacy
-install -m 644 node.toml groups.toml /etc/primacy/
+install -m 644 groups.toml node.toml /etc/primacy/
 install -m 640 -g primacy redis.password /etc/primacy/
 if [ -d certs ] && [ ! -d /etc/primacy/certs ]; then
     install -d /etc/primacy/certs
@@ -102,5 +137,18 @@ EOF
     set -- "$@" "$name"
 done
 systemctl daemon-reload
-systemctl enable --quiet --now "$@" primacy
+
+# start UNIT: enables and starts it, or fails with the end of its log. The last error of a node has its remedy.
+start() {
+    since=$(date +%s)
+    systemctl enable --quiet --now "$1" && return
+    journalctl --sync || true
+    log=$(journalctl --quiet --no-pager --output cat --since "@$since" --unit "$1" || true)
+    cause=$(printf '%s\n' "$log" | awk '/^error: / { text = $0 } /^ / && text { text = text "\n" $0 } END { print text }')
+    printf '%s\n' "${cause:-$log}" | tail -n 20 >&2
+    fail "$1 does not start; when that is mended, run this script again. Its log: journalctl -u $1"
+}
+for name in "$@" primacy; do
+    start "$name"
+done
 echo "The node runs. When all hosts are set up: primacy status --as-node /etc/primacy/node.toml"
