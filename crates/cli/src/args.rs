@@ -3,12 +3,15 @@
 use crate::command::{
     access, adopt, apply, approve, audit, cert, check, clients, cluster, completions, demo, failback,
     failover, groups, history, import_sentinel, init, kafka, man, pause, primary, redis_conf, release,
-    reload, report, resume, runs, serve, status, switchover, users, watch,
+    reload, report, resume, runs, serve, site, status, switchover, users, watch,
 };
 use crate::screen::Format;
 use clap::{ArgAction, Args, Parser, Subcommand};
 use std::path::PathBuf;
 use std::time::Duration;
+
+/// The node that is asked if no other is named.
+pub(crate) const LOCAL_NODE: &str = "127.0.0.1:7101";
 
 const ABOUT: &str =
     "Primacy decides which member of a group is primary, and makes sure that there is never a second writer.
@@ -56,7 +59,7 @@ pub(crate) struct Global {
         value_name = "HOST:PORT,...",
         value_delimiter = ',',
         value_parser = endpoint,
-        default_value = "127.0.0.1:7101"
+        default_value = LOCAL_NODE
     )]
     pub(crate) endpoints: Vec<String>,
 
@@ -116,6 +119,8 @@ pub(crate) enum Command {
     Evacuate(runs::EvacuateArgs),
     Return(runs::ReturnArgs),
     Init(init::InitArgs),
+    #[command(subcommand)]
+    Site(site::SiteCommand),
     Approve(approve::ApproveArgs),
     Audit(audit::AuditArgs),
     #[command(subcommand)]

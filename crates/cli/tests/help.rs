@@ -45,6 +45,7 @@ fn every_documented_command_exists() {
         "evacuate",
         "return",
         "init",
+        "site",
         "approve",
         "audit",
         "access",

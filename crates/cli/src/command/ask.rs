@@ -115,7 +115,12 @@ impl Ask {
 
     /// A client of one node alone.
     pub(crate) fn client_of(&self, address: &str) -> Result<Client, ClientError> {
-        self.login.builder(&[address.to_owned()], self.timeout).build()
+        self.client_within(address, self.timeout)
+    }
+
+    /// The same with its own time for an answer.
+    pub(crate) fn client_within(&self, address: &str, timeout: Duration) -> Result<Client, ClientError> {
+        self.login.builder(&[address.to_owned()], timeout).build()
     }
 
     /// A group as the cluster knows it.

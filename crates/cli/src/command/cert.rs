@@ -1,6 +1,6 @@
 mod files;
 
-pub(super) use files::{create, write};
+pub(super) use files::{create, keep_copy, unwritten, write};
 
 use super::{invalid_file, now_us};
 use crate::args::duration;
@@ -9,7 +9,7 @@ use crate::screen::Screen;
 use crate::show::Stamp;
 use crate::show::access::CertificateReport;
 use clap::{Args, Subcommand};
-use files::{REPLACED, keep_copy, replace, unwritten};
+use files::{REPLACED, replace};
 use primacy_config::NodeConfig;
 use primacy_core::{Address, Identity, WallTime};
 use primacy_tls::issue::{Authority, IssueError, IssuedCertificate};
@@ -195,6 +195,22 @@ fn revoke(args: &RevokeArgs, now: WallTime) -> CertResult {
         others.iter().map(|file| format!("{} has the same name, and is still valid.", file.display())),
     );
     Ok((CertificateReport { files, names: vec![], ends_at: None, kept: vec![] }, lines.join("\n")))
+}
+
+/// The authority in `dir`.
+pub(super) fn authority_in(dir: PathBuf) -> Result<Authority, Failure> {
+    Place { dir }.authority()
+}
+
+/// Adds a certificate to the ca.crl in `dir`, with the valid ones of the same name that were created there.
+pub(super) fn revoke_with_namesakes(dir: PathBuf, file: PathBuf) -> Result<(), Failure> {
+    let (mut args, now) = (RevokeArgs { file, place: Place { dir } }, WallTime(now_us()));
+    revoke(&args, now)?;
+    for file in args.place.valid_namesakes(&args.file, &read(&args.place.dir.join("ca.crl"))?, now) {
+        args.file = file;
+        revoke(&args, now)?;
+    }
+    Ok(())
 }
 
 impl Place {

@@ -1,4 +1,4 @@
-mod hosts;
+pub(super) mod hosts;
 mod kafka;
 
 use crate::args::duration;
@@ -77,10 +77,10 @@ enum Scenario {
 }
 
 /// The ports of the first Redis group. Each further group has the next ones.
-const SERVER_PORT: u16 = 6379;
+pub(super) const SERVER_PORT: u16 = 6379;
 const GATE_PORT: u16 = 6400;
 
-fn site(text: &str) -> Result<(SiteName, Address), String> {
+pub(super) fn site(text: &str) -> Result<(SiteName, Address), String> {
     let (site, host) = text.split_once('=').ok_or("write SITE=HOST, such as east=10.0.0.1")?;
     let host = host.trim_matches(['[', ']']);
     let without_zone = host.split_once('%').map_or(host, |(address, _)| address);

@@ -33,6 +33,7 @@ pub(crate) mod report;
 pub(crate) mod resume;
 pub(crate) mod runs;
 pub(crate) mod serve;
+pub(crate) mod site;
 pub(crate) mod status;
 pub(crate) mod switchover;
 mod transition;
@@ -111,6 +112,7 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Reload(args) => reload::run(&args, global.timeout, screen).await,
         Command::Man(args) => man::run(&args),
         Command::Init(args) => init::run(&args, screen),
+        Command::Site(command) => Box::pin(site::run(command, global, screen)).await,
         Command::Approve(args) => approve::run(args, &ask()?).await,
         Command::Audit(args) => audit::run(args, &ask()?).await,
         Command::Access(command) => access::run(command, &ask()?).await,

@@ -32,7 +32,7 @@ pub(in crate::command) fn write(file: &Path, text: &str, mode: u32) -> Result<St
 }
 
 /// Copies a file into [`REPLACED`], under a name with the time. Returns the path of the copy, or none without a file.
-pub(super) fn keep_copy(file: &Path, now: WallTime) -> Result<Option<String>, Failure> {
+pub(in crate::command) fn keep_copy(file: &Path, now: WallTime) -> Result<Option<String>, Failure> {
     let (Some(stem), Some(end), true) = (file.file_stem(), file.extension(), file.exists()) else {
         return Ok(None);
     };
@@ -63,7 +63,7 @@ pub(super) fn replace(file: &Path, text: &str, mode: u32) -> Result<String, Fail
     })
 }
 
-pub(super) fn unwritten(file: &Path, error: &io::Error) -> Failure {
+pub(in crate::command) fn unwritten(file: &Path, error: &io::Error) -> Failure {
     Failure::failed(format!("{} cannot be written: {error}", file.display()))
         .remedy("name a directory that you may write: --dir")
 }

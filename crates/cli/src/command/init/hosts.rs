@@ -1,11 +1,11 @@
 //! The files of `primacy init`: one directory for each host, and one for the administrator.
 
-use super::InitArgs;
+use super::{InitArgs, SERVER_PORT};
 use crate::command::redis_conf::{USERNAME, require_password};
 use crate::command::{cert, invalid_file, now_us};
 use crate::exit::Failure;
 use primacy_config::GroupsFile;
-use primacy_core::WallTime;
+use primacy_core::{GroupSpec, NodeId, SiteName, WallTime};
 use primacy_redis::{ConfSecrets, redis_conf};
 use primacy_tls::issue::{Authority, IssuedCertificate, secret};
 use std::collections::BTreeSet;
@@ -14,11 +14,11 @@ use std::time::Duration;
 
 /// As the defaults of `primacy cert`.
 const YEAR: Duration = Duration::from_hours(365 * 24);
-const PUBLIC: u32 = 0o644;
-const SECRET: u32 = 0o600;
+pub(in crate::command) const PUBLIC: u32 = 0o644;
+pub(in crate::command) const SECRET: u32 = 0o600;
 
-pub(super) struct File {
-    pub(super) path: String,
+pub(in crate::command) struct File {
+    pub(in crate::command) path: String,
     text: String,
     mode: u32,
 }
@@ -28,6 +28,10 @@ pub(super) fn files(args: &InitArgs, groups: &str, profile: &str) -> Result<Vec<
         GroupsFile::parse(groups).map_err(|problems| invalid_file("groups.toml".as_ref(), &problems))?;
     let (of_nodes, of_applications) = (secret()?, secret()?);
     let secrets = ConfSecrets { username: USERNAME.to_owned(), password: Some(of_nodes.as_str().into()) };
+    let common = format!(
+        "{}# The other sites connect to this server.\nbind * -::*\n",
+        require_password(&of_applications)
+    );
     let mut files = vec![
         file("groups.toml", groups, PUBLIC),
         file("app.password", &format!("{of_applications}\n"), SECRET),
@@ -37,26 +41,8 @@ pub(super) fn files(args: &InitArgs, groups: &str, profile: &str) -> Result<Vec<
             file(&format!("{site}/node.toml"), &args.node(id, site, at, profile), PUBLIC),
             file(&format!("{site}/groups.toml"), groups, PUBLIC),
             file(&format!("{site}/redis.password"), &format!("{of_nodes}\n"), SECRET),
-            file(&format!("{site}/setup"), include_str!("setup.sh"), 0o755),
         ]);
-        for (n, spec) in specs.iter().filter(|spec| spec.is_redis()).enumerate() {
-            for member in spec.members.iter().filter(|member| member.site == *site) {
-                let lines =
-                    redis_conf(spec, &member.name, &secrets).map_err(|e| Failure::usage(e.to_string()))?;
-                let own = format!(
-                    "{}# The other sites connect to this server.\nbind * -::*\n",
-                    require_password(&of_applications)
-                );
-                // The first group takes the server of the package. `setup` creates one for each further group.
-                if n == 0 {
-                    files.push(file(&format!("{site}/redis.conf"), &own, SECRET));
-                    files.push(file(&format!("{site}/primacy.conf"), &lines, SECRET));
-                } else {
-                    let whole = format!("{lines}{own}port {}\n", member.address.port);
-                    files.push(file(&format!("{site}/servers/{}.conf", spec.name), &whole, SECRET));
-                }
-            }
-        }
+        files.extend(servers(site, &at.host, &specs, &secrets, &common)?);
     }
     if !args.no_tls {
         files.extend(certificates(args)?);
@@ -64,25 +50,65 @@ pub(super) fn files(args: &InitArgs, groups: &str, profile: &str) -> Result<Vec<
     Ok(files)
 }
 
+/// The files of the Redis servers on `host`, which all get the lines `common`, and the script that installs them.
+pub(in crate::command) fn servers(
+    site: &SiteName,
+    host: &str,
+    specs: &[GroupSpec],
+    secrets: &ConfSecrets,
+    common: &str,
+) -> Result<Vec<File>, Failure> {
+    let mut files = vec![
+        file(&format!("{site}/setup"), include_str!("setup.sh"), 0o755),
+        file(&format!("{site}/redis.conf"), common, SECRET),
+    ];
+    for spec in specs.iter().filter(|spec| spec.is_redis()) {
+        for member in spec.members.iter().filter(|member| member.address.host == host) {
+            let lines = redis_conf(spec, &member.name, secrets).map_err(|e| Failure::usage(e.to_string()))?;
+            // One group takes the server of the package. `setup` creates one for each further group.
+            files.push(match member.address.port {
+                SERVER_PORT => file(&format!("{site}/primacy.conf"), &lines, SECRET),
+                port => file(
+                    &format!("{site}/servers/{}.conf", spec.name),
+                    &format!("{lines}{common}port {port}\n"),
+                    SECRET,
+                ),
+            });
+        }
+    }
+    Ok(files)
+}
+
+pub(in crate::command) fn node_certificate(
+    authority: &Authority,
+    site: &SiteName,
+    id: NodeId,
+    name: &str,
+    host: &str,
+) -> Result<[File; 2], Failure> {
+    let hosts = BTreeSet::from([name, host, "localhost", "127.0.0.1", "::1"]);
+    let hosts: Vec<String> = hosts.into_iter().map(str::to_owned).collect();
+    Ok(pair(&format!("{site}/certs/node-{id}"), &authority.issue(name, &hosts, WallTime(now_us()), YEAR)?))
+}
+
+fn pair(stem: &str, issued: &IssuedCertificate) -> [File; 2] {
+    [
+        file(&format!("{stem}.crt"), &issued.certificate, PUBLIC),
+        file(&format!("{stem}.key"), &issued.key, SECRET),
+    ]
+}
+
 fn certificates(args: &InitArgs) -> Result<Vec<File>, Failure> {
     let now = WallTime(now_us());
     let ca = Authority::create(now, 10 * YEAR)?;
     let authority = Authority::open(&ca.certificate, &ca.key)?;
     let revoked = authority.revoke(None, None, now)?;
-    let pair = |stem: &str, issued: &IssuedCertificate| {
-        [
-            file(&format!("{stem}.crt"), &issued.certificate, PUBLIC),
-            file(&format!("{stem}.key"), &issued.key, SECRET),
-        ]
-    };
     let mut files = vec![file("admin/ca.crl", &revoked, PUBLIC)];
     files.extend(pair("admin/ca", &ca));
     files.extend(pair("admin/client-admin", &authority.issue("admin", &[], now, YEAR)?));
     for ((site, at), id) in args.sites.iter().zip(1..) {
         let name = format!("node-{id}.prod.primacy");
-        let hosts = BTreeSet::from([name.as_str(), &at.host, "localhost", "127.0.0.1", "::1"]);
-        let hosts: Vec<String> = hosts.into_iter().map(str::to_owned).collect();
-        files.extend(pair(&format!("{site}/certs/node-{id}"), &authority.issue(&name, &hosts, now, YEAR)?));
+        files.extend(node_certificate(&authority, site, NodeId(id), &name, &at.host)?);
         files.push(file(&format!("{site}/certs/ca.crt"), &ca.certificate, PUBLIC));
         files.push(file(&format!("{site}/certs/ca.crl"), &revoked, PUBLIC));
     }
@@ -90,7 +116,7 @@ fn certificates(args: &InitArgs) -> Result<Vec<File>, Failure> {
 }
 
 /// Returns a line for each file.
-pub(super) fn write(dir: &Path, files: &[File]) -> Result<Vec<String>, Failure> {
+pub(in crate::command) fn write(dir: &Path, files: &[File]) -> Result<Vec<String>, Failure> {
     let write = |file: &File| {
         let path = dir.join(&file.path);
         path.parent().map_or(Ok(()), std::fs::create_dir_all).map_err(|error| {
@@ -102,6 +128,6 @@ pub(super) fn write(dir: &Path, files: &[File]) -> Result<Vec<String>, Failure> 
     files.iter().map(write).collect()
 }
 
-fn file(path: &str, text: &str, mode: u32) -> File {
+pub(in crate::command) fn file(path: &str, text: &str, mode: u32) -> File {
     File { path: path.to_owned(), text: text.to_owned(), mode }
 }

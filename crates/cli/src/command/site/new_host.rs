@@ -1,0 +1,160 @@
+//! The node, the members and the files of a new host, after the model of another one.
+
+use super::cluster::ClusterSnapshot;
+use super::directory::{HostDirectory, HostStage, InitDirectory, JOINING, read};
+use super::goal::{Goal, NextDirectory};
+use crate::command::init::SERVER_PORT;
+use crate::command::init::hosts::{self, File, PUBLIC, SECRET, file};
+use crate::command::redis_conf::USERNAME;
+use crate::command::{cert, invalid_file};
+use crate::exit::Failure;
+use primacy_config::{GroupsFile, Peer, Secret, rewrite};
+use primacy_core::{Address, GroupSpec, MemberName, MemberSpec, NodeId, Probe, SiteName};
+use primacy_redis::ConfSecrets;
+use std::collections::BTreeSet;
+
+/// Gives the goal a new node on `host`. Writes nothing.
+pub(super) fn complete(
+    mut goal: Goal,
+    host: &str,
+    directory: &InitDirectory,
+    cluster: &ClusterSnapshot,
+) -> Result<Goal, Failure> {
+    let servers =
+        |of: &HostDirectory| cluster.members().filter(|member| member.address.host == of.host()).count();
+    let models = || directory.all().filter(|of| of.path.join("redis.conf").exists());
+    let fullest = models()
+        .max_by_key(|of| servers(of))
+        .ok_or_else(|| unsupported("no directory of a site has a redis.conf"))?;
+    let model = models().find(|of| of.node.site == goal.site).unwrap_or(fullest);
+    let ids = directory.all().map(|of| of.node.id).chain(cluster.peers().map(|node| node.id));
+    let id = NodeId(ids.chain(cluster.settings.retired_nodes.iter().copied()).max().map_or(1, |id| id.0 + 1));
+    let address = Address { host: host.to_owned(), port: model.node.listen.port(), tls: false }.authority();
+    let node = Peer { id, site: goal.site.clone(), address };
+    goal.node = Some(node.clone());
+    let name = unused_name(&goal.site, directory, cluster)?;
+    let is_new_site = cluster.members().all(|member| member.site != goal.site);
+    for spec in cluster.groups.iter().map(|group| &group.spec) {
+        let like = if is_new_site { standby_like(spec, &fullest.host()) } else { predecessor(&goal, spec)? };
+        let Some(like) = like else { continue };
+        if like.address.tls {
+            return Err(unsupported(&format!("`setup` installs no server with TLS, as {} needs", spec.name)));
+        }
+        // At the same address a member keeps its name, like a server that comes back empty.
+        let member = if goal.is_on_host(&like) {
+            like
+        } else {
+            MemberSpec { name: name.clone(), site: goal.site.clone(), ..moved(like, host) }
+        };
+        goal.members.insert(spec.name.clone(), member);
+    }
+    if goal.members.values().all(|member| member.address.port != SERVER_PORT) {
+        return Err(unsupported(&format!("`setup` needs a member on the port {SERVER_PORT} of the host")));
+    }
+    goal.directory = Some(NextDirectory::New(files(&goal, &node, model, directory, cluster)?));
+    Ok(goal)
+}
+
+fn unsupported(reason: &str) -> Failure {
+    Failure::usage(reason)
+        .remedy("install this host by hand: `primacy cluster --help`, and deploy/manual/operations.md")
+}
+
+/// The member on `host`, with a priority that takes no group from its home. A Kafka cluster does not come with a site.
+fn standby_like(spec: &GroupSpec, host: &str) -> Option<MemberSpec> {
+    let like = spec.members.iter().find(|member| member.address.host == host && !spec.is_kafka())?;
+    let priority =
+        spec.members.iter().map(|member| member.priority).filter(|priority| *priority > 0).min()?;
+    Some(MemberSpec { priority, ..like.clone() })
+}
+
+fn predecessor(goal: &Goal, spec: &GroupSpec) -> Result<Option<MemberSpec>, Failure> {
+    let all = || spec.members.iter().filter(|member| goal.is_on_host(member) || goal.removes(member));
+    if all().map(|member| member.address.port).collect::<BTreeSet<_>>().len() > 1 {
+        return Err(unsupported(&format!(
+            "{} has several members on that host, and `setup` installs one",
+            spec.name
+        )));
+    }
+    if all().any(|member| {
+        goal.removes(member) && member.addresses().iter().any(|at| at.host != member.address.host)
+    }) {
+        return Err(Failure::usage(format!(
+            "a cluster of {} has brokers on the former host and on others",
+            spec.name
+        ))
+        .remedy("take the former host out of its `bootstrap` first"));
+    }
+    Ok(all().max_by_key(|member| goal.is_on_host(member)).cloned())
+}
+
+fn moved(mut member: MemberSpec, host: &str) -> MemberSpec {
+    host.clone_into(&mut member.address.host);
+    if let Probe::Cluster { bootstrap } = &mut member.probe {
+        for broker in bootstrap {
+            host.clone_into(&mut broker.host);
+        }
+    }
+    member
+}
+
+/// The server of a former member may still run, and would replicate again under its old name.
+fn unused_name(
+    site: &SiteName,
+    directory: &InitDirectory,
+    cluster: &ClusterSnapshot,
+) -> Result<MemberName, Failure> {
+    let files =
+        directory.all().flat_map(|of| GroupsFile::load(&of.path.join("groups.toml")).unwrap_or_default());
+    let used: BTreeSet<MemberName> = files
+        .flat_map(|spec| spec.members)
+        .chain(cluster.members().cloned())
+        .map(|member| member.name)
+        .collect();
+    let endings = ('a'..='z').map(String::from).chain((1..=used.len()).map(|n| n.to_string()));
+    let mut names = endings.filter_map(|ending| format!("{site}-{ending}").parse::<MemberName>().ok());
+    names.find(|name| !used.contains(name)).ok_or_else(|| {
+        Failure::usage(format!("{site} is too long for the names of its members"))
+            .remedy("give the site a shorter name")
+    })
+}
+
+fn files(
+    goal: &Goal,
+    node: &Peer,
+    model: &HostDirectory,
+    directory: &InitDirectory,
+    cluster: &ClusterSnapshot,
+) -> Result<Vec<File>, Failure> {
+    let (site, host) = (&goal.site, super::host_of(&node.address));
+    let of_model = |name| read(&model.path.join(name));
+    let specs: Vec<GroupSpec> = cluster.groups.iter().map(|group| goal.final_spec(&group.spec)).collect();
+    // The new node takes the members of a site that it does not list from the cluster, and those may be about to change.
+    let is_joining = |peer: &Peer| {
+        directory.of(&peer.site).is_some_and(|of| of.node.id == peer.id && of.stage == HostStage::Joining)
+    };
+    let peers: Vec<Peer> = cluster.peers().filter(|peer| peer.site != *site && !is_joining(peer)).collect();
+    let password = model.path.join("redis.password");
+    let password = Secret::load(&password).map_err(|problems| invalid_file(&password, &problems))?;
+    let secrets = ConfSecrets { username: USERNAME.to_owned(), password: Some(password.expose().into()) };
+    let mut files = hosts::servers(site, &host, &specs, &secrets, &of_model("redis.conf")?)?;
+    files.extend([
+        file(
+            &format!("{site}/node.toml"),
+            &rewrite::node(&of_model("node.toml")?, &model.node, node, &peers),
+            PUBLIC,
+        ),
+        file(&format!("{site}/groups.toml"), &directory.groups_text(&specs, &cluster.settings)?, PUBLIC),
+        file(&format!("{site}/redis.password"), &of_model("redis.password")?, SECRET),
+        file(&format!("{site}/{JOINING}"), "", PUBLIC),
+    ]);
+    if model.path.join("certs").exists() {
+        let authority = cert::authority_in(directory.admin())
+            .map_err(|failure| failure.remedy("put ca.crt and ca.key of `primacy init` back there"))?;
+        files.extend(hosts::node_certificate(&authority, site, node.id, &model.names.of(node.id), &host)?);
+        for name in ["ca.crt", "ca.crl"] {
+            files.push(file(&format!("{site}/certs/{name}"), &read(&directory.admin().join(name))?, PUBLIC));
+        }
+    }
+    Ok(files)
+}
