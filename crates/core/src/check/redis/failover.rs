@@ -47,8 +47,9 @@ pub(crate) fn failover(
         }
         Some(_) | None => Estimate::UNKNOWN,
     };
-    if chosen.is_some() {
+    if let Some(chosen) = &chosen {
         loss(&mut list, group, request, lost);
+        super::differences::warn(&mut list, group, view, &chosen.candidate.member.name);
     }
     list.finish(|| {
         let Choice { candidate, certain } = chosen?;
