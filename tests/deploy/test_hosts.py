@@ -125,6 +125,26 @@ class Hosts(unittest.TestCase):
         self.assertEqual(on("east", "pgrep -x primacy", check=False).stdout, "")
         on("east", "apt purge -y primacy; test ! -e /etc/primacy -a ! -e /var/lib/primacy")
 
+    def test_the_last_site_serves_alone_and_survives_a_reboot(self):
+        for host in HOSTS:
+            on(host, f"dpkg -i {DEB.name}; {host}/setup")
+        whole(primacy)
+        sh("podman kill east north")
+
+        def printed():
+            status = on("west", f"primacy status {AS_NODE}", check=False).stdout
+            return re.findall(r"primacy cluster refound .*", status)
+
+        before = pid("west")
+        for command in dict.fromkeys(wait_for("the way out", printed)):
+            on("west", command)
+        writer = self.writer()
+        self.assertEqual(pid("west"), before)
+        sh("podman restart --time 60 west")
+        boots("west")
+        writer.finish("a reboot of the last site")
+        self.assertIn("serves_alone", primacy("status -o json").stdout)
+
     def test_upgrade_from_the_released_version_by_deb_and_rpm(self):
         for host in HOSTS:
             sh(f"podman cp {IMAGES}/released-0.4.0 {host}:/root/released")

@@ -13,6 +13,7 @@ mod cut_off;
 mod dead_host;
 mod firewall;
 mod frozen;
+mod host_off;
 mod killed;
 mod returning;
 mod versions;

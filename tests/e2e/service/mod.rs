@@ -1,5 +1,6 @@
 //! A node as a service: it reloads, drains, applies its groups_file, and rejoins after the loss of its data.
 
+mod alone;
 mod drain;
 mod groups_file;
 mod refound;

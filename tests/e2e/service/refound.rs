@@ -7,7 +7,7 @@ use serde_json::Value;
 use tokio::net::TcpListener;
 
 /// Adds the endpoint group `model`, which prefers `east`. Returns its services.
-async fn add_endpoints(d: &Deployment) -> Vec<TcpListener> {
+pub(super) async fn add_endpoints(d: &Deployment) -> Vec<TcpListener> {
     let (mut services, mut lines) = (vec![], vec!["[[endpoint]]\nname = \"model\"".to_owned()]);
     for (site, priority) in [("east", 200), ("north", 100)] {
         let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -24,8 +24,21 @@ async fn add_endpoints(d: &Deployment) -> Vec<TcpListener> {
 }
 
 /// Closes each connection, so that the backlog of the listener never fills.
-async fn serve(service: TcpListener) {
+pub(super) async fn serve(service: TcpListener) {
     while service.accept().await.is_ok() {}
+}
+
+/// Runs the command that the log of a former node names.
+pub(super) async fn admit(d: &Deployment, id: u64) {
+    let log = d.cluster.node(id).unwrap().process();
+    wait_for("an admin to admit the node", PATIENCE, async || {
+        let tail = log.log_tail(20);
+        let remedy = tail.lines().find_map(|line| line.split_once("admits it: primacy "));
+        let Some((_, command)) = remedy else { anyhow::bail!("{tail}") };
+        d.cli(command.split(' ')).await?.success()
+    })
+    .await
+    .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -93,15 +106,7 @@ async fn a_survivor_that_has_missed_a_switchover_founds_the_cluster_anew() {
     lose_data(&mut d, 1);
     lose_data(&mut d, 2);
     for id in [1, 2] {
-        let log = d.cluster.node(id).unwrap().process();
-        wait_for("an admin to admit the node", PATIENCE, async || {
-            let tail = log.log_tail(20);
-            let remedy = tail.lines().find_map(|line| line.split_once("admits it: primacy "));
-            let Some((_, command)) = remedy else { anyhow::bail!("{tail}") };
-            d.cli(command.split(' ')).await?.success()
-        })
-        .await
-        .unwrap();
+        admit(&d, id).await;
     }
     voters_are(&d, [3, 1_000_001, 1_000_002]).await;
 
