@@ -13,20 +13,13 @@ use crate::{
 };
 use std::cmp::Reverse;
 
-/// What an operator can do about a member that may accept writes, and cannot be fenced.
+/// The other flags that `primacy failover --host-is-off` needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WayOut {
-    /// Nothing answers there: `primacy failover --host-is-off`, with these flags.
-    Failover {
-        /// Set if the rules would choose no member.
-        to: Option<MemberName>,
-        /// Whether the loss must be accepted.
-        allow_data_loss: bool,
-    },
-    /// Its host refuses connections. Once the server runs, it can be fenced.
-    Start(MemberName),
-    /// Its server runs, and must be ended.
-    Stop(MemberName),
+pub struct WayOut {
+    /// Set if the rules would choose no member.
+    pub to: Option<MemberName>,
+    /// Whether the loss must be accepted.
+    pub allow_data_loss: bool,
 }
 
 /// The members whose hosts the request is about: the silent ones that keep the group from serving, or else the primary.
@@ -82,23 +75,21 @@ pub fn clear_the_way(group: &Group, at: WallTime) -> Vec<Command> {
     roll_back.into_iter().chain([confirm]).collect()
 }
 
-/// The way out for a Redis group that waits for a fence. None if no member is silent, or none could be promoted.
+/// The way out for a Redis group that waits for a fence. None if the hosts are not silent, or no member could be promoted.
 pub fn way_out(group: &Group, view: &View, now: Moment, wall: WallTime) -> Option<WayOut> {
     let (c, subjects) = (context(group, view, now, wall), subjects(group, view, now, wall));
-    let first = subjects.first().filter(|_| group.spec.is_redis())?;
-    if detect::verdict(group, &first.name, view, now).health == Health::Up {
+    let may_be_off = |m: &&MemberSpec| {
+        detect::verdict(group, &m.name, view, now).health == Health::Silent
+            && sign_of_life(group, &m.name, view, now).is_none()
+    };
+    if !group.spec.is_redis() || subjects.is_empty() || !subjects.iter().all(may_be_off) {
         return None;
     }
-    match subjects.iter().find_map(|m| Some((m.name.clone(), sign_of_life(group, &m.name, view, now)?))) {
-        Some((member, SignOfLife::Refusal | SignOfLife::Node(_))) => return Some(WayOut::Start(member)),
-        Some((member, SignOfLife::Server | SignOfLife::Link(_))) => return Some(WayOut::Stop(member)),
-        None => {}
-    }
     if waiting_primary(&c).is_some() {
-        return Some(WayOut::Failover { to: None, allow_data_loss: false });
+        return Some(WayOut { to: None, allow_data_loss: false });
     }
     let Some(best) = detect::candidates(group, view, now).into_iter().next() else {
-        return Some(WayOut::Failover { to: Some(newest(&c)?), allow_data_loss: true });
+        return Some(WayOut { to: Some(newest(&c)?), allow_data_loss: true });
     };
     let allow_data_loss = match group.spec.max_loss() {
         // The estimate grows until the command is typed.
@@ -107,7 +98,7 @@ pub fn way_out(group: &Group, view: &View, now: Moment, wall: WallTime) -> Optio
             !budget.allows(detect::expected_loss(group, view, &best, Until::Notices, now))
         }
     };
-    Some(WayOut::Failover { to: None, allow_data_loss })
+    Some(WayOut { to: None, allow_data_loss })
 }
 
 fn check_silence(

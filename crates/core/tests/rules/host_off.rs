@@ -1,7 +1,7 @@
 //! An operator declares that a host is off.
 
 use crate::rules::scene::{NOW, Scene, WALL, ago, member, redis};
-use primacy_core::check::host_off::{self, WayOut};
+use primacy_core::check::host_off;
 use primacy_core::detect::host::SignOfLife;
 use primacy_core::view::{MemberRole, NodeVersion};
 use primacy_core::{Cause, Command, NodeId, Phase, Proof, StartTransition};
@@ -72,9 +72,9 @@ fn anything_that_answers_at_the_host_refuses_the_word() {
     let mut scene = redis();
     assert_eq!(refuses(&scene, None, "its server accepts"), None);
     scene.silent("east", ago(5_000));
-    assert_eq!(refuses(&scene, None, "north has a replication link"), Some(WayOut::Stop(member("east"))));
+    assert_eq!(refuses(&scene, None, "north has a replication link"), None);
     scene.dead("east", ago(5_000));
-    assert_eq!(refuses(&scene, None, "refuses connections"), Some(WayOut::Start(member("east"))));
+    assert_eq!(refuses(&scene, None, "refuses connections"), None);
     let mut scene = unproven();
     refuses(&scene, Some(SignOfLife::Node(NodeId(1))), "node 1 runs on it");
     scene.view.versions.insert(NodeId(1), NodeVersion::Before0_5);
