@@ -105,9 +105,10 @@ pub fn why_new(group: &Group, member: &MemberName, view: &View, now: Moment) -> 
     let Err(nodes) = known_since(group, added, view, now) else {
         return Some("is new, and must first catch up with the primary".to_owned());
     };
+    let first = nodes.first()?;
     let nodes: Vec<String> = nodes.iter().map(|node| format!("node {}", node.0)).collect();
     Some(format!(
-        "is new, and the gates of {} may not know of it (start such a node, or run: primacy cluster remove ID)",
+        "is new, and the gates of {} may not know of it (start such a node, or remove it by `primacy cluster remove {first}`)",
         nodes.join(" and ")
     ))
 }

@@ -11,6 +11,7 @@
 pub mod apply;
 pub mod approval;
 pub mod archive;
+pub mod assess;
 pub mod canary;
 pub mod check;
 pub mod compare;

@@ -1,5 +1,6 @@
 //! What the leader sees: the reports of all nodes. This is soft state and never in the log.
 
+mod boot_fault;
 mod busy;
 mod canary;
 mod condition;
@@ -16,6 +17,7 @@ mod reports;
 mod turns;
 mod unlinked;
 
+pub use boot_fault::BootFault;
 pub use busy::BusyReport;
 pub use canary::{CanaryFailure, CanaryMeasure, CanaryPath, CanaryReport};
 pub use condition::{Condition, DataMark, Persistence};

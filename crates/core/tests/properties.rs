@@ -140,7 +140,13 @@ fn command(d: &Draw, state: &State, index: u64) -> Command {
         15 => Command::AppointWitness { group, epoch, node: d.flag.then_some(NodeId(d.back)), at },
         16 => Command::AppointCopyNode { group, epoch, node: None, degraded: d.flag, at },
         _ if d.flag => Command::Unblock { group, at },
-        _ => Command::Block { group, epoch, reason: BlockReason::ManualFailover { member: to }, at },
+        _ => Command::Block {
+            group,
+            epoch,
+            reason: BlockReason::ManualFailover { member: to },
+            since: None,
+            at,
+        },
     }
 }
 

@@ -170,8 +170,8 @@ impl State {
                 (self.pause(revision, group, by, reason.as_deref(), *at)?, *at)
             }
             Command::Resume { group, by, at } => (self.resume(revision, group, by)?, *at),
-            Command::Block { group, epoch, reason, at } => {
-                (self.block(revision, group, *epoch, reason, *at)?, *at)
+            Command::Block { group, epoch, reason, since, at } => {
+                (self.block(revision, group, *epoch, reason, since.unwrap_or(*at))?, *at)
             }
             Command::Unblock { group, at } => (self.unblock(revision, group)?, *at),
             Command::Admin(command) => return admin::apply(self, index, command),
@@ -276,7 +276,7 @@ impl State {
         name: &GroupName,
         epoch: Epoch,
         reason: &BlockReason,
-        at: WallTime,
+        since: WallTime,
     ) -> Result<Vec<Event>, Rejected> {
         let group = self.group_mut(name)?;
         let found = group.epoch_last();
@@ -286,7 +286,7 @@ impl State {
         if group.blocked.as_ref().is_some_and(|b| b.reason == *reason) {
             return Ok(vec![]);
         }
-        group.blocked = Some(Block { reason: reason.clone(), since: at });
+        group.blocked = Some(Block { reason: reason.clone(), since });
         group.revision = revision;
         Ok(vec![Event::GroupBlocked { group: name.clone(), reason: reason.clone() }])
     }

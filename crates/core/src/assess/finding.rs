@@ -79,3 +79,8 @@ impl fmt::Display for Finding {
         Remedy::any_of(&self.remedies).map_or(Ok(()), |remedies| write!(f, "; {remedies}"))
     }
 }
+
+pub(super) fn worst_first(mut findings: Vec<Finding>) -> Vec<Finding> {
+    findings.sort_by_key(|finding| (std::cmp::Reverse(finding.severity()), finding.kind));
+    findings
+}

@@ -35,6 +35,7 @@ kinds! {
     NoMajority = "no_majority", Risk, "No majority of the nodes answers.";
     NoLeader = "no_leader", Risk, "A majority of the nodes answers, but no leader does.";
     NodeDown = "node_down", Risk, "A node does not answer.";
+    MajorityAtRisk = "majority_at_risk", Risk, "The loss of one more site would end the majority.";
     WritesUnknown = "writes_unknown", Risk, "The answering node cannot tell whether clients can write.";
     NoPrimary = "no_primary", Risk, "A new group has no primary yet.";
     Blocked = "blocked", Risk, "The group needs an operator, although its primary may serve.";
@@ -42,7 +43,8 @@ kinds! {
     UserLockedOut = "user_locked_out", Risk, "A change of the primary has locked out a user in the last hour.";
     KafkaProblem = "kafka_problem", Risk, "Some partitions take no writes, or a switchover would be refused.";
     ServesAlone = "serves_alone", Risk, "The group serves from the one site that was left.";
-    Degraded = "degraded", Risk, "Gates acknowledge writes that only one site has.";
+    Degraded = "degraded", Risk, "Kafka gates acknowledge records that only one site has.";
+    NoRemoteCopy = "no_remote_copy", Risk, "No other site holds the stream of a Redis group that asks for that.";
     StandbyDown = "standby_down", Risk, "A standby does not answer.";
     StandbyUnready = "standby_unready", Risk, "A standby answers, but does not follow the primary or cannot be promoted.";
     CannotAttach = "cannot_attach", Risk, "A standby fails to attach to the primary.";
@@ -53,7 +55,8 @@ kinds! {
     NotCopied = "not_copied", Risk, "A mirror does not reach a cluster, or leaves out topics.";
     WouldBlock = "would_block", Risk, "The loss of the primary's host would leave the group waiting for an operator.";
     WouldMiss = "would_miss", Risk, "A fault would miss `rto` or `rpo`.";
-    WeakFence = "weak_fence", Risk, "A member could accept writes that it must refuse.";
+    WeakFence = "weak_fence", Risk, "The primary could go on accepting writes when it is cut off.";
+    WrongRestart = "wrong_restart", Risk, "A server would restart without its fence, with wrong passwords, or not at all.";
     CanaryFails = "canary_fails", Risk, "The canary cannot write or read.";
     HookFails = "hook_fails", Risk, "A hook fails.";
 

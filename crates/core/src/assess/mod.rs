@@ -25,15 +25,18 @@ mod surroundings;
 mod warnings;
 mod writes;
 
-pub use cluster::{Assessment, assess, of_cluster};
+pub use blocked::block_remedies;
+pub(crate) use blocked::failovers;
+pub use cluster::{Assessment, assess, of_cluster, without_forecasts};
 pub use finding::{Finding, Severity};
 pub use group::{GroupAssessment, of_group};
 pub use kind::FindingKind;
-pub use remedy::{ConfigFile, Remedy};
+pub use remedy::{ConfigFile, Remedy, shell_word};
 pub use restarts::boot_fence;
 pub use site_loss::{SiteEffect, SiteLoss};
+pub(crate) use site_loss::{ends_majority, majority_remedy, needs_second_site};
 pub use surroundings::{HookFailure, NodeFacts, Source, Surroundings};
-pub use writes::WriteAccess;
+pub use writes::{WriteAccess, committed_reason};
 
 use crate::Group;
 use crate::view::Facts;

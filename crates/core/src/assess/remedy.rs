@@ -1,5 +1,6 @@
 //! What ends a finding.
 
+use crate::GroupName;
 use std::fmt;
 
 /// One way to end a finding.
@@ -63,6 +64,27 @@ impl Remedy {
         Remedy::Repair(work.into())
     }
 
+    pub(crate) fn resume(group: &GroupName) -> Remedy {
+        Remedy::run("", format!("resume {group}"))
+    }
+
+    pub(crate) fn degrade() -> Remedy {
+        Remedy::edit_groups("set on_no_site = \"degrade\"")
+    }
+
+    /// Gives all servers of a group the users, rights and passwords that Primacy needs.
+    pub(crate) fn renew_users(when: &str, group: &GroupName) -> Remedy {
+        Remedy::run(
+            format!("{when}, run on the host of a node"),
+            format!("redis-conf --group {group} --apply"),
+        )
+    }
+
+    /// For a finding that sums up notes, of which each has its own remedy.
+    pub(crate) fn follow_notes(group: &GroupName) -> Remedy {
+        Remedy::repair(format!("follow the notes of `primacy status {group}`"))
+    }
+
     /// Alternatives in one line; none if there are none.
     pub fn any_of(remedies: &[Remedy]) -> Option<String> {
         let all: Vec<String> = remedies.iter().map(Remedy::to_string).collect();
@@ -78,4 +100,12 @@ impl fmt::Display for Remedy {
             Remedy::Edit { change: words, .. } | Remedy::Repair(words) => f.write_str(words),
         }
     }
+}
+
+/// A text as one word of a command in a shell.
+pub fn shell_word(text: &str) -> String {
+    if text.chars().all(|c| c.is_alphanumeric() || "@:./_-=,+".contains(c)) {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', "'\\''"))
 }

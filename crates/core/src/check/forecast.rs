@@ -2,6 +2,7 @@
 //!
 //! The times are sums of what a failover waits for. deploy/manual/figures.md has measured ones beside them.
 
+use crate::assess::Remedy;
 use crate::view::{PROBE_EVERY, SafetyTimes};
 use crate::{CollectOrdered, Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, SiteName, Timings};
 use std::collections::BTreeSet;
@@ -24,7 +25,7 @@ pub struct Forecast {
     /// The time without writes; none if the group waits for an operator.
     pub ms: Option<u64>,
     /// What shortens it most.
-    pub remedy: String,
+    pub remedies: Vec<Remedy>,
 }
 
 /// The time without writes of a transition that waits for nothing.
@@ -56,64 +57,61 @@ pub fn faults(
         .map(|m| &m.site)
         .collect_ordered::<BTreeSet<&SiteName>>()
         .len();
-    let [killed, frozen, (lost, remedy)] = waits(spec, standbys, sites, timings);
-    let lost = if loses_leader {
-        (lost + election(timings, loses_leader), format!("{remedy}; let a node at another site lead"))
-    } else {
-        (lost, remedy.to_owned())
-    };
-    let owned = |(time, remedy): (Duration, &str)| (time, remedy.to_owned());
-    let by_hand = (spec.failover == FailoverMode::Manual).then_some("set failover = \"automatic\"");
-    let at_one_site = (sites < 2).then_some("add a member at another site");
-    let forecast = |fault, (waited, remedy): (Duration, String), never: Option<&str>| {
+    let [killed, frozen, mut lost] = waits(spec, standbys, sites, timings);
+    lost.0 += election(timings, loses_leader);
+    lost.1.extend(loses_leader.then(|| Remedy::repair("let a node at another site lead")));
+    let by_hand =
+        (spec.failover == FailoverMode::Manual).then(|| Remedy::edit_groups("set failover = \"automatic\""));
+    let at_one_site = (sites < 2).then(|| Remedy::edit_groups("add a member at another site"));
+    let forecast = |fault, (waited, remedies): (Duration, Vec<Remedy>), never: Option<&Remedy>| {
         let ms = never
             .is_none()
             .then(|| (waited + switchover(&spec.kind, rtt) + first_reply(spec, rtt)).as_millis() as u64);
-        Forecast { fault, ms, remedy: never.map_or(remedy, str::to_owned) }
+        Forecast { fault, ms, remedies: never.map_or(remedies, |remedy| vec![remedy.clone()]) }
     };
     vec![
-        forecast("process killed", owned(killed), by_hand),
-        forecast("process frozen", owned(frozen), by_hand),
-        forecast("site lost", lost, at_one_site.or(by_hand)),
+        forecast("process killed", killed, by_hand.as_ref()),
+        forecast("process frozen", frozen, by_hand.as_ref()),
+        forecast("site lost", lost, at_one_site.or(by_hand).as_ref()),
     ]
 }
 
 /// How long a failover waits after a killed process, a frozen one and a lost site, and what would shorten each wait.
-fn waits(
-    spec: &GroupSpec,
-    standbys: usize,
-    sites: usize,
-    timings: &Timings,
-) -> [(Duration, &'static str); 3] {
+fn waits(spec: &GroupSpec, standbys: usize, sites: usize, timings: &Timings) -> [(Duration, Vec<Remedy>); 3] {
     let (times, down_after) = (SafetyTimes::of(timings.lease_ttl), Duration::from_millis(spec.down_after_ms));
     let (lease, fenced) = (times.lease_ttl + times.lease_margin, times.passive_bound + NOTICED_WITHIN);
-    let (sooner, closer) = ("lower down_after", "choose closer sites");
-    let wait =
-        |time: Duration, remedy| if time >= down_after { (time, remedy) } else { (down_after, sooner) };
+    let at_once = || (Duration::ZERO, vec![Remedy::repair("choose closer sites")]);
+    let detected = || (down_after, vec![Remedy::edit_groups("lower down_after")]);
+    let wait = |time: Duration, remedy| if time >= down_after { (time, vec![remedy]) } else { detected() };
+    let may_kill = Remedy::edit_groups("set may_kill = true");
     match (&spec.kind, spec.fence()) {
-        (GroupKind::Redis(_), FencePolicy::None) => {
-            [(Duration::ZERO, closer), (down_after, sooner), (down_after, sooner)]
-        }
+        (GroupKind::Redis(_), FencePolicy::None) => [at_once(), detected(), detected()],
         (GroupKind::Redis(_), FencePolicy::Witness) => [
-            (Duration::ZERO, closer),
+            at_once(),
             if spec.may_kill() {
-                (down_after, sooner)
+                detected()
             } else if standbys > 1 {
-                wait(fenced, "set may_kill = true")
+                wait(fenced, may_kill)
             } else {
                 // The witness alone keeps the primary open, and gets leases until the failover begins.
-                (down_after + lease + times.passive_bound, "set may_kill = true, or have two standbys")
+                (
+                    down_after + lease + times.passive_bound,
+                    vec![may_kill, Remedy::repair("have two standbys")],
+                )
             },
             if sites > 2 && standbys > 1 {
-                wait(fenced, "only fence = \"none\" is faster, and it permits two writers")
+                wait(
+                    fenced,
+                    Remedy::edit_groups("only fence = \"none\" is faster, and it permits two writers"),
+                )
             } else if sites > 2 {
-                wait(lease + times.passive_bound, "bring a second standby back")
+                wait(lease + times.passive_bound, Remedy::repair("bring a second standby back"))
             } else {
-                wait(lease + times.passive_bound, "add a member at a third site")
+                wait(lease + times.passive_bound, Remedy::edit_groups("add a member at a third site"))
             },
         ],
         (GroupKind::Endpoint | GroupKind::Kafka(_), _) => {
-            [(down_after, sooner), (down_after, sooner), wait(lease, "lower lease_ttl in node.toml")]
+            [detected(), detected(), wait(lease, Remedy::edit_node("lower lease_ttl"))]
         }
     }
 }

@@ -5,6 +5,7 @@
 use super::common::amount;
 use super::endpoint::{failover_to, origin, switchover_to};
 use super::{CheckResults, Checklist, Planning, Refusal, Request, Rule};
+use crate::assess::{Finding, FindingKind, Remedy};
 use crate::detect::kafka;
 use crate::plan::{Context, start_endpoint};
 use crate::view::{MirrorItem, MirrorReport, View};
@@ -65,7 +66,10 @@ pub(super) fn failover(
         let verdict = match (within, request.allow_data_loss) {
             (true, _) => String::new(),
             (false, true) => ", accepted".to_owned(),
-            (false, false) => format!("; accept that with: primacy failover {name} --allow-data-loss"),
+            (false, false) => {
+                let to = chosen.map(|to| format!(" --to {}", to.name)).unwrap_or_default();
+                format!("; accept that with: primacy failover {name} --allow-data-loss{to}")
+            }
         };
         let left_out = chosen.map(|to| kafka::left_out(c.group, &to.name, c.view)).unwrap_or_default();
         let detail = format!(
@@ -91,17 +95,19 @@ pub(super) fn failover(
 fn after_failover(c: &Context<'_>, to: &MemberName) -> Vec<String> {
     sync_standby::stops_after_failover(&c.group.spec)
         .into_iter()
-        .chain(kafka::leaderless(c.group, to, c.view, c.now))
+        .chain(kafka::leaderless(c.group, to, c.view, c.now).map(|finding| finding.to_string()))
         .chain(standby_findings(c.group, to, c.view))
         .collect()
 }
 
 /// Says that a standby differs in a way that refuses a switchover.
-pub(crate) fn blocking_differences(group: &Group, to: &MemberName, view: &View) -> Option<String> {
+pub(crate) fn blocking_differences(group: &Group, to: &MemberName, view: &View) -> Option<Finding> {
     group.spec.mirror().filter(|mirror| mirror.entrance == Entrance::Gate)?;
     let (_, report) = kafka::mirror(group, to, view)?;
-    (report.missing_rights.is_some() || !differences(group, report).is_empty())
-        .then(|| format!("differences on {to} refuse a switchover; the notes of the group name them"))
+    (report.missing_rights.is_some() || !differences(group, report).is_empty()).then(|| {
+        Finding::new(FindingKind::KafkaProblem, format!("differences on {to} refuse a switchover"))
+            .remedy(Remedy::follow_notes(&group.spec.name))
+    })
 }
 
 /// What clients would find changed on a standby after a failover, and what hinders its mirror. The mirror that last

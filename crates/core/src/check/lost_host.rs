@@ -1,49 +1,33 @@
 //! Says beforehand whether a lost host would leave a group waiting for an operator.
 
+use crate::assess::{self, Finding, FindingKind, Remedy};
 use crate::detect;
 use crate::view::{SafetyTimes, View};
 use crate::{Estimate, FailoverMode, Group, GroupKind, GroupSpec, LagBudget, LossTime, MaxLoss, Moment};
-use std::fmt;
 use std::time::Duration;
-
-/// Why the loss of the primary's host would block the group now.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct WouldBlock {
-    /// The reason.
-    pub why: String,
-    /// What prevents it.
-    pub remedy: String,
-}
-
-impl fmt::Display for WouldBlock {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a lost host would block the group: {}; {}", self.why, self.remedy)
-    }
-}
 
 /// None if the group would fail over by itself, or is not meant to. `election` is the time without a leader that the
 /// same fault causes.
-pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) -> Option<WouldBlock> {
+pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) -> Option<Finding> {
     let (spec, primary) = (&group.spec, group.open_primary()?);
     let answers = || view.answer(&spec.name, &primary.member, now).is_some();
     if spec.failover == FailoverMode::Manual || group.blocked.is_some() || !answers() {
         return None;
     }
     let Some((to, estimate)) = detect::if_host_is_lost(group, view, election, now) else {
-        let why = "no standby could be promoted".to_owned();
-        return Some(WouldBlock { why, remedy: "bring a standby back".to_owned() });
+        return Some(would_block("no standby could be promoted", [Remedy::repair("bring a standby back")]));
     };
     if let Some(remedy) = detect::kafka::why_no_gates(group, view, now).filter(|_| spec.is_kafka()) {
-        return Some(WouldBlock { why: "no gate serves its clients".to_owned(), remedy });
+        return Some(would_block("no gate serves its clients", [Remedy::Repair(remedy)]));
     }
     if let Some(why) = detect::kafka::why_unproven(group, to, view) {
-        return Some(WouldBlock { why, remedy: "bring the standbys back, and let them catch up".to_owned() });
+        return Some(would_block(&why, [Remedy::repair("bring the standbys back, and let them catch up")]));
     }
     let is_fenced = spec.has_fence_quorum();
     if is_fenced && !detect::can_be_waited_out(group, view, now) {
         let why = format!("nothing could prove that {} refuses writes", primary.member);
         let remedy = "bring all standbys back, and stop replicas that are not members".to_owned();
-        return Some(WouldBlock { why, remedy });
+        return Some(would_block(&why, [Remedy::Repair(remedy)]));
     }
     let (key, budget, is_allowed) = match spec.mirror() {
         Some(mirror) => (
@@ -53,21 +37,35 @@ pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) ->
         ),
         None => ("max_loss", spec.max_loss().to_string(), spec.max_loss().allows(estimate)),
     };
-    (!is_allowed).then(|| WouldBlock {
-        why: format!(
+    (!is_allowed).then(|| {
+        let why = format!(
             "a failover to {to} would lose {}, and {key} is {budget}",
             super::common::amount(estimate)
-        ),
-        remedy: remedy(key, estimate, to.as_str()),
+        );
+        would_block(&why, remedies(key, estimate, to.as_str()))
     })
 }
 
-fn remedy(key: &str, estimate: Estimate, to: &str) -> String {
-    match estimate.time {
-        _ if MaxLoss::Auto.allows(estimate) => format!("set {key} = \"auto\""),
-        Some(_) => format!("let {to} catch up, or raise {key}"),
-        None => format!("see why {to} does not follow, or set {key} = \"any\""),
-    }
+/// The finding that the nodes at the other sites than the primary's could promote nothing.
+pub(crate) fn lost_majority(group: &Group, view: &View, now: Moment) -> Option<Finding> {
+    let is_lost = assess::ends_majority(view, &group.primary_member()?.site, now);
+    is_lost.then(|| {
+        would_block("the nodes at the other sites are no majority", [assess::majority_remedy(view, now)])
+    })
+}
+
+fn would_block(why: &str, remedies: impl IntoIterator<Item = Remedy>) -> Finding {
+    Finding::new(FindingKind::WouldBlock, format!("a lost host would block the group: {why}"))
+        .remedies(remedies)
+}
+
+fn remedies(key: &str, estimate: Estimate, to: &str) -> Vec<Remedy> {
+    let (repair, change) = match estimate.time {
+        _ if MaxLoss::Auto.allows(estimate) => (None, format!("set {key} = \"auto\"")),
+        Some(_) => (Some(format!("let {to} catch up")), format!("raise {key}")),
+        None => (Some(format!("see why {to} does not follow")), format!("set {key} = \"any\"")),
+    };
+    repair.map(Remedy::Repair).into_iter().chain([Remedy::edit_groups(change)]).collect()
 }
 
 /// The load from which the budget blocks the failover of a lost host, although a standby is in sync. None if it

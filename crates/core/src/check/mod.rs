@@ -12,7 +12,8 @@ mod seen;
 
 pub(crate) use kafka::blocking_differences;
 pub use kafka::standby_findings;
-pub use lost_host::{WouldBlock, blocks_under_load, lost_host};
+pub(crate) use lost_host::lost_majority;
+pub use lost_host::{blocks_under_load, lost_host};
 pub(crate) use redis::switchover as redis_switchover;
 pub use rule::Rule;
 pub use seen::unchanged_since;

@@ -2,6 +2,7 @@
 //! lack, and whether a mirror may still write.
 
 use super::{Health, Verdict, candidates, current, of_primary, verdict};
+use crate::assess::{self, FindingKind, Remedy};
 use crate::view::{
     ClusterStatus, ConnectFailure, MirrorEnding, MirrorMode, MirrorReport, Reach, View, of_group,
 };
@@ -82,11 +83,19 @@ pub(crate) fn best_answer<'a>(
 }
 
 /// The partitions of a cluster that have no leader, with the remedy.
-pub(crate) fn leaderless(group: &Group, member: &MemberName, view: &View, now: Moment) -> Option<String> {
+pub(crate) fn leaderless(
+    group: &Group,
+    member: &MemberName,
+    view: &View,
+    now: Moment,
+) -> Option<assess::Finding> {
     let partitions = &best_answer(group, member, view, now)?.leaderless;
     (partitions.count > 0).then(|| {
         let names = partitions.words();
-        format!("{names} of {member} have no leader, and serve no client there; bring its brokers back")
+        let detail = format!("{names} of {member} have no leader, and serve no client there");
+        assess::Finding::new(FindingKind::KafkaProblem, detail)
+            .about(member)
+            .remedy(Remedy::repair("bring its brokers back"))
     })
 }
 

@@ -1,6 +1,7 @@
 //! Blocks a group that needs an operator, and ends the block.
 
 use super::Context;
+use crate::view::NodeVersion;
 use crate::{BlockReason, Command, Hindrance, detect};
 
 /// Why each member cannot be promoted, without numbers that change from plan to plan.
@@ -19,7 +20,11 @@ pub(super) fn block(c: &Context<'_>, reason: BlockReason) -> Option<Command> {
         return None;
     }
     let (group, epoch) = (c.group.spec.name.clone(), c.group.epoch_last());
-    Some(Command::Block { group, epoch, reason, at: c.wall })
+    let mut others = c.view.nodes.keys().chain(c.view.learners.keys()).filter(|node| **node != c.view.me);
+    // The version of a node that is down may be unknown. An old one would only show a later time.
+    let is_supported = others.all(|node| c.view.versions.get(node) != Some(&NodeVersion::Before0_5));
+    let since = c.group.blocked.as_ref().filter(|_| is_supported).map(|block| block.since);
+    Some(Command::Block { group, epoch, reason, since, at: c.wall })
 }
 
 /// An estimate and a time change while the group waits. The first one stays until the reason changes otherwise.

@@ -1,6 +1,7 @@
 //! Whether writes pass the gates of a group whose primary accepts them.
 
 use super::outage::{OutageCause, Writes};
+use crate::assess::Remedy;
 use crate::view::{Facts, GateReport, View, of_group};
 use crate::{Group, Moment, NodeId, Progress, RepliesOn, confirmation};
 
@@ -8,8 +9,8 @@ use crate::{Group, Moment, NodeId, Progress, RepliesOn, confirmation};
 pub(super) fn writes(&Facts { state, view, now, wall }: &Facts<'_>, group: &Group) -> Writes {
     let name = &group.spec.name;
     let Some(nodes) = state.admin.journal.progress.gate_nodes.get(name) else { return Writes::Pass };
-    let fail = |(reason, remedy): (String, &str), since: Option<Moment>| Writes::Fail {
-        cause: OutageCause { reason, remedy: Some(remedy.to_owned()), gates_only: true },
+    let fail = |(reason, remedies): (String, Vec<Remedy>), since: Option<Moment>| Writes::Fail {
+        cause: OutageCause { reason, remedies, gates_only: true },
         since: since.map(|since| wall.before(now.since(since))),
         is_certain: false,
     };
@@ -38,7 +39,10 @@ pub(super) fn writes(&Facts { state, view, now, wall }: &Facts<'_>, group: &Grou
     }
     let remedy =
         "start the nodes that have gates to the group; the log of a node says why its gates are closed";
-    fail((format!("no gate leads to the primary: {}", states.join(", ")), remedy), Some(since))
+    fail(
+        (format!("no gate leads to the primary: {}", states.join(", ")), vec![Remedy::repair(remedy)]),
+        Some(since),
+    )
 }
 
 /// Follows which nodes have gates to a group. A silent node keeps them until it is removed.
@@ -63,30 +67,33 @@ pub(super) fn follow_nodes(group: &Group, view: &View, progress: &mut Progress) 
 }
 
 /// The reason and the remedy, if gates hold replies that neither a copy of the stream nor the standbys release.
-fn why_replies_wait(group: &Group, view: &View, now: Moment) -> Option<(String, &'static str)> {
-    const NO_SITE: &str = "bring back a standby at another site than the primary's and a node beside it, or set \
-                           on_no_site = \"degrade\"";
+fn why_replies_wait(group: &Group, view: &View, now: Moment) -> Option<(String, Vec<Remedy>)> {
+    const NO_SITE: &str = "bring back a standby at another site than the primary's and a node beside it";
     if let Some(why) = crate::sync_standby::why_refused(group, view, now) {
         return Some(why);
     }
     let (lack, remedy) = match group.replies_on() {
         _ if !group.spec.holds_replies() => return None,
         RepliesOn::Witness if view.is_witness_attached(group, now) => return None,
-        RepliesOn::Witness => {
-            ("no witness has the stream", "start the node beside the primary, or bring every standby back")
-        }
+        RepliesOn::Witness => (
+            "no witness has the stream",
+            vec![Remedy::repair("start the node beside the primary, or bring every standby back")],
+        ),
         RepliesOn::RemoteCopy(node)
             if view.is_heard(node, now) && view.copy_node(group).is_some_and(|(_, copy)| copy.covers) =>
         {
             return None;
         }
-        RepliesOn::RemoteCopy(_) | RepliesOn::NoNode => ("no other site holds the stream", NO_SITE),
+        RepliesOn::RemoteCopy(_) | RepliesOn::NoNode => {
+            ("no other site holds the stream", vec![Remedy::repair(NO_SITE), Remedy::degrade()])
+        }
     };
     (!standbys_confirm(group, view, now))
         .then(|| (format!("{lack}, so the gates acknowledge no write"), remedy))
 }
 
-fn standbys_confirm(group: &Group, view: &View, now: Moment) -> bool {
+/// Whether every standby follows the primary, so that gates need no lease.
+pub(crate) fn standbys_confirm(group: &Group, view: &View, now: Moment) -> bool {
     let (Some(primary), Some(member)) = (&group.primary, group.primary_member()) else { return false };
     confirmation::standbys(group).is_some_and(|standbys| {
         standbys.iter().all(|standby| {

@@ -16,8 +16,10 @@ mod trend;
 
 pub use availability::{Availability, Outage};
 pub use contact::Contact;
+pub(crate) use gates::standbys_confirm;
 pub use incident::{ClientLoss, Incident};
 pub use outage::{OutageCause, PresentOutage};
+pub(crate) use outage::{Writes, is_planned, writes};
 pub use outlook::{AtRisk, ClusterTimes, LinkDelay, Outlook, SiteDelay, Trends};
 pub use recorder::Recorder;
 pub use tiers::{Tier, tiers};

@@ -1,9 +1,13 @@
 //! What counts as an outage: the time of an unplanned transition, and any other time in which clients cannot write.
 
 use super::gates;
+use crate::assess::{self, Remedy};
 use crate::detect::{self, Health};
 use crate::view::{Condition, Facts, MemberStatus, View};
-use crate::{Cause, CollectOrdered, Group, Hindrance, MemberName, Moment, Transition, WallTime, hindered};
+use crate::{
+    Cause, CollectOrdered, FailoverMode, Group, Hindrance, MemberName, Moment, Period, Transition, WallTime,
+    hindered,
+};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
@@ -13,8 +17,8 @@ use std::time::Duration;
 pub struct OutageCause {
     /// In one line.
     pub reason: String,
-    /// What an operator can do; none while the leader acts.
-    pub remedy: Option<String>,
+    /// What an operator can do; empty while the leader acts.
+    pub remedies: Vec<Remedy>,
     /// Whether clients that connect directly can write.
     pub gates_only: bool,
 }
@@ -34,13 +38,13 @@ pub struct PresentOutage {
 
 impl PresentOutage {
     /// The outage that the record has open, unless the leader has seen it end since.
-    pub fn of(facts: &Facts<'_>, group: &Group) -> Option<PresentOutage> {
-        let period = facts.state.admin.journal.progress.outage_of(&group.spec.name)?;
+    pub fn of(facts: &Facts<'_>, group: &Group, recorded: Option<&Period>) -> Option<PresentOutage> {
+        let period = recorded?;
         let cause = match writes(facts, group) {
             Writes::Pass => return None,
             Writes::Fail { cause, .. } => cause,
             Writes::Unknown => {
-                OutageCause { reason: period.detail.clone(), remedy: None, gates_only: period.gates_only }
+                OutageCause { reason: period.detail.clone(), remedies: vec![], gates_only: period.gates_only }
             }
         };
         let lasted = facts.wall.since(period.from);
@@ -49,7 +53,7 @@ impl PresentOutage {
 }
 
 /// What a client that writes now would find.
-pub(super) enum Writes {
+pub(crate) enum Writes {
     Pass,
     Unknown,
     Fail {
@@ -68,9 +72,9 @@ enum Certainty {
 }
 
 impl Writes {
-    fn fail(reason: String, remedy: Option<String>, since: Option<WallTime>, certainty: Certainty) -> Writes {
+    fn fail(reason: String, remedies: Vec<Remedy>, since: Option<WallTime>, certainty: Certainty) -> Writes {
         let is_certain = matches!(certainty, Certainty::Proven);
-        Writes::Fail { cause: OutageCause { reason, remedy, gates_only: false }, since, is_certain }
+        Writes::Fail { cause: OutageCause { reason, remedies, gates_only: false }, since, is_certain }
     }
 }
 
@@ -79,7 +83,7 @@ pub(super) fn misses(rto_ms: Option<u64>, lasted: Duration) -> bool {
 }
 
 /// Whether the time without writes was chosen. A switchover away from a primary that refuses writes was not.
-pub(super) fn is_planned(t: &Transition) -> bool {
+pub(crate) fn is_planned(t: &Transition) -> bool {
     t.planned && t.cause != Cause::Refusal
 }
 
@@ -91,7 +95,7 @@ pub(super) fn of_transition(t: &Transition) -> Range<WallTime> {
         ..t.outage_ended_at().or(t.opened_at).unwrap_or(t.phase_since)
 }
 
-pub(super) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
+pub(crate) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
     let Facts { view, now, wall, .. } = *facts;
     let Some(primary) = group.primary.as_ref().map(|primary| &primary.member) else {
         return without_primary(facts, group);
@@ -100,9 +104,11 @@ pub(super) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
     let since = verdict.since.map(|since| wall.before(now.since(since)));
     if let Some(blocked) = group.outage_block() {
         let since = since.unwrap_or(wall).min(blocked.since);
+        let reason = detect::present_block(group, view, now).unwrap_or_else(|| blocked.reason.clone());
+        let resume = group.paused.iter().map(|_| Remedy::resume(name));
         return Writes::fail(
-            blocked.reason.to_string(),
-            Some(blocked.reason.remedy(name)),
+            reason.to_string(),
+            resume.chain(assess::block_remedies(facts, group, &reason)).collect(),
             Some(since),
             Certainty::Proven,
         );
@@ -119,11 +125,17 @@ pub(super) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
     }
     let down = |state: &str, certainty| {
         let Some(pause) = &group.paused else {
-            return Writes::fail(format!("{primary} {state}"), None, since, certainty);
+            return Writes::fail(format!("{primary} {state}"), vec![], since, certainty);
         };
         let why = pause.reason.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
         let reason = format!("{primary} {state}, and {} has paused the group{why}", pause.by);
-        Writes::fail(reason, Some(format!("primacy resume {name}")), since, certainty)
+        let resume = (group.spec.failover == FailoverMode::Automatic).then(|| Remedy::resume(name));
+        Writes::fail(
+            reason,
+            resume.into_iter().chain(assess::failovers(facts, group)).collect(),
+            since,
+            certainty,
+        )
     };
     match verdict.health {
         Health::Dead | Health::Silent | Health::Restarted | Health::Demoted => {
@@ -150,7 +162,8 @@ fn through_gates(facts: &Facts<'_>, group: &Group) -> Writes {
 }
 
 /// A new group has no clients yet. After the cluster was founded anew, a server may still take the writes of direct ones.
-fn without_primary(&Facts { state, view, now, .. }: &Facts<'_>, group: &Group) -> Writes {
+fn without_primary(facts: &Facts<'_>, group: &Group) -> Writes {
+    let Facts { state, view, now, .. } = *facts;
     let (name, blocked) = (&group.spec.name, group.blocked.as_ref().map(|blocked| &blocked.reason));
     let mut answers = group.spec.members.iter().filter_map(|member| view.answer(name, &member.name, now));
     let gates_only = group.spec.is_redis() && answers.any(|(_, status)| status.accepts_writes());
@@ -158,7 +171,10 @@ fn without_primary(&Facts { state, view, now, .. }: &Facts<'_>, group: &Group) -
         return Writes::Pass;
     }
     let reason = "the group has had no primary since the cluster was founded anew".to_owned();
-    let cause = OutageCause { reason, remedy: blocked.map(|blocked| blocked.remedy(name)), gates_only };
+    let resume = group.paused.iter().map(|_| Remedy::resume(name));
+    let remedies =
+        resume.chain(blocked.into_iter().flat_map(|why| assess::block_remedies(facts, group, why)));
+    let cause = OutageCause { reason, remedies: remedies.collect(), gates_only };
     Writes::Fail { cause, since: None, is_certain: false }
 }
 
@@ -168,7 +184,7 @@ fn in_transition(group: &Group, t: &Transition, wall: WallTime) -> Writes {
     if t.cause == Cause::Initial || (is_planned(t) && !misses(group.spec.policy.rto_ms, wall.since(since))) {
         return Writes::Unknown;
     }
-    Writes::fail(words(t), None, Some(since), Certainty::Suspected)
+    Writes::fail(words(t), vec![], Some(since), Certainty::Suspected)
 }
 
 /// A transition as the reason of an outage.
@@ -203,18 +219,20 @@ fn refusal(
         let remedy = hindrance.remedy(name, primary);
         return Some(Writes::fail(
             format!("{primary} {hindrance}"),
-            Some(remedy),
+            vec![remedy],
             None,
             Certainty::Suspected,
         ));
     }
     let (_, status) = view.answer(name, primary, now)?;
     if status.is_primary() && status.is_fenced() {
-        return Some(Writes::fail(format!("{primary} is fenced"), None, None, Certainty::Suspected));
+        return Some(Writes::fail(format!("{primary} is fenced"), vec![], None, Certainty::Suspected));
     }
     if is_seen_by_quorum(group, primary, view, now, |status| status.is_some_and(|s| s.condition.writes_wait))
     {
-        let remedy = Some(format!("run CLIENT UNPAUSE on {primary}, and find what has sent CLIENT PAUSE"));
+        let remedy = vec![Remedy::repair(format!(
+            "run CLIENT UNPAUSE on {primary}, and find what has sent CLIENT PAUSE"
+        ))];
         let since = Some(wall.before(Condition::WRITE_WITHIN));
         return Some(Writes::fail(
             format!("{primary} keeps writes waiting"),
@@ -223,10 +241,10 @@ fn refusal(
             Certainty::Suspected,
         ));
     }
-    // In an available cluster, a partition without a leader concerns only its own clients. The outlook names it.
+    // In an available cluster, a partition without a leader concerns only its own clients. The assessment names it.
     let best =
         detect::kafka::best_answer(group, primary, view, now).filter(|best| best.unavailable_ms > 0)?;
-    let remedy = Some(format!("bring the brokers of {primary} back"));
+    let remedy = vec![Remedy::repair(format!("bring the brokers of {primary} back"))];
     // Without a controller the partitions keep their leaders.
     if best.controller.is_some() {
         let since = wall.before(Duration::from_millis(best.unavailable_ms));

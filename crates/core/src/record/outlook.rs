@@ -1,13 +1,13 @@
 //! What a fault would cost a group now, beside its objectives.
 
 use super::{PresentOutage, Trend};
+use crate::assess::{self, Finding, FindingKind, Remedy};
 use crate::check::forecast::{self, Forecast};
-use crate::check::{self, WouldBlock};
 use crate::run::schedule::AnnouncedDrill;
 use crate::view::{Facts, MemberRole, View};
 use crate::{
-    Durability, FailoverMode, Group, GroupKind, GroupName, MemberName, MemberSpec, Moment, Rpo, SiteName,
-    Timings, WallTime, canary, detect, plan, run, sync_standby,
+    Durability, FailoverMode, Group, GroupKind, GroupName, MemberName, MemberSpec, Moment, Period, Precision,
+    Rpo, SiteName, Timings, WallTime, canary, check, detect, plan, run, sync_standby,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,12 +24,12 @@ pub struct Outlook {
     pub forecasts: Vec<Forecast>,
     /// What the loss of the primary's site would lose; none if that is unknown.
     pub at_risk: Option<AtRisk>,
+    /// Exact if gates hold every write for another site. That holds for their clients only.
+    pub at_risk_precision: Precision,
     /// One for each standby.
     pub links: Vec<LinkDelay>,
-    /// Why an objective would be missed, each with its remedy.
-    pub problems: Vec<String>,
-    /// What stops some clients of a Kafka group, or its switchover. The API lists these among the problems.
-    pub kafka_problems: Vec<String>,
+    /// Why an objective would be missed.
+    pub problems: Vec<Finding>,
     /// When the last drill passed.
     pub drill_passed_at: Option<WallTime>,
     /// When the last drill started, if it has failed.
@@ -40,10 +40,10 @@ pub struct Outlook {
     pub drill_planned_at: Option<WallTime>,
     /// Whether that drill has missed its window.
     pub drill_overdue: bool,
-    /// Why the gates of a Kafka group go on without a synchronous standby, in all topics or in some, with the remedy.
-    pub degraded: Option<String>,
+    /// Why the gates of a Kafka group go on without a synchronous standby, in all topics or in some.
+    pub degraded: Option<Finding>,
     /// Why the loss of the primary's host would block the group.
-    pub would_block: Option<WouldBlock>,
+    pub would_block: Option<Finding>,
     /// For how much longer an automatic failover would pause.
     pub failover_pause: Option<Duration>,
     /// Set while clients cannot write.
@@ -121,8 +121,19 @@ impl ClusterTimes {
 }
 
 impl Outlook {
-    /// None without a primary.
-    pub fn of(facts: &Facts<'_>, group: &Group, times: &ClusterTimes, trends: &Trends) -> Option<Outlook> {
+    /// Whether the group would serve again by itself after the loss of the primary's site.
+    pub(crate) fn survives_site(&self) -> bool {
+        self.forecasts.last().is_some_and(|site_lost| site_lost.ms.is_some())
+    }
+
+    /// None without a primary. `recorded` is the group's open outage in the record.
+    pub fn of(
+        facts: &Facts<'_>,
+        group: &Group,
+        times: &ClusterTimes,
+        trends: &Trends,
+        recorded: Option<&Period>,
+    ) -> Option<Outlook> {
         let Facts { state, view, now, wall } = *facts;
         let (spec, primary) = (&group.spec, group.primary_member()?);
         let standbys = spec.members.iter().filter(|member| member.name != primary.name);
@@ -135,30 +146,7 @@ impl Outlook {
             .min_by_key(|risk| (risk.records, risk.bytes, risk.ms))
             .map(|risk| if is_held { AtRisk::default() } else { risk })
             .or_else(|| (is_held && is_proven).then(AtRisk::default));
-        let loses_leader = primary.site == times.site;
-        let standbys = links.iter().filter(|link| link.processing.is_some()).count();
-        let mut forecasts = forecast::faults(spec, standbys, &times.timings, times.rtt(), loses_leader);
-        if group.blocked.is_some() {
-            need_operator(&mut forecasts, "end the present block");
-        }
-        let would_block =
-            check::lost_host(group, view, forecast::election(&times.timings, loses_leader), now);
-        // A silent process blocks as its host does, but causes no election. Only Redis is ever certainly dead.
-        if let Some(block) =
-            would_block.as_ref().and_then(|_| check::lost_host(group, view, Duration::ZERO, now))
-        {
-            need_operator(forecasts.iter_mut().skip(usize::from(spec.is_redis())), &block.remedy);
-        }
-        let stops = would_block
-            .as_ref()
-            .map(|block| block.remedy.clone())
-            .or_else(|| sync_standby::stops_after_failover(spec));
-        if let Some(remedy) = stops {
-            need_operator(forecasts.last_mut(), &remedy);
-        }
-        if group.paused.is_some() {
-            need_operator(&mut forecasts, &format!("run `primacy resume {}`", spec.name));
-        }
+        let (forecasts, would_block) = forecasts(facts, group, &primary.site, times, &links);
         let pause =
             plan::failover_pause(group, view, now).filter(|_| spec.failover == FailoverMode::Automatic);
         let late = forecasts.iter().filter_map(|forecast| late(forecast, spec.policy.rto_ms?));
@@ -173,12 +161,16 @@ impl Outlook {
         Some(Outlook {
             drill_failed_at: failed.and_then(|drills| drills.tried_at),
             canary_failure: canary::failure(facts, group),
-            outage: PresentOutage::of(facts, group),
+            outage: PresentOutage::of(facts, group, recorded),
             drill_waits_because: is_due
                 .then(|| run::why_drill_waits(facts, &spec.name, times.rtt()))
                 .flatten(),
             problems: late.chain(lossy).collect(),
-            kafka_problems: kafka_problems(group, &primary.name, view, now),
+            at_risk_precision: match at_risk {
+                None => Precision::Unknown,
+                Some(_) if is_held => Precision::Exact,
+                Some(_) => Precision::Estimate,
+            },
             degraded: sync_standby::why_degraded(group, view, now),
             forecasts,
             would_block,
@@ -192,16 +184,48 @@ impl Outlook {
     }
 }
 
-fn kafka_problems(group: &Group, active: &MemberName, view: &View, now: Moment) -> Vec<String> {
-    if !group.spec.is_kafka() {
-        return Vec::new();
+/// What each fault at the primary's `site` would cost, and why a lost host would block the group.
+fn forecasts(
+    &Facts { view, now, .. }: &Facts<'_>,
+    group: &Group,
+    site: &SiteName,
+    times: &ClusterTimes,
+    links: &[LinkDelay],
+) -> (Vec<Forecast>, Option<Finding>) {
+    let (spec, loses_leader) = (&group.spec, *site == times.site);
+    let following = links.iter().filter(|link| link.processing.is_some());
+    let mut forecasts =
+        forecast::faults(spec, following.clone().count(), &times.timings, times.rtt(), loses_leader);
+    if group.blocked.is_some() {
+        need_operator(&mut forecasts, &[Remedy::repair("end the present block")]);
     }
-    let candidates = group.spec.members.iter().filter(|member| member.priority > 0);
-    detect::kafka::leaderless(group, active, view, now)
-        .into_iter()
-        .chain(sync_standby::refused_partitions(group, view))
-        .chain(candidates.filter_map(|member| check::blocking_differences(group, &member.name, view)))
-        .collect()
+    let would_block = check::lost_host(group, view, forecast::election(&times.timings, loses_leader), now);
+    // A silent process blocks as its host does, but causes no election. Only Redis is ever certainly dead.
+    if let Some(block) = would_block.as_ref().and_then(|_| check::lost_host(group, view, Duration::ZERO, now))
+    {
+        let has_candidate = !detect::candidates(group, view, now).is_empty();
+        need_operator(
+            forecasts.iter_mut().skip(usize::from(spec.is_redis() && has_candidate)),
+            &block.remedies,
+        );
+    }
+    let would_block = would_block.or_else(|| check::lost_majority(group, view, now));
+    let mut other_sites = following.map(|link| &link.site).filter(|other| *other != site);
+    let has_third_site = other_sites.next().is_some_and(|second| other_sites.any(|third| third != second));
+    if let Some(block) = &would_block {
+        need_operator(forecasts.last_mut(), &block.remedies);
+    } else if let Some(stops) = sync_standby::stops_after_failover(spec) {
+        need_operator(forecasts.last_mut(), &[Remedy::Repair(stops)]);
+    } else if assess::needs_second_site(group) && !has_third_site {
+        need_operator(
+            forecasts.last_mut(),
+            &[Remedy::repair("let a standby at a third site follow"), Remedy::degrade()],
+        );
+    }
+    if group.paused.is_some() {
+        need_operator(&mut forecasts, &[Remedy::resume(&spec.name)]);
+    }
+    (forecasts, would_block)
 }
 
 fn link(
@@ -287,47 +311,55 @@ fn kafka(group: &Group, standby: &MemberSpec, view: &View, at: Moment) -> Option
     Some(LinkSample { processing, bytes_per_second: report.bytes_per_second, lag })
 }
 
-fn late(forecast: &Forecast, rto_ms: u64) -> Option<String> {
+fn late(forecast: &Forecast, rto_ms: u64) -> Option<Finding> {
     let time = |ms| humantime::format_duration(Duration::from_millis(ms)).to_string();
     let takes = forecast
         .ms
         .map_or_else(|| "waits for an operator".to_owned(), |ms| format!("takes about {}", time(ms)));
-    let problem =
-        format!("rto {} would be missed: {} {takes}; {}", time(rto_ms), forecast.fault, forecast.remedy);
-    forecast.ms.is_none_or(|ms| ms > rto_ms).then_some(problem)
+    forecast.ms.is_none_or(|ms| ms > rto_ms).then(|| {
+        let detail = format!("rto {} would be missed: {} {takes}", time(rto_ms), forecast.fault);
+        Finding::new(FindingKind::WouldMiss, detail).remedies(forecast.remedies.clone())
+    })
 }
 
-fn need_operator<'a>(forecasts: impl IntoIterator<Item = &'a mut Forecast>, remedy: &str) {
+fn need_operator<'a>(forecasts: impl IntoIterator<Item = &'a mut Forecast>, remedies: &[Remedy]) {
     for forecast in forecasts {
-        (forecast.ms, forecast.remedy) = (None, remedy.to_owned());
+        (forecast.ms, forecast.remedies) = (None, remedies.to_vec());
     }
 }
 
 /// Why more is at risk now than the objective allows.
-pub(super) fn above_rpo(group: &Group, at_risk: Option<AtRisk>) -> Option<String> {
+pub(super) fn above_rpo(group: &Group, at_risk: Option<AtRisk>) -> Option<Finding> {
     let rpo = group.spec.policy.rpo?;
     let Some(AtRisk { bytes, records, ms }) = at_risk else {
-        return Some(format!(
-            "rpo {rpo} would be missed: no standby at another site follows; bring one back"
-        ));
+        return Some(misses_rpo(rpo, "no standby at another site follows", Remedy::repair("bring one back")));
     };
     let amount = records.map_or(Rpo::Bytes(bytes), Rpo::Records);
-    let remedy =
+    let change =
         if records.is_some() { "raise mirror_rate, or the bandwidth between the sites" } else { BY_GATES };
     let is_within = rpo.allows(Some(bytes), records, Some(ms)) == Some(true);
-    (!is_within)
-        .then(|| format!("rpo {rpo} would be missed: {amount} of the last {ms} ms are at risk; {remedy}"))
+    (!is_within).then(|| {
+        misses_rpo(
+            rpo,
+            &format!("an estimated {amount} of the last {ms} ms are at risk"),
+            Remedy::edit_groups(change),
+        )
+    })
 }
 
 const BY_GATES: &str = "set durability = \"site\", and write through gates";
 
 /// An idle group has nothing at risk, but its next write would be.
-fn never_lossless(group: &Group) -> Option<String> {
+fn never_lossless(group: &Group) -> Option<Finding> {
     let rpo = group.spec.policy.rpo.filter(|rpo| rpo.is_zero())?;
-    let remedy = match group.spec.kind {
+    let change = match group.spec.kind {
         GroupKind::Redis(_) | GroupKind::Kafka(_) if group.spec.durability() != Durability::Site => BY_GATES,
         GroupKind::Kafka(_) if !group.spec.holds_every_write() => "remove site_topics",
         GroupKind::Redis(_) | GroupKind::Endpoint | GroupKind::Kafka(_) => return None,
     };
-    Some(format!("rpo {rpo} would be missed: a write is acknowledged before another site has it; {remedy}"))
+    Some(misses_rpo(rpo, "a write is acknowledged before another site has it", Remedy::edit_groups(change)))
+}
+
+fn misses_rpo(rpo: Rpo, why: &str, remedy: Remedy) -> Finding {
+    Finding::new(FindingKind::WouldMiss, format!("rpo {rpo} would be missed: {why}")).remedy(remedy)
 }

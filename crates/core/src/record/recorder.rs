@@ -83,6 +83,7 @@ impl Recorder {
         let open: BTreeSet<_> =
             troubled.filter_map(|period| Some((period.group.clone()?, period.kind))).collect_ordered();
         let (mut present, mut due, mut outlooks) = (PresentPeriods::new(), Vec::new(), Vec::new());
+        let outages = state.admin.journal.progress.outages();
         for (name, group) in &state.groups {
             let memory = self.groups.entry(name.clone()).or_default();
             memory.copy_transitions(state, group, self.decode, draft);
@@ -100,7 +101,7 @@ impl Recorder {
             if now < memory.rests_until && memory.failing.is_none() && view.is_idle(group, now) {
                 continue;
             }
-            let outlook = Outlook::of(facts, group, times, trends);
+            let outlook = Outlook::of(facts, group, times, trends, outages.get(name).copied());
             follow_trends(name, outlook.as_ref(), trends);
             if let Some(outlook) = &outlook {
                 let is_above_rpo = open.contains(&(name.clone(), PeriodKind::AboveRpo));
@@ -216,7 +217,7 @@ impl GroupMemory {
     ) -> Vec<(PeriodKind, (WallTime, String))> {
         let periods = [
             (PeriodKind::AboveRpo, self.risk(facts, group, outlook, is_above_rpo)),
-            (PeriodKind::Degraded, outlook.degraded.clone().map(|why| (facts.wall, why))),
+            (PeriodKind::Degraded, outlook.degraded.as_ref().map(|why| (facts.wall, why.to_string()))),
             (
                 PeriodKind::DrillOverdue,
                 outlook.drill_overdue.then(|| {
@@ -255,7 +256,7 @@ impl GroupMemory {
         } else if now.since(*self.differs_since.get_or_insert(now)) < LASTS {
             return is_open.then(|| (wall, String::new()));
         }
-        above.map(|detail| (wall.before(LASTS), detail))
+        above.map(|why| (wall.before(LASTS), why.to_string()))
     }
 }
 

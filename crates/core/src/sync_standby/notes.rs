@@ -1,6 +1,7 @@
 //! What `status` says of the synchronous standby, and of what keeps producers waiting.
 
 use super::{eligible, promised, proof, report, stops_after_failover};
+use crate::assess::{Finding, FindingKind, Remedy};
 use crate::detect::{self, Health};
 use crate::view::{SyncReport, View};
 use crate::{Group, MemberSpec, Moment};
@@ -33,21 +34,24 @@ pub fn notes(group: &Group, view: &View) -> Vec<String> {
 }
 
 /// Names the topics in which gates refuse the producers of some partitions.
-pub(crate) fn refused_partitions(group: &Group, view: &View) -> Option<String> {
+pub(crate) fn refused_partitions(group: &Group, view: &View) -> Option<Finding> {
     let member = &group.sync_standby().filter(|_| !group.spec.may_degrade())?.member;
     let troubles = &report(group, member, view)?.troubles;
     let topics: Vec<&str> = troubles.keys().take(NAMED_MAX).map(String::as_str).collect();
     let more = if troubles.len() > NAMED_MAX { " and more topics" } else { "" };
     (!topics.is_empty()).then(|| {
-        format!(
-            "partitions of {}{more} take no writes, because {member} gets no copy; the notes of the group say why",
+        let detail = format!(
+            "partitions of {}{more} take no writes, because {member} gets no copy",
             topics.join(", ")
-        )
+        );
+        Finding::new(FindingKind::KafkaProblem, detail)
+            .about(member)
+            .remedy(Remedy::follow_notes(&group.spec.name))
     })
 }
 
 /// Why gates refuse the producers of all held topics, and the remedy.
-pub(crate) fn why_refused(group: &Group, view: &View, now: Moment) -> Option<(String, &'static str)> {
+pub(crate) fn why_refused(group: &Group, view: &View, now: Moment) -> Option<(String, Vec<Remedy>)> {
     group
         .primary
         .as_ref()
@@ -57,30 +61,26 @@ pub(crate) fn why_refused(group: &Group, view: &View, now: Moment) -> Option<(St
     }
     let has_topics = group.spec.kafka().is_some_and(|kafka| !kafka.site_topics.is_empty());
     let whose = if has_topics { " of site_topics" } else { "" };
-    let remedy = if one_answers(group, view, now) {
-        "let the mirror catch up, or set on_no_site = \"degrade\""
-    } else {
-        "bring a standby back, or set on_no_site = \"degrade\""
-    };
-    Some((format!("{}, so the gates refuse producers{whose}", lack(group, view)), remedy))
+    let remedies = vec![standby_remedy(group, view, now), Remedy::degrade()];
+    Some((format!("{}, so the gates refuse producers{whose}", lack(group, view)), remedies))
 }
 
 /// Why gates acknowledge records that no standby has, with the remedy.
-pub(crate) fn why_degraded(group: &Group, view: &View, now: Moment) -> Option<String> {
+pub(crate) fn why_degraded(group: &Group, view: &View, now: Moment) -> Option<Finding> {
     const EFFECT: &str = "so the group is degraded: gates acknowledge records that only one site has";
     group.primary.as_ref().filter(|_| group.spec.has_sync_standby() && group.may_degrade())?;
     let Some(standby) = group.sync_standby() else {
-        let remedy =
-            if one_answers(group, view, now) { "let the mirror catch up" } else { "bring a standby back" };
-        return Some(format!("{}, {EFFECT}; {remedy}", lack(group, view)));
+        let finding = Finding::new(FindingKind::Degraded, format!("{}, {EFFECT}", lack(group, view)));
+        return Some(finding.remedy(standby_remedy(group, view, now)));
     };
     let topics: Vec<&str> = standby.released.iter().map(String::as_str).collect();
     (!topics.is_empty()).then(|| {
-        format!(
-            "{} does not keep up in the released topics {}, {EFFECT}; the notes of `primacy status` say why",
+        let detail = format!(
+            "{} does not keep up in the released topics {}, {EFFECT}",
             standby.member,
             topics.join(", ")
-        )
+        );
+        Finding::new(FindingKind::Degraded, detail).remedy(Remedy::follow_notes(&group.spec.name))
     })
 }
 
@@ -93,8 +93,10 @@ fn lack(group: &Group, view: &View) -> String {
     format!("no standby at another site keeps up{}", eligible(group).find_map(why).unwrap_or_default())
 }
 
-fn one_answers(group: &Group, view: &View, now: Moment) -> bool {
-    eligible(group).any(|m| detect::verdict(group, &m.name, view, now).health == Health::Up)
+fn standby_remedy(group: &Group, view: &View, now: Moment) -> Remedy {
+    let one_answers =
+        eligible(group).any(|m| detect::verdict(group, &m.name, view, now).health == Health::Up);
+    Remedy::repair(if one_answers { "let the mirror catch up" } else { "bring a standby back" })
 }
 
 /// Those of needed topics come first.

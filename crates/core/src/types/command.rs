@@ -310,6 +310,8 @@ pub enum Command {
         epoch: Epoch,
         /// The reason.
         reason: BlockReason,
+        /// Since when the group is blocked, if only the reason changes. Nodes before version 0.5.0 would ignore it.
+        since: Option<WallTime>,
         /// When it was proposed.
         at: WallTime,
     },

@@ -128,6 +128,13 @@ pub struct Pause {
     pub at: WallTime,
 }
 
+impl fmt::Display for Pause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "paused by {}", self.by)?;
+        self.reason.iter().try_for_each(|why| write!(f, ": {why}"))
+    }
+}
+
 /// Why a group needs an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BlockReason {
@@ -217,36 +224,12 @@ impl BlockReason {
         }
     }
 
-    /// What the operator can do about it.
+    /// What an event or a log line advises. The command that ends a block depends on what answers when it is typed.
     pub fn remedy(&self, group: &GroupName) -> String {
-        match self {
-            BlockReason::FenceUnproven { member } => format!(
-                "kill -9 {member}, and the failover starts by itself; if its host is off for certain, apply {group} with \
-                 fence = \"none\" and durability = \"async\", and change both back after the failover"
-            ),
-            BlockReason::LossOverBudget { .. } => {
-                format!(
-                    "bring the old primary back, or accept the loss: primacy failover {group} --allow-data-loss"
-                )
-            }
-            BlockReason::NoCandidate { .. } => format!(
-                "bring a standby back whose replication was complete, or the old primary itself; or take what a member holds: \
-                 primacy failover {group} --to MEMBER --allow-data-loss"
-            ),
-            BlockReason::ManualFailover { .. } => format!("primacy failover {group}"),
-            BlockReason::NoFirstPrimary { .. } => {
-                format!(
-                    "if a member cannot be reached, start it, or stop it for good and replace it in groups.toml; if all \
-                     answer, name one and discard what the rest hold: primacy failover {group} --to MEMBER --allow-data-loss"
-                )
-            }
-            BlockReason::PrimaryHindered { member, hindrance } => hindrance.remedy(group, member),
-            BlockReason::ClusterDown { member, .. } => {
-                format!(
-                    "bring {member} back, or see what a failover would lose: primacy failover {group} --dry-run"
-                )
-            }
+        if let BlockReason::PrimaryHindered { member, hindrance } = self {
+            return hindrance.remedy(group, member).to_string();
         }
+        format!("see the ways out: primacy status {group}")
     }
 }
 
@@ -281,12 +264,12 @@ impl fmt::Display for BlockReason {
     }
 }
 
-/// A reason, and since when it holds.
+/// Why a group is blocked, and since when.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Block {
     /// The reason.
     pub reason: BlockReason,
-    /// When the leader first found it so.
+    /// Since when the group is blocked, for this reason or an earlier one.
     pub since: WallTime,
 }
 

@@ -1,6 +1,7 @@
 //! What keeps a running server from serving: clients cannot write to it, or the nodes cannot query it.
 
 use super::{GroupName, MemberName};
+use crate::assess::Remedy;
 use std::fmt;
 use std::time::Duration;
 
@@ -70,9 +71,7 @@ impl WriteObstacle {
                 )
             }
             WriteObstacle::TooFewReplicas => {
-                format!(
-                    "bring back the members that `primacy status {group}` calls away, or the node beside {member}"
-                )
+                format!("bring back the standbys of {group}, or the node beside {member}")
             }
         }
     }
@@ -94,8 +93,8 @@ pub enum Hindrance {
 
 impl Hindrance {
     /// What the operator can do about it.
-    pub fn remedy(self, group: &GroupName, member: &MemberName) -> String {
-        match self {
+    pub fn remedy(self, group: &GroupName, member: &MemberName) -> Remedy {
+        Remedy::Repair(match self {
             Hindrance::Busy { .. } => format!(
                 "wait until the command ends, or end it: SCRIPT KILL on {member}, or kill -9 its process, which starts a \
                  failover"
@@ -106,10 +105,7 @@ impl Hindrance {
                  and restart each node; leave {member} running, it is not replaced meanwhile"
             ),
             Hindrance::RefusesNodes(AccessFailure::Permission) => {
-                format!(
-                    "give the user on {member} the rights that `primacy redis-conf --group {group} --member {member}` prints \
-                     (ACL SETUSER)"
-                )
+                return Remedy::renew_users("to give the user its rights", group);
             }
             Hindrance::RefusesNodes(AccessFailure::TooManyClients) => {
                 format!("raise maxclients on {member} (CONFIG SET and redis.conf), or close clients there")
@@ -122,7 +118,7 @@ impl Hindrance {
             Hindrance::RefusesNodes(AccessFailure::ProtectedMode) => {
                 format!("give the user default on {member} a password, or set protected-mode no there")
             }
-        }
+        })
     }
 }
 

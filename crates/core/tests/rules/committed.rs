@@ -119,7 +119,10 @@ fn a_blocked_group_has_an_event_only_when_the_reason_changes() {
     let mut state = redis().state();
     let mut block = |detail: &str| {
         let reason = BlockReason::NoCandidate { detail: detail.to_owned() };
-        apply(&mut state, &Command::Block { group: redis().name(), epoch: EPOCH, reason, at: WALL })
+        apply(
+            &mut state,
+            &Command::Block { group: redis().name(), epoch: EPOCH, reason, since: None, at: WALL },
+        )
     };
     let said = ["west is loading", "west is loading", "west is dead"].map(|why| block(why).unwrap().len());
     assert_eq!(said, [1, 0, 1]);

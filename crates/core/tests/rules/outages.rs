@@ -2,6 +2,7 @@
 
 use crate::common::{self, RedisKeys};
 use crate::rules::scene::{self, EPOCH, NOW, Scene, WALL, ago, reads_to};
+use primacy_core::assess::FindingKind;
 use primacy_core::record::PresentOutage;
 use primacy_core::view::{Facts, GateReport, GateRequests, MemberRole, WitnessReport};
 use primacy_core::{
@@ -36,7 +37,7 @@ impl Scene {
             progress.gate_nodes.entry(group).or_default().insert(node);
         }
         let facts = Facts { state: &state, view: &self.view, now: NOW, wall: WALL };
-        let cause = PresentOutage::of(&facts, &self.group)?.cause;
+        let cause = PresentOutage::of(&facts, &self.group, state.admin.journal.progress.open.last())?.cause;
         Some(format!("{}: {}", if cause.gates_only { "gates" } else { "all" }, cause.reason))
     }
 }
@@ -96,7 +97,7 @@ fn a_partition_without_a_leader_is_an_outage_only_in_an_unavailable_cluster() {
         cluster.leaderless.push("orders", 3);
     });
     assert_eq!(scene.outage(), None);
-    assert!(super::outlook::outlook(&scene).kafka_problems[0].starts_with("orders/3 of east have no leader"));
+    assert!(scene.findings(FindingKind::KafkaProblem)[0].starts_with("orders/3 of east have no leader"));
     scene.gate_of(1, Some(ago(5_000)));
     assert!(scene.outage().unwrap().starts_with("gates: no gate leads"));
     scene.answers("east", NOW, |status| {

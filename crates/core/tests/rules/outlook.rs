@@ -1,6 +1,7 @@
 //! What `status` says that a fault would cost.
 
 use crate::rules::scene::{NOW, Scene, WALL, ago, redis};
+use primacy_core::assess::Remedy;
 use primacy_core::record::{ClusterTimes, Outlook, Trends};
 use primacy_core::view::Facts;
 use primacy_core::{Pause, Profile, Timings};
@@ -10,7 +11,7 @@ pub(super) fn outlook(scene: &Scene) -> Outlook {
     let facts = Facts { state: &scene.state(), view: &scene.view, now: NOW, wall: WALL };
     let times =
         ClusterTimes { timings: Timings::of(Profile::Lan), site: "north".parse().unwrap(), delays: vec![] };
-    Outlook::of(&facts, &scene.group, &times, &Trends::new()).unwrap()
+    Outlook::of(&facts, &scene.group, &times, &Trends::new(), None).unwrap()
 }
 
 #[test]
@@ -38,6 +39,9 @@ fn with_one_standby_a_silent_primary_is_replaced_only_after_the_lease_of_its_wit
 fn every_fault_of_a_paused_group_waits_for_an_operator() {
     let mut scene = redis();
     scene.group.paused = Some(Pause { by: "operator".to_owned(), reason: None, at: WALL });
-    let forecasts: Vec<_> = outlook(&scene).forecasts.into_iter().map(|f| (f.ms, f.remedy)).collect();
-    assert_eq!(forecasts, vec![(None, format!("run `primacy resume {}`", scene.group.spec.name)); 3]);
+    let forecasts: Vec<_> = outlook(&scene).forecasts.into_iter().map(|f| (f.ms, f.remedies)).collect();
+    assert_eq!(
+        forecasts,
+        vec![(None, vec![Remedy::run("", format!("resume {}", scene.group.spec.name))]); 3]
+    );
 }

@@ -3,6 +3,7 @@
 use super::kafka::kafka;
 use super::outlook::outlook;
 use super::scene::{NOW, Scene, ago, member};
+use primacy_core::assess::FindingKind;
 use primacy_core::view::{MirrorItem, NodeVersion, SyncReport};
 use primacy_core::{
     Cause, Command, Durability, GroupKind, KafkaSpec, LagBudget, Loss, NodeId, OnNoSite, Phase,
@@ -341,10 +342,10 @@ fn only_a_proven_failover_counts_no_more_than_the_enforced_lag() {
 fn refused_partitions_and_differences_are_problems() {
     let mut scene = complete();
     scene.report().notes.push("a limit".to_owned());
-    assert!(outlook(&scene).kafka_problems.is_empty());
+    assert!(scene.findings(FindingKind::KafkaProblem).is_empty());
     scene.trouble();
     scene.report().differences.push("a user".to_owned());
-    let problems = outlook(&scene).kafka_problems;
+    let problems = scene.findings(FindingKind::KafkaProblem);
     assert!(problems[0].starts_with("partitions of orders take no writes"), "{problems:?}");
     assert!(problems[1].starts_with("differences on north refuse a switchover"), "{problems:?}");
 }

@@ -5,8 +5,9 @@ use crate::common::RedisKeys;
 use crate::scenarios::server::Server;
 use crate::scenarios::world::{GROUP, World, group};
 use primacy_core::RunKind;
+use primacy_core::assess::block_remedies;
 use primacy_core::check::{self, CheckResults, Request};
-use primacy_core::view::View;
+use primacy_core::view::{Facts, View};
 use primacy_core::{
     Cause, Command, Durability, FailoverMode, FencePolicy, GroupKind, GroupState, MemberName, MemberSpec,
     NodeId, OnNoSite, Probe, SiteName, detect,
@@ -242,7 +243,10 @@ fn status(world: &mut World) {
     let primary = g.primary.as_ref().map_or("none".to_owned(), |p| format!("{} epoch {}", p.member, p.epoch));
     let mut lines = vec![format!("    {} ({primary})", g.state())];
     if let Some(b) = g.blocked.as_ref().filter(|_| g.state() == GroupState::Blocked) {
-        lines.push(format!("    remedy: {}", b.reason.remedy(&group())));
+        let facts = Facts { state: &world.state, view: &world.view, now: world.now, wall: b.since };
+        lines.extend(
+            block_remedies(&facts, g, &b.reason).iter().map(|remedy| format!("    remedy: {remedy}")),
+        );
     }
     let view: &View = &world.view;
     for m in &g.spec.members {

@@ -38,12 +38,12 @@ mod witness;
 
 pub use access::{Access, Passwords};
 pub use actions::{ActionError, ActionExecutor, MemberReach};
-pub use boot::faults::BootFault;
 pub use conf::{ConfError, ConfSecrets, backup_user, redis_conf};
 pub use inspect::{InspectError, Inspection, inspect};
 pub use link::{Controller, Link, Links};
 pub use offset::StreamOffset;
 pub use pace::{Writes, next_tick};
+pub use primacy_core::view::BootFault;
 pub use probe::{Prober, ProberHandle, ServerProcess, Sighting, end_process};
 pub use profile::CommandTables;
 pub use server::{CommandInfo, Server, ServerPosition, offset_in_role};

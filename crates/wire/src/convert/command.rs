@@ -249,7 +249,8 @@ fn kind_of(command: &Command) -> Kind {
         Command::Resume { group, by, at } => {
             Kind::Resume(command::Resume { group: group.as_str().to_owned(), by: by.clone(), at_us: at.0 })
         }
-        Command::Block { group, epoch, reason, at } => Kind::Block(command::Block {
+        Command::Block { group, epoch, reason, since, at } => Kind::Block(command::Block {
+            since_us: since.map(|since| since.0),
             group: group.as_str().to_owned(),
             epoch: epoch.0,
             reason: Some(reason.into()),
@@ -413,6 +414,7 @@ fn of_kind(kind: Kind) -> Result<Command, WireError> {
             Command::Resume { group: parsed(&c.group, "group")?, by: c.by, at: WallTime(c.at_us) }
         }
         Kind::Block(c) => Command::Block {
+            since: c.since_us.map(WallTime),
             group: parsed(&c.group, "group")?,
             epoch: Epoch(c.epoch),
             reason: required(c.reason, "reason")?,

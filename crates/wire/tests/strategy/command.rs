@@ -166,8 +166,9 @@ pub(crate) fn command() -> impl Strategy<Value = Command> {
         (group_name(), text(), option::of(text()), wall())
             .prop_map(|(group, by, reason, at)| Command::Pause { group, by, reason, at }),
         (group_name(), text(), wall()).prop_map(|(group, by, at)| Command::Resume { group, by, at }),
-        (group_name(), epoch(), block_reason(), wall())
-            .prop_map(|(group, epoch, reason, at)| Command::Block { group, epoch, reason, at }),
+        (group_name(), epoch(), block_reason(), wall()).prop_map(|(group, epoch, reason, at)| {
+            Command::Block { group, epoch, reason, since: Some(at).filter(|at| at.0.is_multiple_of(2)), at }
+        }),
         (group_name(), wall()).prop_map(|(group, at)| Command::Unblock { group, at }),
     ]
 }

@@ -4,6 +4,7 @@
 //! Every member must have been seen, so that no data is overwritten unasked. If two members hold data of
 //! different lineages, an operator decides. Only members that an operator has declared lost are left out.
 
+use crate::plan::block::block;
 use crate::plan::{Context, Step};
 use crate::view::{MemberRole, MemberStatus, Reach};
 use crate::{BlockReason, Command, Evidence, MemberSpec, StartTransition, lost_sites};
@@ -32,11 +33,7 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
         }
         Err(NoChoice::NotSeenYet(detail) | NoChoice::Ambiguous(detail)) => {
             let reason = BlockReason::NoFirstPrimary { detail };
-            if c.group.blocked.as_ref().is_some_and(|b| b.reason == reason) {
-                return vec![];
-            }
-            let (group, epoch) = (c.group.spec.name.clone(), c.group.epoch_last());
-            Context::propose(RULE, Command::Block { group, epoch, reason, at: c.wall })
+            block(c, reason).map(|command| Context::propose(RULE, command)).unwrap_or_default()
         }
     }
 }

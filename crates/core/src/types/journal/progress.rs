@@ -1,5 +1,6 @@
 //! The contents of the journal.
 
+use crate::CollectOrdered;
 use crate::{GroupName, MemberName, NodeId, Policy, Run, Term, Transition, WallTime};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -114,10 +115,9 @@ pub struct Progress {
 
 impl Progress {
     /// The outage of a group that lasts.
-    pub fn outage_of(&self, group: &GroupName) -> Option<&Period> {
-        self.open
-            .iter()
-            .find(|period| period.kind == PeriodKind::Outage && period.group.as_ref() == Some(group))
+    pub fn outages(&self) -> BTreeMap<&GroupName, &Period> {
+        let open = self.open.iter().filter(|period| period.kind == PeriodKind::Outage);
+        open.filter_map(|period| Some((period.group.as_ref()?, period))).collect_ordered()
     }
 
     /// The number of the last alert that a webhook has taken.

@@ -7,31 +7,12 @@ use super::files::{Files, Line};
 use crate::conf::REPLICATION_USER_PREFIX;
 use crate::users::{User, hash};
 use primacy_core::CollectOrdered;
-use primacy_core::view::{BootFence, FENCED_MIN_REPLICAS};
+use primacy_core::view::{BootFault, BootFence, FENCED_MIN_REPLICAS};
 use std::collections::{BTreeMap, BTreeSet};
 
-const NO_START: &str = "would not start";
-const UNFENCED: &str = "would not restart fenced";
-const WRONG_LOGIN: &str = "would restart with wrong passwords";
-
-/// The `why` of a [`BootFence::Open`] that has its own remedy. Any other one is mended by the lines of
-/// `primacy redis-conf`, which the files lack.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BootFault<'a> {
-    /// What the server would do, and which lines to change. It reads on from the name of the server.
-    pub text: &'a str,
-    /// Whether the server would start, and be fenced, all the same.
-    pub starts_fenced: bool,
-}
-
-impl<'a> BootFault<'a> {
-    /// Reads a `why`.
-    pub fn read(why: &'a str) -> Option<Self> {
-        let text = why.strip_prefix("it ")?;
-        let kind = [NO_START, UNFENCED, WRONG_LOGIN].into_iter().find(|kind| text.starts_with(kind))?;
-        Some(BootFault { text, starts_fenced: kind == WRONG_LOGIN })
-    }
-}
+const NO_START: &str = BootFault::NO_START;
+const UNFENCED: &str = BootFault::UNFENCED;
+const WRONG_LOGIN: &str = BootFault::WRONG_LOGIN;
 
 /// The logins that work now, and must work after a restart.
 #[derive(Default)]

@@ -1,0 +1,91 @@
+//! The assessment of one group.
+
+use super::writes::{self, Service};
+use super::{
+    Finding, FindingKind, GROUP_RULES, Remedy, Severity, SiteLoss, Source, Surroundings, WriteAccess,
+    finding, kafka, objectives, own_view, site_loss, standbys,
+};
+use crate::record::{Outlook, PresentOutage};
+use crate::view::Facts;
+use crate::{Group, GroupState, MemberSpec};
+
+/// Whether one group is well.
+#[derive(Clone, Debug)]
+pub struct GroupAssessment {
+    /// Whether clients can write now.
+    pub writes: WriteAccess,
+    /// The committed state, except that it is not `Serving` while writes fail.
+    pub state: GroupState,
+    /// Why it is not `Serving`.
+    pub reason: Option<String>,
+    /// What ends that.
+    pub remedies: Vec<Remedy>,
+    /// How many standbys follow the primary and could lead.
+    pub standbys_ready: u32,
+    /// One for each site. Empty without an outlook, and unless writes pass.
+    pub site_losses: Vec<SiteLoss>,
+    /// The worst first.
+    pub findings: Vec<Finding>,
+    /// What a fault would cost; none without a primary, or without the leader's view.
+    pub outlook: Option<Outlook>,
+}
+
+impl GroupAssessment {
+    /// Whether it has a finding of that kind.
+    pub fn has(&self, kind: FindingKind) -> bool {
+        self.findings.iter().any(|finding| finding.kind == kind)
+    }
+
+    /// That of its worst finding.
+    pub fn severity(&self) -> Option<Severity> {
+        self.findings.first().map(Finding::severity)
+    }
+}
+
+/// One group's part of [`assess`](super::assess), for a caller that has its outlook already.
+pub fn of_group(
+    facts: &Facts<'_>,
+    around: &Surroundings,
+    group: &Group,
+    outlook: Option<Outlook>,
+) -> GroupAssessment {
+    let outage = outlook.as_ref().and_then(|outlook| outlook.outage.clone());
+    assemble(facts, around, group, outage.as_ref(), outlook)
+}
+
+pub(super) fn assemble(
+    facts: &Facts<'_>,
+    around: &Surroundings,
+    group: &Group,
+    recorded: Option<&PresentOutage>,
+    outlook: Option<Outlook>,
+) -> GroupAssessment {
+    let Service { writes, state, reason, remedies, mut findings } = match around.source {
+        Source::Leader => writes::service(facts, group, recorded),
+        Source::OwnView => own_view::service(facts, around, group),
+    };
+    let following = standbys::following(facts, around, group);
+    findings.extend(GROUP_RULES.iter().flat_map(|rule| rule(facts, group)));
+    findings.extend(kafka::findings(facts, around, group));
+    findings.extend(standbys::findings(facts, group, &following, &findings));
+    findings.extend(hooks(around, group));
+    findings.extend(outlook.iter().flat_map(|outlook| objectives::findings(group, outlook, writes)));
+    let is_ready = |member: &&&MemberSpec| standbys::could_lead(facts, group, member, &findings);
+    let standbys_ready = following.iter().filter(is_ready).count() as u32;
+    let site_losses = match &outlook {
+        Some(outlook) if writes == WriteAccess::Pass => site_loss::all(facts, group, outlook, &following),
+        Some(_) | None => Vec::new(),
+    };
+    let findings = finding::worst_first(findings);
+    GroupAssessment { writes, state, reason, remedies, standbys_ready, site_losses, findings, outlook }
+}
+
+fn hooks<'a>(around: &'a Surroundings, group: &Group) -> impl Iterator<Item = Finding> + use<'a> {
+    around.failed_hooks.get(&group.spec.name).into_iter().flatten().map(|hook| {
+        Finding::new(
+            FindingKind::HookFails,
+            format!("hook {} on n{} fails: {}", hook.name, hook.node, hook.error),
+        )
+        .remedy(Remedy::repair(format!("correct it, and restart n{}", hook.node)))
+    })
+}
