@@ -26,6 +26,8 @@ const STALE_MAX: Duration = Duration::from_mins(1);
 /// The checked configuration of a node.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
+    /// The absolute path of the file, if it was read from one.
+    pub file: Option<PathBuf>,
     /// `[node]`.
     pub node: NodeSection,
     /// `[cluster]`.
@@ -141,7 +143,8 @@ impl NodeConfig {
     /// # Errors
     /// As [`NodeConfig::load`].
     pub fn load_as(path: &Path, own: OwnEntry) -> Result<NodeConfig, Problems> {
-        NodeConfig::from_table(&read_file(path, own)?, path.parent().unwrap_or(Path::new("")))
+        let config = NodeConfig::from_table(&read_file(path, own)?, path.parent().unwrap_or(Path::new("")))?;
+        Ok(NodeConfig { file: std::path::absolute(path).ok(), ..config })
     }
 
     /// Checks the text of a `node.toml`. Relative paths are relative to `base`.
@@ -188,6 +191,7 @@ impl NodeConfig {
         let gates = gates.into_iter().flatten().collect();
         let (redis, kafka) = (redis.unwrap_or_default(), kafka.unwrap_or_default());
         Ok(NodeConfig {
+            file: None,
             node,
             cluster,
             tls,

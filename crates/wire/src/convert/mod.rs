@@ -5,6 +5,7 @@
 
 mod admin;
 mod archive;
+mod assessment;
 mod command;
 mod event;
 mod group;

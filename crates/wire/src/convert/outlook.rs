@@ -1,12 +1,18 @@
 //! Converts the outlook of a group. It is only ever sent.
 
 use crate::v1;
+use primacy_core::Precision;
+use primacy_core::assess::Remedy;
 use primacy_core::check::forecast::Forecast;
 use primacy_core::record::{AtRisk, LinkDelay, Outlook};
 
 impl From<Outlook> for v1::Outlook {
     fn from(outlook: Outlook) -> Self {
-        let forecast = |Forecast { fault, ms, remedy }| v1::Forecast { fault: fault.to_owned(), ms, remedy };
+        let forecast = |Forecast { fault, ms, remedies }| v1::Forecast {
+            fault: fault.to_owned(),
+            ms,
+            remedy: Remedy::any_of(&remedies).unwrap_or_default(),
+        };
         let risk = |AtRisk { bytes, records, ms }| v1::AtRisk { bytes, records, ms };
         let link = |link: LinkDelay| v1::LinkDelay {
             member: link.member.to_string(),
@@ -20,14 +26,15 @@ impl From<Outlook> for v1::Outlook {
         Self {
             forecasts: outlook.forecasts.into_iter().map(forecast).collect(),
             at_risk: outlook.at_risk.map(risk),
+            at_risk_is_exact: outlook.at_risk_precision == Precision::Exact,
             links: outlook.links.into_iter().map(link).collect(),
-            problems: outlook.problems.into_iter().chain(outlook.kafka_problems).collect(),
+            problems: outlook.problems.iter().map(ToString::to_string).collect(),
             drill_passed_us: outlook.drill_passed_at.map(|at| at.0),
             drill_failed_us: outlook.drill_failed_at.map(|at| at.0),
             canary_failure: outlook.canary_failure,
             drill_planned_us: outlook.drill_planned_at.map(|at| at.0),
             drill_overdue: outlook.drill_overdue,
-            degraded: outlook.degraded,
+            degraded: outlook.degraded.map(|why| why.to_string()),
             would_block: outlook.would_block.map(|would_block| would_block.to_string()),
             failover_pause_ms: outlook.failover_pause.map(|pause| pause.as_millis() as u64),
             outage: outlook.outage.map(|outage| v1::PresentOutage {
@@ -35,7 +42,7 @@ impl From<Outlook> for v1::Outlook {
                 for_ms: outage.lasted.as_millis() as u64,
                 gates_only: outage.cause.gates_only,
                 reason: outage.cause.reason,
-                remedy: outage.cause.remedy,
+                remedy: Remedy::any_of(&outage.cause.remedies),
                 rto_missed: outage.rto_missed,
             }),
             drill_waits_because: outlook.drill_waits_because,
