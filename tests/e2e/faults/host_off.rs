@@ -67,11 +67,9 @@ fn long_a_host_is_declared_off_by_two_persons_and_returns_after_all() {
         harness::let_lead(&d, 2).await;
         let port = old.port();
         for site in ["north", "west"] {
-            wan.filter(
-                site,
-                "east",
-                move |header| if header.to.port() == port { Verdict::Drop } else { Verdict::Pass },
-            )
+            wan.filter(site, "east", move |header| {
+                if header.target.port() == port { Verdict::Drop } else { Verdict::Pass }
+            })
             .unwrap();
         }
         is_refused(&d, "node 1 runs on it").await;

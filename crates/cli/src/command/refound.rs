@@ -12,7 +12,7 @@ use clap::Args;
 use primacy_config::NodeConfig;
 use primacy_core::apply::RefoundRequest;
 use primacy_core::{GroupName, MemberName, WallTime};
-use primacy_node::refound::{Preview, RefoundError, StorageError, Survey, Survivor, survey};
+use primacy_node::refound::{NodeFinding, Preview, RefoundError, StorageError, Survey, Survivor, survey};
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
@@ -23,6 +23,8 @@ use tokio::time::Instant;
 const PACKAGED_CONFIG: &str = "/etc/primacy/node.toml";
 /// The unit of systemd gives a node as long to drain.
 const STOPS_WITHIN: Duration = Duration::from_secs(30);
+/// The connection of a node counts for 10 s after its last command, also if its host has lost power.
+const CONNECTIONS_AGE_WITHIN: Duration = Duration::from_secs(11);
 
 /// Founds the cluster anew from the node on this host, when a majority of the nodes is lost for good
 ///
@@ -76,11 +78,27 @@ pub(super) async fn run(args: &RefoundArgs, global: &Global, screen: Screen) -> 
     let mut config = NodeConfig::load(file).map_err(|problems| invalid_file(file, &problems))?;
     become_owner(&config.node.data_dir)?;
     config.node.id = rejoin::stored_id(&config);
-    match survey(&config).await {
+    match survey_patiently(&config).await {
         Err(RefoundError::Storage(StorageError::InUse { .. })) => beside_node(args, &config, screen).await,
         found => {
             conclude(args, &config, found.map_err(|error| failure(&error))?, NodeState::Stopped, screen).await
         }
+    }
+}
+
+/// Repeats the survey while only connections to servers speak of other nodes.
+async fn survey_patiently(config: &NodeConfig) -> Result<(Survivor, Survey), RefoundError> {
+    let until = Instant::now() + CONNECTIONS_AGE_WITHIN;
+    loop {
+        let is_last = Instant::now() >= until;
+        let (survivor, found) = survey(config).await?;
+        let runs =
+            found.nodes.iter().any(|node| !matches!(node.finding, NodeFinding::Silent | NodeFinding::Empty));
+        if is_last || runs || check_connections(&survivor, &found).is_ok() {
+            return Ok((survivor, found));
+        }
+        drop(survivor);
+        tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
@@ -89,7 +107,7 @@ async fn beside_node(args: &RefoundArgs, config: &NodeConfig, screen: Screen) ->
     let preview = Preview::of(&config.node.data_dir).map_err(|error| failure(&error.into()))?;
     let mut of_copy = config.clone();
     preview.dir().clone_into(&mut of_copy.node.data_dir);
-    let (copy, seen) = survey(&of_copy).await.map_err(|error| failure(&error))?;
+    let (copy, seen) = survey_patiently(&of_copy).await.map_err(|error| failure(&error))?;
     if args.dry_run || check(args, &copy, &seen, &args.request(&seen)?).is_err() {
         return conclude(args, config, (copy, seen), NodeState::Running, screen).await;
     }
@@ -163,15 +181,7 @@ fn check(
     request: &RefoundRequest,
 ) -> Result<u64, Failure> {
     let index = survivor.check(&survey.nodes, request).map_err(|error| failure(&error))?;
-    // A node that this one cannot reach, or does not know, shows on the servers.
-    for ((group, member), server) in &survey.servers {
-        if let Some(node) = server.controllers.iter().find(|node| node.store_id != survivor.store_id()) {
-            let message =
-                format!("a node at {} runs, and is connected to {member} of group {group}", node.address);
-            return Err(Failure::refused("node_runs", message)
-                .remedy("stop that node; a node on a lost host counts for 10 s after its last command"));
-        }
-    }
+    check_connections(survivor, survey)?;
     if !args.dry_run && !args.others_are_stopped {
         return Err(Failure::refused(
             "unconfirmed",
@@ -180,6 +190,18 @@ fn check(
         .remedy("make sure that every other node is stopped and stays so, and add --others-are-stopped"));
     }
     Ok(index)
+}
+
+/// A node that this one cannot reach, or does not know, shows on the servers.
+fn check_connections(survivor: &Survivor, survey: &Survey) -> Result<(), Failure> {
+    for ((group, member), server) in &survey.servers {
+        if let Some(node) = server.controllers.iter().find(|node| node.store_id != survivor.store_id()) {
+            let message =
+                format!("a node at {} runs, and is connected to {member} of group {group}", node.address);
+            return Err(Failure::refused("node_runs", message).remedy("stop that node"));
+        }
+    }
+    Ok(())
 }
 
 /// The node could not open the files of another user. So root goes on as the node's user, in a new process image.

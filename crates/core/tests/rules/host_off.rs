@@ -19,9 +19,7 @@ fn unproven() -> Scene {
 
 impl Scene {
     pub(crate) fn commit(&mut self, command: &Command) {
-        let mut state = self.state();
-        state.apply(self.group.revision.0 + 10, command).unwrap();
-        self.group = state.groups[&self.name()].clone();
+        self.commit_at(self.group.revision.0 + 10, command);
     }
 
     fn check_off(&self, to: Option<&str>, sign: Option<SignOfLife>) -> Result<StartTransition, String> {

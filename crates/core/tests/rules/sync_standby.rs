@@ -20,7 +20,7 @@ impl Scene {
         self.report().sync.get_or_insert_default()
     }
 
-    fn commit_at(&mut self, index: u64, command: &Command) {
+    pub(crate) fn commit_at(&mut self, index: u64, command: &Command) {
         let mut state = self.state();
         state.apply(index, command).unwrap();
         self.group = state.groups[&self.name()].clone();

@@ -1,6 +1,6 @@
 //! Continues a transition that rests on an operator's word that a host is off.
 //!
-//! The word may be wrong. So the leader does all that it does for a silent primary: it detaches the standbys, and waits
+//! The word may be wrong. So the leader does all that it does for a silent primary: it detaches its fence quorum, and waits
 //! for the leases. No gate that holds replies acknowledges a write of the old primary after that.
 
 use crate::detect::{self, host};
