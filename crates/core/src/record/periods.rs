@@ -5,6 +5,7 @@ use super::outage::misses;
 use crate::view::Facts;
 use crate::{AlertStatus, Draft, GroupName, Journal, Period, PeriodKind, Record, WallTime};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 /// After the loss of all nodes, up to so much watched time counts as unwatched.
@@ -13,8 +14,12 @@ const MARK_EVERY: Duration = Duration::from_secs(30);
 /// The periods that hold now.
 pub(super) type PresentPeriods = BTreeMap<(GroupName, PeriodKind), Period>;
 
-/// Records the time that no leader has watched, and how far the record reaches.
-pub(super) fn mark_watched(facts: &Facts<'_>, contact: &Contact, draft: &mut Draft) {
+/// Records the time that no leader has watched, and how far the record reaches. Returns that time.
+pub(super) fn mark_watched(
+    facts: &Facts<'_>,
+    contact: &Contact,
+    draft: &mut Draft,
+) -> Option<Range<WallTime>> {
     let recorded = draft.progress.watched_until;
     let gap = contact.gap(recorded);
     if let Some((from, to)) = gap {
@@ -34,6 +39,28 @@ pub(super) fn mark_watched(facts: &Facts<'_>, contact: &Contact, draft: &mut Dra
     let is_new_leader = std::mem::replace(&mut draft.progress.watched_in, facts.view.term) != facts.view.term;
     if gap.is_some() || is_new_leader || draft.at.since(recorded) >= MARK_EVERY {
         draft.progress.watched_until = contact.since.max(draft.at);
+    }
+    gap.map(|(from, to)| from..to)
+}
+
+/// Records the outages that nodes have found in `gap`. Those of other kinds of groups follow from their leases.
+pub(super) fn record_leaderless(
+    facts: &Facts<'_>,
+    gap: &Range<WallTime>,
+    found: Vec<Period>,
+    draft: &mut Draft,
+) {
+    for period in super::leaderless::outages(gap, found) {
+        let group = period.group.as_ref().and_then(|name| facts.state.groups.get(name));
+        let Some((group, to)) = group.filter(|group| group.spec.is_redis()).zip(period.to) else { continue };
+        let period = Period { rto_ms: group.spec.policy.rto_ms, ..period };
+        // The alert of an outage that lasts must not be resolved.
+        if draft.progress.outage_of(&group.spec.name).is_some() {
+            close(period, to, draft);
+        } else {
+            alert(&period, AlertStatus::Firing, period.detail.clone(), draft);
+            end(period, to, draft);
+        }
     }
 }
 

@@ -415,6 +415,12 @@ impl Group {
             .map(|lineage| lineage.start.offset_bytes)
     }
 
+    /// The transition that replaced the primary of `epoch`, while the history contains it.
+    pub fn promotion_after(&self, epoch: Epoch) -> Option<&Transition> {
+        let mut all = self.history.iter().chain(&self.transition);
+        all.find(|t| t.epoch > epoch && matches!(t.phase, Phase::Redirect | Phase::Settle))
+    }
+
     /// The finished transitions and the running one, oldest first, as they are shown.
     pub fn transitions_as_they_stand(&self) -> Vec<Transition> {
         let mut all: Vec<_> = self.history.iter().cloned().chain(self.transition_as_it_stands()).collect();

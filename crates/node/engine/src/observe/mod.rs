@@ -15,6 +15,7 @@ mod endpoint;
 mod gate_table;
 mod kafka;
 mod neighbours;
+mod node_records;
 mod pace;
 mod probe_task;
 pub(crate) mod probe_threads;

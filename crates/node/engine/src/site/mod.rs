@@ -23,7 +23,7 @@ pub(crate) mod hooks;
 mod kill;
 mod leases;
 mod mirrors;
-mod orphans;
+pub(crate) mod orphans;
 mod remote_copy;
 mod spares;
 mod tails;
@@ -44,7 +44,6 @@ use crate::timers::Timers;
 use crate::users::UserUpkeep;
 use leases::{LeaseNeed, Leases};
 use mirrors::Mirrors;
-use orphans::Orphan;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_config::NodeConfig;
 use primacy_consensus::Consensus;
@@ -52,13 +51,12 @@ use primacy_core::lease;
 use primacy_core::view::{AppliedRevision, GateReport, GateRequests};
 use primacy_core::{Durability, Epoch, FencePolicy, Group, GroupName, Moment, NodeId, RepliesOn, Revision};
 use primacy_redis::{Links, Tail, TailServer, WitnessOptions};
-use primacy_runtime::{now, spawn, wall, watch};
+use primacy_runtime::{now, wall, watch};
 use remote_copy::RemoteCopy;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
-use tracing::{error, warn};
 use witness_session::WitnessSession;
 
 /// While the last connections of a closing gate end, the gates are checked this often.
@@ -341,7 +339,7 @@ impl SiteServices {
         let outdated =
             witness_sessions.get(name).is_some_and(|witness_session| Some(witness_session.epoch) != epoch);
         if outdated && let Some(witness_session) = witness_sessions.remove(name) {
-            self.keep_orphan(name, group, &witness_session);
+            orphans::save(group, &witness_session, &self.config.node.data_dir);
         }
         if witness_sessions.get_mut(name).is_some_and(WitnessSession::ends_now) {
             // Noted after the witness closed, so that a lease that was requested earlier does not count.
@@ -382,29 +380,6 @@ impl SiteServices {
             }
             None => outdated,
         }
-    }
-
-    /// Saves the part of a replaced primary's tail that the new primary does not have.
-    fn keep_orphan(&self, name: &GroupName, group: &Group, witness_session: &WitnessSession) {
-        witness_session.close();
-        let orphan = Orphan::of(name, group, witness_session.tail(), &witness_session.member);
-        let Some(orphan) = orphan else { return };
-        let (name, data_dir) = (name.clone(), self.config.node.data_dir.clone());
-        let saving = async move {
-            match primacy_runtime::blocking(move || orphan.write(&data_dir)).await {
-                Ok(Ok((path, bytes))) => warn!(
-                    group = %name,
-                    bytes,
-                    file = %path.display(),
-                    "the old primary sent writes that the new one does not have; they are saved in a file"
-                ),
-                Ok(Err(error)) => {
-                    error!(group = %name, %error, "writes that only the old primary's witness has could not be saved");
-                }
-                Err(_) => {}
-            }
-        };
-        spawn(saving).detach();
     }
 
     /// Records the metrics of leases, witnesses and gates.

@@ -239,7 +239,7 @@ impl RecoveryReport {
         for group in status.groups {
             let spec = GroupSpec::try_from(group.spec.ok_or_else(|| WireError::missing("spec"))?)?;
             let summary = group.summary.unwrap_or_default();
-            let latest = [summary.transition, summary.last_transition];
+            let latest = [group.transition, summary.last_transition];
             let site = summary.primary.and_then(|primary| primary.site).unwrap_or_default();
             let recorded = groups.entry(spec.name.to_string()).or_default();
             let is_unrecorded = |t: &&v1::Transition| {

@@ -136,10 +136,12 @@ fn an_objective_is_not_met_if_unwatched_time_could_hide_a_miss() {
 #[test]
 fn an_objective_is_missed_only_by_what_is_known() {
     let changes = [
-        (1, Loss::AboutBytes(1_024)),
+        (1, Loss::Measured(1_024)),
         (2, Loss::Exact(2_000)),
-        (1, Loss::AboutBytes(2_000)),
+        (1, Loss::Measured(2_000)),
         (1, Loss::Unknown),
+        (1, Loss::AboutBytes(0)),
+        (1, Loss::AboutRecords(0)),
     ];
     let verdicts = changes.map(|(hours, lost)| {
         let one = &report(0, 10, vec![change(false, 1, 1 + hours, lost)]).groups[0].incidents[0];
