@@ -60,6 +60,7 @@ kinds! {
     CanaryFails = "canary_fails", Risk, "The canary cannot write or read.";
     HookFails = "hook_fails", Risk, "A hook fails.";
 
+    WritesSaved = "writes_saved", Warning, "A node has a file of writes that a failover has lost.";
     FailoverPauses = "failover_pauses", Warning, "After repeated failovers the next one would pause.";
     MinorDifference = "minor_difference", Warning, "A standby admits more than the primary, persists less, or has an earlier module.";
     DrillFailed = "drill_failed", Warning, "The last drill has failed.";
@@ -75,6 +76,7 @@ kinds! {
     TokenEnds = "token_ends", Warning, "A token ends soon, or has ended.";
     WebhookFails = "webhook_fails", Warning, "A webhook does not take alerts.";
 
+    WritesNotSaved = "writes_not_saved", Note, "A former primary had more than its successor, and no node has a file of that.";
     Evacuated = "evacuated", Note, "A site of the group is evacuated.";
     WeakSetting = "weak_setting", Note, "A setting or the layout gives up a guarantee.";
     Unproven = "unproven", Note, "The nodes cannot check something about a member.";

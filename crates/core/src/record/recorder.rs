@@ -12,6 +12,7 @@ use crate::{
     Period, PeriodKind, Policy, Record, Revision, State, Transition, TransitionOutcome, WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 /// A cause that also appears for a moment while all is well begins an outage only when it lasts.
@@ -21,11 +22,16 @@ pub(super) const LASTS: Duration = Duration::from_secs(5);
 /// How often an idle group is looked at, while nothing is wrong with it.
 const IDLE_EVERY: Duration = Duration::from_secs(5);
 
+/// Nodes ask each other once a second. After this time the leader has what they found without one.
+const NODES_TELL_WITHIN: Duration = Duration::from_secs(4);
+
 /// What the leader remembers between its rounds. It needs a new one when a round was not committed.
 #[derive(Debug)]
 pub struct Recorder {
     decode: fn(&[u8]) -> Option<Record>,
     last_round: Option<Moment>,
+    /// The last time without a leader, and when it was recorded, until its outages are recorded too.
+    gap: Option<(Range<WallTime>, Moment)>,
     groups: BTreeMap<GroupName, GroupMemory>,
 }
 
@@ -52,7 +58,7 @@ impl Recorder {
 
     /// `decode` reads the bytes of a record.
     pub fn new(decode: fn(&[u8]) -> Option<Record>) -> Recorder {
-        Recorder { decode, last_round: None, groups: BTreeMap::new() }
+        Recorder { decode, last_round: None, gap: None, groups: BTreeMap::new() }
     }
 
     /// When the next round should follow. The begin and the end of an outage need a closer look.
@@ -61,6 +67,19 @@ impl Recorder {
             Self::EVERY / 2
         } else {
             Self::EVERY
+        }
+    }
+
+    /// Records the outages of the last time without a leader, once. `found` returns the periods of each node's
+    /// [`OwnRecord`](super::OwnRecord).
+    pub fn record_leaderless(
+        &mut self,
+        facts: &Facts<'_>,
+        found: &dyn Fn() -> Vec<Period>,
+        draft: &mut Draft,
+    ) {
+        if let Some((gap, _)) = self.gap.take_if(|(_, at)| facts.now.since(*at) >= NODES_TELL_WITHIN) {
+            periods::record_leaderless(facts, &gap, found(), draft);
         }
     }
 
@@ -78,7 +97,7 @@ impl Recorder {
         }
         self.last_round = Some(now);
         contact.note(now, wall);
-        periods::mark_watched(facts, contact, draft);
+        self.gap = periods::mark_watched(facts, contact, draft).map(|gap| (gap, now)).or(self.gap.take());
         let troubled = draft.progress.open.iter().filter(|period| period.kind != PeriodKind::Managed);
         let open: BTreeSet<_> =
             troubled.filter_map(|period| Some((period.group.clone()?, period.kind))).collect_ordered();
@@ -280,17 +299,13 @@ fn alert_transition(t: &Transition, draft: &mut Draft) {
         (_, false) => ("failover", "warning"),
     };
     let from = t.from.as_ref().map_or("", |from| from.as_str());
-    let cost = || {
-        let through_gates =
-            if t.lost_through_gates() == t.lost { "" } else { "0 lost through gates, otherwise " };
-        if t.holds_acknowledgements() {
-            return format!("producers still wait for a standby, {through_gates}{}", t.lost);
-        }
-        format!("{:.0} ms without writes, {through_gates}{}", t.outage_ms().unwrap_or(0.0), t.lost)
-    };
+    let outage = t
+        .outage_ms()
+        .map_or("producers still wait for a standby".to_owned(), |ms| format!("{ms:.0} ms without writes"));
+    let failure = t.failure.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
     let cause =
         if t.cause == Cause::Failback && t.is_by_rule() { "automatic failback" } else { t.cause.word() };
-    let summary = format!("{from} to {} ({cause}): {}", t.to, t.failure.clone().unwrap_or_else(cost));
+    let summary = format!("{from} to {} ({cause}): {failure}{outage}, {}", t.to, t.loss_words());
     draft.alert(name, Some(&t.group), (severity, AlertStatus::Event), summary);
 }
 

@@ -5,6 +5,7 @@
 
 use super::ClusterView;
 use super::gate_table::GateTable;
+use super::node_records::{NodeRecords, OwnRecorder};
 use crate::peers::Peers;
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -32,6 +33,8 @@ pub struct Neighbours {
     pub hosts: Arc<NodeHosts>,
     /// What each node has last said about its gates.
     pub gates: GateTable,
+    /// What each node has last said about past faults.
+    pub records: NodeRecords,
     known: Mutex<NodeReports>,
     /// Notified when another node says that this one has left the cluster for good.
     pub(crate) retired: tokio::sync::Notify,
@@ -65,6 +68,7 @@ impl Neighbours {
             config,
             hosts: Arc::default(),
             gates: GateTable::default(),
+            records: NodeRecords::default(),
             known: Mutex::default(),
             retired: tokio::sync::Notify::new(),
         }
@@ -137,6 +141,7 @@ impl Neighbours {
             knows_producer_tags: true,
             hooks: known.hooks.clone(),
             gates: Vec::new(),
+            records: None,
             retired_nodes: Vec::new(),
             file_problems: known.file_problems.values().cloned().collect(),
         }
@@ -167,11 +172,17 @@ impl Neighbours {
         cluster_view: Arc<ClusterView>,
     ) {
         let (mut ticks, mut looked_up) = (interval(EVERY), 0);
+        let (me, this, mut recorder) = (self.config.node.id, self.clone(), OwnRecorder::default());
+        let _listing = primacy_runtime::spawn(async move {
+            this.records.list_files(me, this.config.node.data_dir.clone()).await;
+        });
         for round in 0_u64.. {
             ticks.tick().await;
             let nodes = consensus.membership().nodes;
             self.known.lock().facts.retain(|id, _| nodes.contains_key(id));
             self.known.lock().round_trips.retain(|site, _| nodes.values().any(|node| node.site == *site));
+            self.records.retain(|id| *id == me || nodes.contains_key(id));
+            recorder.look(me, &self, &consensus, &cluster_view);
             let others = nodes.into_iter().filter(|(id, _)| *id != self.config.node.id);
             let others: Vec<Peer> =
                 others.map(|(id, node)| Peer { id, site: node.site, address: node.address }).collect();
@@ -207,6 +218,7 @@ impl Neighbours {
         }
         let Ok(mut facts) = answer.map(tonic::Response::into_inner) else { return };
         self.gates.note(peer.id, std::mem::take(&mut facts.gates));
+        self.records.note(peer.id, facts.records.take().unwrap_or_default());
         let mut known = self.known.lock();
         let before = known.facts.insert(peer.id, (facts, at));
         // An answer after a silence has also paid for a connection.

@@ -108,6 +108,7 @@ impl<'a> RecoveryRounds<'a> {
                 }
             }
             self.gauges.retain(|group, _| facts.state.groups.contains_key(group));
+            self.recorder.record_leaderless(facts, &|| recovery.neighbours.records.leaderless(), &mut draft);
             let effects = self.runner.advance(facts, &mut draft);
             (draft, effects)
         })
