@@ -17,6 +17,7 @@ mod bad_input;
 mod busy;
 mod by_hand;
 mod canary;
+mod differences;
 mod endpoint;
 mod failback;
 mod failover;

@@ -28,6 +28,8 @@ pub struct Comparison {
 pub struct StandbyComparison {
     /// The process that was read.
     pub run_id: String,
+    /// When both were last read together.
+    pub at: Option<Moment>,
     /// The worst comes first.
     pub differences: Vec<Difference>,
 }
@@ -47,6 +49,8 @@ pub struct LockedOut {
 #[derive(Debug, Default)]
 pub struct Readings {
     last: Profiles,
+    /// When each member was last read together with a primary.
+    compared_at: BTreeMap<MemberName, Moment>,
     /// The last profile of a promoted process. It outlasts that process, because a failover needs it.
     primary: Option<(MemberName, Arc<Profile>)>,
     former: Option<FormerPrimary>,
@@ -75,6 +79,10 @@ impl Readings {
         control_user: Option<&str>,
         now: Moment,
     ) -> Option<Comparison> {
+        if group.primary.as_ref().is_some_and(|primary| fresh.contains_key(&primary.member)) {
+            self.compared_at.extend(fresh.keys().map(|member| (member.clone(), now)));
+        }
+        self.compared_at.retain(|member, _| group.spec.member(member).is_some());
         self.last.extend(fresh);
         self.last.retain(|member, _| group.spec.member(member).is_some());
         let committed = group.primary.as_ref()?;
@@ -139,7 +147,11 @@ impl Readings {
         differences.extend(users::of_applications(primary, standby, control_user));
         differences.extend(settings::differences(primary, standby));
         differences.sort_by_key(|difference| Reverse(difference.harm()));
-        StandbyComparison { run_id: standby.run_id.clone(), differences }
+        StandbyComparison {
+            run_id: standby.run_id.clone(),
+            at: self.compared_at.get(name).copied(),
+            differences,
+        }
     }
 
     fn locked_out(&self, control_user: Option<&str>) -> Option<LockedOut> {

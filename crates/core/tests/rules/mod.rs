@@ -8,6 +8,7 @@ mod busy;
 mod by_hand;
 mod committed;
 mod confirmation;
+mod differences;
 mod endpoints;
 mod evacuated;
 mod fail_over;

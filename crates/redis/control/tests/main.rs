@@ -6,6 +6,7 @@ mod common;
 mod conf;
 mod inspect;
 mod probe;
+mod profile;
 mod redials;
 mod switch;
 mod tls;

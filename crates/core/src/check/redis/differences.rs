@@ -2,18 +2,18 @@
 
 use crate::check::{Checklist, Request, Rule};
 use crate::compare::{self, Harm};
+use crate::plan::Context;
 use crate::view::View;
 use crate::{Group, MemberName};
+use std::time::Duration;
 
-/// Adds no check while `to` has not been compared.
-pub(super) fn of_switchover(
-    list: &mut Checklist,
-    group: &Group,
-    view: &View,
-    to: &MemberName,
-    request: &Request,
-) {
-    let (Some(all), Some(_)) = (compare::of_group(group, view), compare::of(group, view, to)) else { return };
+/// The leader reads the members before it checks a request. An older comparison means that this has failed.
+const CURRENT_WITHIN: Duration = Duration::from_secs(3);
+
+/// Adds no check while the primary has not been read.
+pub(super) fn of_switchover(list: &mut Checklist, c: &Context<'_>, to: &MemberName, request: &Request) {
+    let (group, view) = (c.group, c.view);
+    let Some(all) = compare::of_group(group, view) else { return };
     let (name, from) = (&group.spec.name, &all.primary);
     let lockouts = compare::at_least(Harm::LocksOut, group, view, to);
     let passes = lockouts.is_empty() || request.allow_differences;
@@ -27,7 +27,11 @@ pub(super) fn of_switchover(
     } else if let Some(member) = all.unlisted.iter().find(|member| [from, to].contains(member)) {
         format!("unknown: Primacy cannot list the users of {member}")
     } else {
-        format!("{to} admits every user of {from}")
+        match compare::of(group, view, to).and_then(|compared| compared.at).map(|at| c.now.since(at)) {
+            Some(age) if age <= CURRENT_WITHIN => format!("{to} admits every user of {from}"),
+            Some(age) => format!("unknown: {to} was last compared with {from} {} s ago", age.as_secs()),
+            None => format!("unknown: {to} was not compared with {from} yet"),
+        }
     };
     list.check(Rule::Differences, passes, detail);
     if passes {

@@ -172,7 +172,8 @@ impl TransitionCall {
             .map(|member| format!(", with the host of {member} declared off"))
             .collect::<Vec<_>>()
             .concat();
-        operation.detail = format!("to {}{off}{accepted}{reason}", start.to);
+        let differences = if request.allow_differences { ", with --allow-differences" } else { "" };
+        operation.detail = format!("to {}{off}{accepted}{differences}{reason}", start.to);
         if let (Kind::Failover(message), Some(turn)) = (kind, &turn)
             && (needs_approval || requester.approved.is_some())
         {

@@ -1,0 +1,91 @@
+//! Equal users are equal on every version, and different ones differ.
+
+use crate::common::{address, group, name, open_access};
+use primacy_core::compare::{Extent, Profile, Setting, UserDifference, user_differences};
+use primacy_core::{FailoverMode, GroupKind, GroupSpec, MemberSpec, Policy, Probe, RedisSpec, SiteName};
+use primacy_redis::CommandTables;
+use primacy_testbed::{RedisOptions, RedisServer, Workdir, redis_8_server, report_missing, valkey_server};
+
+/// Pairs of rights, and what the second lacks.
+const RIGHTS: [(&str, &str, UserDifference); 9] = [
+    ("~* +@all -@admin +role", "~* +@all -@admin", UserDifference::LacksDangerousRights),
+    ("~* +@read +@write -@dangerous", "~* +@read -@dangerous", UserDifference::LacksRights),
+    ("~* +@all -@slow", "~* +@all -@slow -hget", UserDifference::LacksRights),
+    ("~* +@connection", "~* +@connection -client|setname", UserDifference::LacksRights),
+    ("~a:* +get", "~a:b:* +get", UserDifference::LacksRights),
+    ("~a* +@string", "%R~a* +@string", UserDifference::LacksRights),
+    ("&* +@pubsub", "&news +@pubsub", UserDifference::LacksRights),
+    ("+ping +select|1", "+ping", UserDifference::LacksRights),
+    ("~a +get (~b +@hash)", "~a +get (~b +hget)", UserDifference::LacksRights),
+];
+
+async fn read(server: &RedisServer, before: Option<&Profile>) -> Profile {
+    let site = SiteName::new("east").unwrap();
+    let member =
+        MemberSpec { name: name("a"), site, address: address(server), priority: 1, probe: Probe::Native };
+    let spec = GroupSpec {
+        name: group(),
+        kind: GroupKind::Redis(RedisSpec::default()),
+        failover: FailoverMode::Automatic,
+        down_after_ms: 1_000,
+        members: vec![member],
+        policy: Policy::default(),
+    };
+    open_access().profile(&spec, &spec.members[0], before, &CommandTables::default()).await.unwrap()
+}
+
+fn differences((name, wanted): (&str, &Profile), (other, found): (&str, &Profile)) -> Vec<UserDifference> {
+    user_differences(name, (&wanted.users.by_name[name], wanted), (&found.users.by_name[other], found))
+}
+
+#[tokio::test]
+async fn users_are_compared_by_their_rights_whatever_a_version_prints() {
+    let (dir, mut profiles) = (Workdir::create().unwrap(), Vec::new());
+    let newest = [redis_8_server(), valkey_server()];
+    if newest.contains(&None) {
+        report_missing("Redis 8 or Valkey", "run scripts/setup");
+    }
+    for program in newest.into_iter().filter(Option::is_some).chain([None]) {
+        let mut options = RedisOptions::new("a", dir.subdir(&profiles.len().to_string()).unwrap());
+        options.program = program;
+        options.config.push("user primacy-repl-a on >s %R~a &c +@read (~b +@hash)".to_owned());
+        for (n, (more, less, _)) in RIGHTS.iter().enumerate() {
+            options
+                .config
+                .extend([format!("user more{n} on >s {more}"), format!("user less{n} on >s {less}")]);
+        }
+        let server = RedisServer::start(options).await.unwrap();
+        let listed = read(&server, None).await;
+        assert_eq!((listed.users.extent, listed.settings.len()), (Extent::All, Setting::ALL.len()));
+        assert!(listed.clock_us.is_some() && listed.host_bytes > listed.used_bytes);
+        assert!(
+            !format!("{listed:?}").contains(listed.users.by_name["more0"].hashes.first().unwrap().expose())
+        );
+
+        let mut connection = server.connection().await.unwrap();
+        redis::cmd("ACL")
+            .arg(&["SETUSER", "default", "-acl|list"])
+            .exec_async(&mut connection)
+            .await
+            .unwrap();
+        let known = read(&server, Some(&read(&server, Some(&listed)).await)).await;
+        assert_eq!((known.users.extent, known.users.by_name.len()), (Extent::Known, 2));
+        assert_eq!(differences(("primacy-repl-a", &listed), ("primacy-repl-a", &known)), []);
+        assert_eq!(server.command_count("acl|list", "rejected_calls").await.unwrap(), 1);
+        profiles.push(listed);
+    }
+    for (one, other) in profiles.iter().flat_map(|one| profiles.iter().map(move |other| (one, other))) {
+        for name in one.users.by_name.keys() {
+            assert_eq!(differences((name, one), (name, other)), [], "{name}");
+        }
+        for (n, (rights, _, lack)) in RIGHTS.into_iter().enumerate() {
+            let (more, less) = (format!("more{n}"), format!("less{n}"));
+            assert_eq!(differences((&more, one), (&less, other)), [lack], "{rights}");
+            assert_eq!(
+                differences((&less, one), (&more, other)),
+                [UserDifference::HasMoreRights],
+                "{rights}"
+            );
+        }
+    }
+}
