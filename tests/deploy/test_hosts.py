@@ -103,7 +103,7 @@ class Hosts(unittest.TestCase):
         self.assertEqual(pid("east"), before)
 
         on("north", "systemctl stop primacy; rm -r /var/lib/primacy; ! systemctl start primacy")
-        on("north", "primacy cluster rejoin -c /etc/primacy/node.toml")
+        on("north", re.search("primacy cluster rejoin .*", on("north", "north/setup", check=False).stderr)[0])
         primary = whole(primacy)["primary"]["site"]
         sh(f"podman restart --time 60 {primary}")
         boots(primary)

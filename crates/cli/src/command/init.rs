@@ -186,7 +186,7 @@ impl InitArgs {
         format!(
             "# Clients write through the gate at their site, port {}. A member at each site keeps a standby when one is lost.\n\
              [[redis]]\nname       = \"{name}\"\nrto        = \"{rto}\"\nrpo        = \"{rpo}\"\ndurability = {durability}\n\
-             {own}{}",
+             users      = \"copy\"   # standbys get the users and passwords of the primary\n{own}{}",
             GATE_PORT + n,
             self.members("redis", self.sites.len(), n, |at| format!(
                 "address  = \"{}\"",

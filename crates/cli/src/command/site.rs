@@ -115,7 +115,8 @@ pub(crate) async fn run(command: SiteCommand, global: &Global, screen: Screen) -
     | SiteCommand::Replace(ReplaceArgs { site: (site, _), options, .. })
     | SiteCommand::Remove(RemoveArgs { site, options, .. })) = &command;
     let directory = InitDirectory::open(&options.dir)?;
-    let ask = Ask::new(&login(global, &directory, site), screen)?;
+    let login = login(global, &directory, site);
+    let ask = Ask::new(&login, screen)?;
     let cluster = ClusterSnapshot::read(&ask).await?;
     let goal = Goal::of(&command, site, &directory, &cluster)?;
     plan::check(&goal, &cluster)?;
@@ -124,7 +125,7 @@ pub(crate) async fn run(command: SiteCommand, global: &Global, screen: Screen) -
         let lines = steps.iter().map(|step| format!("would {step}"));
         return say(screen, lines.chain(["dry run: nothing was changed".to_owned()]));
     }
-    perform::SiteChange { ask, options, directory, goal }.run(cluster).await
+    perform::SiteChange { ask, login, options, directory, goal }.run(cluster).await
 }
 
 /// Takes from the directory what the command line does not name. The nodes of `site` are not asked, because they leave.

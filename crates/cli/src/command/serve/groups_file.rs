@@ -113,8 +113,11 @@ async fn with_changed_sites(
 
 impl Attempts {
     async fn attempt(&mut self, config: &NodeConfig, file: &Path, content: Content) -> Result<(), Failure> {
-        // The founding nodes may all have been replaced.
-        let client = client_at(config, vec![config.node.advertise.clone()], REQUEST_WITHIN)?;
+        // This node first, because the founding nodes may all have been replaced.
+        let peers =
+            config.cluster.peers.iter().map(|peer| &peer.address).filter(|at| **at != config.node.advertise);
+        let endpoints = [&config.node.advertise].into_iter().chain(peers).cloned().collect();
+        let client = client_at(config, endpoints, REQUEST_WITHIN)?;
         let (listed, settings) =
             GroupsFile::load_all(file).map_err(|problems| invalid_file(file, &problems))?;
         let groups = with_changed_sites(config, &listed, &client).await?;

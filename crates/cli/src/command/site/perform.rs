@@ -5,6 +5,7 @@ use super::directory::{HostDirectory, HostStage, InitDirectory};
 use super::goal::{Goal, NextDirectory};
 use super::plan::{self, SiteStep};
 use super::{SiteOptions, host_of, say};
+use crate::args::Global;
 use crate::command::transition::{TransitionRequest, follow};
 use crate::command::{Ask, cert, failure_of, requested_by};
 use crate::exit::{Exit, Failure};
@@ -26,6 +27,7 @@ const PROBE_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) struct SiteChange<'a> {
     pub(super) ask: Ask,
+    pub(super) login: Global,
     pub(super) options: &'a SiteOptions,
     pub(super) directory: InitDirectory,
     pub(super) goal: Goal,
@@ -172,7 +174,11 @@ impl SiteChange<'_> {
             SiteStep::MoveLeader(id) => {
                 drop(admin.transfer_leadership(v1::TransferLeadershipRequest { to: Some(*id) }).await?)
             }
-            SiteStep::RemoveNode(id) => drop(admin.remove_node(v1::RemoveNodeRequest { id: *id }).await?),
+            SiteStep::RemoveNode(id) => {
+                // The client so far may know that node as a leader, and would go on asking it.
+                self.ask = Ask::new(&self.login, self.ask.screen)?;
+                admin.remove_node(v1::RemoveNodeRequest { id: *id }).await?;
+            }
             SiteStep::RetireNode(id) => {
                 let request = v1::ChangeSettingsRequest {
                     retire_nodes: vec![id.0],
