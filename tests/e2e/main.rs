@@ -41,6 +41,7 @@ mod security;
 mod sentinel;
 mod service;
 mod site_durability;
+mod sites;
 mod switchover;
 mod tls;
 mod watch;

@@ -128,7 +128,7 @@ pub(crate) async fn run(command: SiteCommand, global: &Global, screen: Screen) -
     perform::SiteChange { ask, login, options, directory, goal }.run(cluster).await
 }
 
-/// Takes from the directory what the command line does not name. The nodes of `site` are not asked, because they leave.
+/// Takes from the directory what the command line does not name. The node of `site` is asked last, because it leaves.
 fn login(global: &Global, directory: &InitDirectory, site: &SiteName) -> Global {
     let mut login = global.clone();
     login.endpoints.retain(|endpoint| endpoint != LOCAL_NODE);
@@ -139,6 +139,7 @@ fn login(global: &Global, directory: &InitDirectory, site: &SiteName) -> Global 
         directory.present.iter().any(|host| host.node.site != *site && host.node.advertise == *at)
     };
     login.endpoints.retain(|at| stays(at) || directory.all().all(|host| host.node.advertise != *at));
+    login.endpoints.extend(directory.of(site).map(|host| host.node.advertise.clone()));
     let of_admin = |name| Some(directory.admin().join(name)).filter(|file| file.exists());
     login.ca_file = login.ca_file.or_else(|| of_admin("ca.crt"));
     if login.cert_file.is_none() && login.key_file.is_none() && login.token_file.is_none() {

@@ -1,0 +1,163 @@
+//! Hosts for `primacy init` and `setup`: each has its own network, processes, /etc and /var/lib.
+
+use crate::harness::{BINARY, PATIENCE};
+use anyhow::ensure;
+use primacy_testbed::{CliOutput, Process, ProcessSpec, Workdir, on_path, wait_for};
+use primacy_wan::{Wan, WanOptions};
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::PathBuf;
+use std::time::Duration;
+use tokio::process::Command;
+
+pub const HOSTS: [&str; 5] = ["east", "north", "west", "south", "spare"];
+/// The operator's machine.
+pub const OPERATOR: &str = "operator";
+
+pub struct Hosts {
+    running: BTreeMap<&'static str, Process>,
+    wan: Wan,
+    dir: Workdir,
+}
+
+impl Hosts {
+    /// Runs a test when east, north and west are set up.
+    pub fn run(flags_of_init: &str, test: impl AsyncFnOnce(Hosts) + Send) {
+        let options =
+            WanOptions { sites: HOSTS.map(str::to_owned).to_vec(), ..WanOptions::with_rtt(Duration::ZERO) };
+        Wan::run(&options, async |wan| {
+            let mut hosts = Hosts { running: BTreeMap::new(), wan, dir: Workdir::create().unwrap() };
+            let bin = hosts.dir.subdir("bin").unwrap();
+            fs::write(bin.join("systemctl"), include_str!("systemctl.sh")).unwrap();
+            fs::set_permissions(bin.join("systemctl"), fs::Permissions::from_mode(0o755)).unwrap();
+            for (name, program) in
+                [("primacy", BINARY), ("journalctl", "systemctl"), ("usermod", "/bin/true")]
+            {
+                symlink(program, bin.join(name)).unwrap();
+            }
+            hosts
+                .ok(
+                    OPERATOR,
+                    &format!("primacy init --sites east=$east,north=$north,west=$west {flags_of_init}"),
+                )
+                .await;
+            for site in &HOSTS[..3] {
+                hosts.boot(site).await;
+                hosts.ok(site, &format!("{site}/setup")).await;
+            }
+            hosts.whole("east", 3).await;
+            test(hosts).await;
+        })
+        .unwrap();
+    }
+
+    pub fn address(&self, host: &str) -> String {
+        self.wan.host(host).unwrap().address().to_string()
+    }
+
+    /// The directory of `primacy init`. All commands run there.
+    pub fn init(&self) -> PathBuf {
+        self.dir.subdir("init").unwrap()
+    }
+
+    pub async fn boot(&mut self, host: &'static str) {
+        let dir = self.dir.subdir(host).unwrap();
+        let args =
+            ["--mount", "--pid", "--kill-child", "--mount-proc", "bash", "-c", include_str!("boot.sh")];
+        let spec = ProcessSpec {
+            name: format!("host {host}"),
+            program: on_path("unshare").unwrap(),
+            args: args.map(Into::into).to_vec(),
+            env: vec![("PATH".to_owned(), self.path())],
+            log: dir.join("boot.log"),
+            dir: dir.clone(),
+        };
+        for other in self.running.keys() {
+            self.wan.heal(host, other).unwrap();
+        }
+        self.running.insert(host, Process::start_at(self.wan.host(host).ok(), &spec).unwrap());
+        wait_for("the host to boot", PATIENCE, async || Ok(fs::remove_file(dir.join("booted"))?))
+            .await
+            .unwrap();
+    }
+
+    pub fn power_off(&mut self, host: &str) {
+        self.wan.isolate(host).unwrap();
+        self.running.remove(host);
+    }
+
+    /// Boots a host that is off with a new disk.
+    pub async fn reinstall(&mut self, host: &'static str) {
+        fs::rename(self.dir.path().join(host), self.dir.path().join(format!("{host}-lost"))).unwrap();
+        self.boot(host).await;
+    }
+
+    /// Runs a line of the shell, in which `$HOST` is the address of each host.
+    pub async fn on(&self, host: &str, line: &str) -> CliOutput {
+        let mut command = Command::new("env");
+        if host != OPERATOR {
+            let pid = self.running[host].pid();
+            command.args(["PRIMACY_AS_NODE=/etc/primacy/node.toml", "nsenter", "--net", "--mount"]);
+            command.args([format!("--target={pid}"), format!("--pid=/proc/{pid}/ns/pid_for_children")]);
+        }
+        command.args(["sh", "-ec", &format!("cd \"$0\"; {line}")]).arg(self.init()).kill_on_drop(true);
+        command.env("PATH", self.path()).envs(HOSTS.map(|host| (host, self.address(host))));
+        let output = tokio::time::timeout(2 * PATIENCE, command.output()).await.expect(line).unwrap();
+        let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+        CliOutput { command: format!("{host}: {line}"), status: output.status.code(), stdout, stderr }
+    }
+
+    pub async fn ok(&self, host: &str, line: &str) -> String {
+        let stdout = self.on(host, line).await.success().unwrap().stdout;
+        eprintln!("{host}$ {line}\n{stdout}");
+        stdout
+    }
+
+    /// Waits until the line prints these words, and returns all that it prints.
+    pub async fn says(&self, host: &str, line: &str, words: &str) -> String {
+        wait_for(&format!("`{line}` to say {words:?}"), PATIENCE, async || {
+            let CliOutput { stdout, stderr, .. } = self.on(host, line).await;
+            let said = stdout + &stderr;
+            ensure!(said.contains(words), "{said}");
+            Ok(said)
+        })
+        .await
+        .unwrap()
+    }
+
+    /// Waits until so many nodes answer, each group has a ready member at each, and each groups_file is in force.
+    pub async fn whole(&self, host: &str, sites: usize) {
+        wait_for("a whole cluster", PATIENCE, async || {
+            let status = self.on(host, "primacy status --check").await.success()?.stdout;
+            ensure!(
+                status.contains(&format!("{sites}/{sites} nodes")) && !status.contains("groups_file"),
+                "{status}"
+            );
+            let groups = self.on(host, "primacy groups -o json").await.success()?.stdout;
+            let ready = format!("\"standbys_ready\":{}", sites - 1);
+            ensure!(!groups.is_empty() && groups.lines().all(|group| group.contains(&ready)), "{status}");
+            Ok(())
+        })
+        .await
+        .unwrap();
+    }
+
+    fn path(&self) -> String {
+        format!("{}/bin:{}", self.dir.path().display(), std::env::var("PATH").unwrap())
+    }
+}
+
+impl Drop for Hosts {
+    fn drop(&mut self) {
+        for host in self.running.keys().filter(|_| std::thread::panicking()) {
+            let log =
+                fs::read_to_string(self.dir.path().join(host).join("lib/primacy.log")).unwrap_or_default();
+            let lines: Vec<&str> = log.lines().collect();
+            eprintln!(
+                "--- the log of the node on {host} ends with:\n{}",
+                lines[lines.len().saturating_sub(30)..].join("\n")
+            );
+        }
+    }
+}
