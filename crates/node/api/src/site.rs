@@ -421,7 +421,8 @@ impl Site for SiteService {
             .0
             .consensus
             .read(|state| state.admin.settings.retired_nodes.iter().map(|node| node.0).collect());
-        Ok(Response::new(v1::NodeFacts { retired_nodes, gates, ..self.0.neighbours.own_facts() }))
+        let records = self.0.neighbours.records.at(self.0.services.me);
+        Ok(Response::new(v1::NodeFacts { records, retired_nodes, gates, ..self.0.neighbours.own_facts() }))
     }
 
     async fn list_kafka_gates(&self, _: Request<v1::Nothing>) -> Result<Response<v1::KafkaGates>, Status> {

@@ -8,9 +8,9 @@ use primacy_consensus::Consensus;
 use primacy_core::assess::{self, OrphanFile, OrphanFileState};
 use primacy_core::record::{Contact, OwnRecord};
 use primacy_core::view::Facts;
-use primacy_core::{Moment, NodeId, Period};
+use primacy_core::{Moment, NodeId, Period, Record};
 use primacy_runtime::{blocking, now, wall};
-use primacy_wire::v1;
+use primacy_wire::{decode_record, encode_record, v1};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -44,7 +44,10 @@ impl NodeRecords {
         let all = self.0.lock();
         all.values()
             .flat_map(|one| &one.leaderless)
-            .filter_map(|period| period.clone().try_into().ok())
+            .filter_map(|bytes| match decode_record(bytes)? {
+                Record::Period(period) => Some(period),
+                Record::Transition { .. } | Record::Run(_) => None,
+            })
             .collect()
     }
 
@@ -98,7 +101,12 @@ impl OwnRecorder {
             if at.since(self.next_at) > OFFERED_FOR {
                 self.record = OwnRecord::default();
             }
-            let periods = self.record.periods().iter().map(Into::into).collect();
+            let periods = self
+                .record
+                .periods()
+                .iter()
+                .map(|period| encode_record(&Record::Period(period.clone())))
+                .collect();
             neighbours.records.0.lock().entry(me).or_default().leaderless = periods;
         } else if at >= self.next_at {
             let around = neighbours.surroundings(consensus);
