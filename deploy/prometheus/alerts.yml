@@ -139,7 +139,7 @@ groups:
           summary: "A change of the primary of {{ $labels.group }} was rolled back."
           runbook_url: deploy/manual/alerts.md#primacytransitionrolledback
 
-      # The lost bytes are an upper bound, which is above 0 for an idle group too.
+      # The lost bytes are an estimate, which is above 0 for an idle group too.
       - alert: PrimacyDataLost
         expr: |
           group by (job, group) (

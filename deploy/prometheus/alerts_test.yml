@@ -276,7 +276,7 @@ tests:
           - labels: 'ALERTS{alertname="PrimacyTransitionRolledBack", alertstate="firing", severity="info", job="primacy-a", group="features"}'
             value: 1
 
-  - name: the first loss; the upper bound of an idle group does not count
+  - name: the first loss; the estimate of an idle group does not count
     interval: 1m
     input_series:
       - series: 'primacy_transition_lost_bytes_total{job="primacy-a", instance="n1", group="features"}'

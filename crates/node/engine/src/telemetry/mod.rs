@@ -115,7 +115,7 @@ fn describe() {
     describe_counter!(
         "primacy_transition_lost_bytes_total",
         Unit::Bytes,
-        "What transitions lost, exact or at most."
+        "What transitions lost, exact or estimated."
     );
     describe_counter!("primacy_losses_total", "Failovers that lost writes of clients, or may have.");
     describe_histogram!("primacy_transition_outage_seconds", Unit::Seconds, "Time without an open primary.");
