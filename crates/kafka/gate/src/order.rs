@@ -114,7 +114,12 @@ impl Sequences {
         };
         if all.len() >= SEQUENCES_MAX {
             all.clear();
-            self.has_forgotten.store(true, Ordering::Relaxed);
+            if !self.has_forgotten.swap(true, Ordering::Relaxed) {
+                tracing::warn!(
+                    "the Kafka gate has seen {SEQUENCES_MAX} pairs of producer and partition since the last switch, and \
+                     now takes first batches as they arrive; restart a Java producer that reports a sequence out of order"
+                );
+            }
         }
         let is_first = is_repeated
             || number == 0

@@ -18,6 +18,9 @@ pub type Ends = BTreeMap<(Arc<str>, i32), i64>;
 /// Stands for the end that the log has when the mirror is asked.
 pub const PRESENT_END: i64 = -1;
 
+/// Stands for the end of a write in a transaction. The mirror only has to hear that its partition has transactions.
+pub const IN_TRANSACTION: i64 = 0;
+
 /// Records that the standby must have before a client hears of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopyQuestion {

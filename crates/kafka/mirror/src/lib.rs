@@ -207,6 +207,8 @@ async fn run(
     let _findings = primacy_runtime::spawn(findings::run(context.clone(), survey.clone()));
     let _replicas = primacy_runtime::spawn(metadata::replicas::run(context.clone(), survey.clone()));
     let _hidden = primacy_runtime::spawn(confirm::hidden::run(context.clone()));
+    let _plain =
+        context.plan.hold.is_some().then(|| primacy_runtime::spawn(confirm::plain::run(context.clone())));
     let _renewal = primacy_runtime::spawn(retention::renew(context.clone()));
     loop {
         let mut stopping = stop.clone();

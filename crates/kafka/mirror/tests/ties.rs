@@ -1,12 +1,19 @@
-//! Only the records that a question is about can confirm it.
+//! Only the records that a question is about can confirm it, or delay it.
 
-use crate::common::{DEADLINE, Pair, access, create_topic, delete_topic, until_copied, write};
+use crate::common::{
+    DEADLINE, Pair, access, client, create_replicated, create_topic, delete_topic, group, until_copied, write,
+};
 use futures::future::BoxFuture;
 use primacy_kafka::Cluster;
-use primacy_kafka::calls::TopicPartition;
-use primacy_kafka::hold::{CopyAnswer, CopyQuestion, Hold, StandbyLink, Waiter};
+use primacy_kafka::calls::{TopicPartition, TransactionStage, list_transactions};
+use primacy_kafka::hold::{
+    CommitEvidence, CopyAnswer, CopyQuestion, Ends, Hold, IN_TRANSACTION, StandbyLink, Waiter,
+};
 use primacy_kafka_mirror::{LogSource, Mirror, Terms};
 use primacy_testbed::wait_for;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
+use rdkafka::{Offset, TopicPartitionList};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -30,6 +37,13 @@ impl StandbyLink for OwnTarget {
     fn confirm(&self, _: CopyQuestion) -> BoxFuture<'_, CopyAnswer> {
         Box::pin(async { CopyAnswer::default() })
     }
+}
+
+fn holding_mirror(pair: &Pair) -> Mirror {
+    let mut plan = pair.plan("t-");
+    plan.hold =
+        Some(Arc::new(Hold { topics: vec![plan.topics.clone()], lag: None, standby: Box::new(OwnTarget) }));
+    Mirror::start(plan)
 }
 
 async fn create_again(pair: &Pair, topic: &str) {
@@ -65,10 +79,7 @@ async fn other_records_at_the_same_offsets_confirm_nothing() {
     tokio::join!(create_topic(&pair.a, "t-idle", 1, &[]), create_topic(&pair.b, "t-idle", 1, &[]));
     write(&pair.b, "t-idle", 0, 1, 10, &[]).await;
 
-    let mut plan = pair.plan("t-");
-    plan.hold =
-        Some(Arc::new(Hold { topics: vec![plan.topics.clone()], lag: None, standby: Box::new(OwnTarget) }));
-    let mirror = Mirror::start(plan);
+    let mirror = holding_mirror(&pair);
     for topic in TOPICS {
         write(&pair.a, topic, 0, 20, 10, &[]).await;
         until_copied(&mirror, &pair.a, topic).await;
@@ -89,4 +100,58 @@ async fn other_records_at_the_same_offsets_confirm_nothing() {
 
     create_again(&pair, "t-anew").await;
     assert!(!confirmed(Waiter::Read, Terms::default()).await[2]);
+}
+
+/// The gate knows nothing of the commit, as when its client repeats it there.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn long_a_partition_without_a_leader_delays_a_commit_only_if_it_has_transactions() {
+    let pair = Pair::start_as(|options| {
+        if options.name == "east" {
+            options.set_brokers(3);
+        }
+    })
+    .await;
+    create_replicated(&pair.a, "t-results", 1, 3, &[]).await;
+    create_replicated(&pair.a, "t-scratch", 3, 1, &[]).await;
+    let mirror = holding_mirror(&pair);
+    for topic in ["t-results", "t-scratch"] {
+        write(&pair.a, topic, 0, 30, 10, &[]).await;
+        until_copied(&mirror, &pair.a, topic).await;
+    }
+    let producer: FutureProducer = client(&pair.a).set("transactional.id", "billing").create().unwrap();
+    producer.init_transactions(DEADLINE).unwrap();
+    let listed = list_transactions(&Cluster::new(access(&pair.a)).unwrap(), &TransactionStage::ALL).await;
+    let (id, producer_id) = listed.unwrap().into_iter().find(|(id, _)| id == "billing").unwrap();
+    let consumer: BaseConsumer = client(&pair.a).set("group.id", "t-billing").create().unwrap();
+    let confirmer = mirror.confirmer().unwrap();
+    let obstacle = async |waiter, ends| {
+        confirmer.confirm(CopyQuestion { waiter, ends }, Terms::default()).await.unwrap().obstacle
+    };
+    let commit = async |offset| {
+        let mut offsets = TopicPartitionList::new();
+        offsets.add_partition_offset("t-results", 0, Offset::Offset(offset)).unwrap();
+        producer.begin_transaction().unwrap();
+        producer.send(FutureRecord::to("t-results").key("k").payload("v"), DEADLINE).await.unwrap();
+        producer
+            .send_offsets_to_transaction(&offsets, &consumer.group_metadata().unwrap(), DEADLINE)
+            .unwrap();
+        producer.commit_transaction(DEADLINE).unwrap();
+        obstacle(
+            Waiter::Commit { id: id.clone(), producer_id, evidence: CommitEvidence::default() },
+            Ends::new(),
+        )
+        .await
+    };
+    tokio::time::timeout(DEADLINE, confirmer.has_everything()).await.unwrap();
+    assert_eq!(commit(1).await, None);
+
+    pair.a.broker(3).unwrap().shut_down().await.unwrap();
+    assert_eq!(commit(2).await, None);
+    assert_eq!(group(&pair.b, "t-results", "t-billing").await[&0], 2);
+
+    let announced = (0..3).map(|index| (("t-scratch".into(), index), IN_TRANSACTION)).collect();
+    assert_eq!(obstacle(Waiter::Write, announced).await, None);
+    let why = commit(3).await.unwrap();
+    assert!(why.contains("the leader of t-scratch-"), "{why}");
+    assert_eq!(group(&pair.b, "t-results", "t-billing").await[&0], 2);
 }

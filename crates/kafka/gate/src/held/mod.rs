@@ -3,6 +3,7 @@
 //! What an answer waits for is decided when the answer arrives, so a request that passed under earlier keys of its group
 //! waits too. ADR 0086 lists the answers that do not wait.
 
+mod announced;
 mod commit;
 mod offsets;
 mod seen;
@@ -16,6 +17,7 @@ use crate::fetch;
 use crate::message::Message;
 use crate::pipe::{LENGTH_BYTES, malformed};
 use crate::requests::Request;
+use announced::AnnouncedPartitions;
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{ApiKey, EndTxnResponse, InitProducerIdResponse, WriteTxnMarkersRequest};
@@ -36,6 +38,7 @@ pub struct GateHold {
     pub hold: Hold,
     /// The active cluster, as the node's own user.
     pub active: Cluster,
+    announced: AnnouncedPartitions,
 }
 
 impl fmt::Debug for GateHold {
@@ -45,6 +48,11 @@ impl fmt::Debug for GateHold {
 }
 
 impl GateHold {
+    /// For one epoch, and one set of keys of its group.
+    pub fn new(hold: Hold, active: Cluster) -> GateHold {
+        GateHold { hold, active, announced: AnnouncedPartitions::default() }
+    }
+
     /// Set if consumers wait too.
     pub(crate) fn for_readers(&self) -> Option<&Hold> {
         Some(&self.hold).filter(|hold| hold.lag.is_none())
@@ -127,7 +135,7 @@ impl HeldAnswer {
         match self.subject {
             Subject::Write(write, abort, gate) => {
                 let mut body = message.body()?;
-                write.release(&mut body, gate.as_ref().map(|gate| &gate.hold), abort).await;
+                write.release(&mut body, gate.as_deref(), abort).await;
                 message.with(&body)
             }
             Subject::End(end, commit) => {

@@ -7,7 +7,8 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::ProduceResponse;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use primacy_kafka::calls::TopicPartition;
-use primacy_kafka::hold::{CopyQuestion, Ends, Hold, PRESENT_END, Waiter};
+use primacy_kafka::hold::{CopyQuestion, Ends, IN_TRANSACTION, PRESENT_END, Waiter};
+use primacy_runtime::now;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -140,12 +141,12 @@ impl HeldWrite {
     pub(super) async fn release(
         &self,
         body: &mut ProduceResponse,
-        hold: Option<&Hold>,
+        gate: Option<&GateHold>,
         abort: Option<ResponseError>,
     ) {
         self.note_results(body);
-        if let Some(hold) = hold {
-            self.confirm(body, hold).await;
+        if let Some(gate) = gate {
+            self.confirm(body, gate).await;
         }
         if self.refusals.is_empty() {
             return;
@@ -178,7 +179,8 @@ impl HeldWrite {
         }
     }
 
-    async fn confirm(&self, body: &mut ProduceResponse, hold: &Hold) {
+    async fn confirm(&self, body: &mut ProduceResponse, gate: &GateHold) {
+        let hold = &gate.hold;
         // Producers take a duplicate for a success.
         let successes = [0, ResponseError::DuplicateSequenceNumber.code()];
         let (mut held, mut ends) = (Vec::new(), Ends::new());
@@ -194,7 +196,8 @@ impl HeldWrite {
                 let place = (name.clone(), result.index);
                 let end = match self.batches.get(&place) {
                     // The mirror copies a transaction only after its end, so the commit waits instead.
-                    Some(BatchKind::Transactional) => continue,
+                    Some(BatchKind::Transactional) if gate.announced.has(&place, now()) => continue,
+                    Some(BatchKind::Transactional) => IN_TRANSACTION,
                     Some(BatchKind::Plain { offsets })
                         if result.error_code == 0 && result.base_offset >= 0 =>
                     {
@@ -210,13 +213,17 @@ impl HeldWrite {
             return;
         }
         let answer = hold.standby.confirm(CopyQuestion { waiter: Waiter::Write, ends }).await;
-        for (.., result) in held.into_iter().filter(|(place, end, _)| answer.end_of(place) < Some(*end)) {
-            // The error of a broker that lacks replicas. Producers retry after it.
-            fail(
-                result,
-                ResponseError::NotEnoughReplicasAfterAppend,
-                answer.obstacle.as_deref().unwrap_or_default(),
-            );
+        for (place, end, result) in held {
+            if answer.end_of(&place) < Some(end) {
+                // The error of a broker that lacks replicas. Producers retry after it.
+                fail(
+                    result,
+                    ResponseError::NotEnoughReplicasAfterAppend,
+                    answer.obstacle.as_deref().unwrap_or_default(),
+                );
+            } else if end == IN_TRANSACTION {
+                gate.announced.note(place, now());
+            }
         }
     }
 

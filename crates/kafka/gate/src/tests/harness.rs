@@ -14,7 +14,7 @@ use kafka_protocol::protocol::Request;
 use parking_lot::Mutex;
 use primacy_base::{Epoch, LagBudget};
 use primacy_kafka::calls::TopicPartition;
-use primacy_kafka::hold::{CopyAnswer, CopyQuestion, Ends, Hold, StandbyLink};
+use primacy_kafka::hold::{CopyAnswer, CopyQuestion, Ends, Hold, IN_TRANSACTION, StandbyLink, Waiter};
 use primacy_kafka::{Cluster, Patterns};
 use primacy_runtime::{Task, sleep, spawn, timeout};
 use std::collections::BTreeSet;
@@ -41,6 +41,8 @@ pub(super) struct FakeStandby {
     pub(super) refused: Vec<i32>,
     pub(super) has: Ends,
     pub(super) has_all: bool,
+    /// Otherwise it hears at once that a partition has transactions, and does not count that as a question.
+    pub(super) counts_announcements: bool,
     pub(super) lag: Option<LagBudget>,
     /// It answers only when it has got so many questions.
     pub(super) answers_after: usize,
@@ -62,17 +64,23 @@ impl StandbyLink for FakeStandby {
         BTreeSet::new()
     }
 
-    fn confirm(&self, question: CopyQuestion) -> BoxFuture<'_, CopyAnswer> {
+    fn confirm(&self, mut question: CopyQuestion) -> BoxFuture<'_, CopyAnswer> {
         Box::pin(async move {
+            let mut ends = Ends::new();
+            if question.waiter == Waiter::Write && !self.counts_announcements {
+                (ends, question.ends) =
+                    question.ends.into_iter().partition(|(_, end)| *end == IN_TRANSACTION);
+                if question.ends.is_empty() {
+                    return CopyAnswer::default();
+                }
+            }
+            ends.extend(self.has.clone());
             self.questions.send_modify(|all| all.push(question));
             self.questions.subscribe().wait_for(|all| all.len() >= self.answers_after).await.unwrap();
             if let Some(delay) = self.delay {
                 sleep(delay).await;
             }
-            CopyAnswer {
-                obstacle: (!self.has_all).then(|| "it is behind".to_owned()),
-                ends: self.has.clone(),
-            }
+            CopyAnswer { obstacle: (!self.has_all).then(|| "it is behind".to_owned()), ends }
         })
     }
 }
@@ -129,7 +137,7 @@ impl Harness {
             lag: standby.lag,
             standby: Box::new(standby),
         };
-        let hold = Some(Arc::new(GateHold { hold, active: Cluster::new(self.cluster.access()).unwrap() }));
+        let hold = Some(Arc::new(GateHold::new(hold, Cluster::new(self.cluster.access()).unwrap())));
         self.session.renew(&Route { hold, cluster: self.cluster.access(), ..route() });
     }
 

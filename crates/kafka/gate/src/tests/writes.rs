@@ -3,6 +3,7 @@
 use super::harness::{next, write_cut};
 use super::messages::{answer_frame, changed, decode_answer, decode_request, request_frame, write_frame};
 use super::*;
+use primacy_kafka::hold::IN_TRANSACTION;
 use tokio::io::AsyncWriteExt;
 
 const UNCONFIRMED: Option<E> = Some(E::NotEnoughReplicasAfterAppend);
@@ -34,6 +35,18 @@ async fn only_one_whole_transactional_batch_passes_without_waiting() {
                 assert_eq!(gate.asked().pop(), end.map(|end| ends(&[("orders", 0, end)])), "{case}");
             }
         }
+    }
+}
+
+#[tokio::test]
+async fn a_transactional_batch_passes_once_the_mirror_has_heard_of_its_partition() {
+    let [heard, unheard] = [0, 1].map(|index| ("orders", index, IN_TRANSACTION));
+    let standby = FakeStandby { has: ends(&[heard]), counts_announcements: true, ..FakeStandby::default() };
+    let mut gate = Harness::holding(standby).await;
+    let request = produce(&[("orders", 0, transactional(5)), ("orders", 1, transactional(5))]);
+    for asked in [ends(&[heard, unheard]), ends(&[unheard])] {
+        assert_eq!(results(&gate.write(12, &request).await), [(0, None), (1, UNCONFIRMED)]);
+        assert_eq!(gate.asked(), [asked]);
     }
 }
 

@@ -168,8 +168,11 @@ impl Confirmer {
         if places.is_empty() {
             written = topology.places(|name, _| matters(name));
             let producers = transactional_producers(source, &topology, written.clone()).await;
-            written.retain(|place| {
-                producers.get(place).is_none_or(|producers| producers.contains(&producer_id))
+            written.retain(|place| match producers.get(place) {
+                Some(producers) => producers.contains(&producer_id),
+                None if self.hold.awaits(&place.0) => !self.context.confirming.plain.has(place),
+                // No offset waits for a topic that is not held, and cannot be copied.
+                None => topology.leader(&place.0, place.1).is_some(),
             });
         }
         // A topic that the mirror has known, and that brokers now deny, is deleted.

@@ -21,6 +21,7 @@ impl Confirmer {
     pub fn has_everything(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let (_attempts, mut pause) = (ProofAttempts(&self.context.confirming), LOOK_EVERY);
+            self.context.confirming.plain.ask_anew(&self.context).await;
             let mut done = BTreeSet::new();
             while let Err(why) = self.prove(&mut done).await {
                 *self.context.confirming.unproven_because.lock() = Some(why);

@@ -10,6 +10,7 @@ mod everything;
 pub(super) mod health;
 pub(super) mod hidden;
 mod leaders;
+pub(super) mod plain;
 mod read;
 pub(super) mod trouble;
 mod wait;
@@ -31,7 +32,7 @@ use leaders::Leaders;
 use parking_lot::Mutex;
 use primacy_base::CollectOrdered;
 use primacy_kafka::calls::{OffsetSpec, TopicPartition, ends, oldest_transaction};
-use primacy_kafka::hold::{CopyAnswer, CopyQuestion, Ends, Hold, PRESENT_END, Waiter};
+use primacy_kafka::hold::{CopyAnswer, CopyQuestion, Ends, Hold, IN_TRANSACTION, PRESENT_END, Waiter};
 use primacy_kafka::link::TopicSelection;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -77,6 +78,7 @@ pub(super) struct ConfirmState {
     pub(super) hidden: Mutex<Option<HiddenTopics>>,
     /// The partitions in which this mirror waits for the synchronous standby.
     pub(super) held_back: Mutex<BTreeSet<TopicPartition>>,
+    pub(super) plain: plain::PlainPartitions,
     /// Requests a search for hidden topics.
     unknown_topic: Notify,
     /// The ends that a proof waits for, and why its last attempt has failed.
@@ -152,6 +154,14 @@ impl Confirmer {
             return self.read(ends, until).await;
         }
         let (mut pending, mut ties) = (ends.clone(), Ties { logs: terms.logs, ..Ties::default() });
+        if waiter == Waiter::Write {
+            for (place, _) in pending.extract_if(.., |_, end| *end == IN_TRANSACTION) {
+                self.context.confirming.plain.note_transaction(place);
+            }
+            if pending.is_empty() {
+                return CopyAnswer::default();
+            }
+        }
         let mut why = "the active cluster does not answer the mirror".to_owned();
         while Instant::now() < until {
             let attempt = async {

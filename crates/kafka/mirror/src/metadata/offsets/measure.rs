@@ -4,6 +4,7 @@
 use super::AT_ONCE;
 use super::rule::{BatchKind, Ledger, LogTail, Position, Round, Standby};
 use crate::confirm::copies::{Copies, LogId, Pace, PartitionCopy};
+use crate::confirm::plain::PlainPartitions;
 use crate::context::Context;
 use bytes::Bytes;
 use futures::StreamExt;
@@ -35,6 +36,7 @@ const ABORT_KEY: [u8; 4] = [0; 4];
 /// The target, as the engine has published it.
 pub(super) struct PublishedTarget<'a> {
     pub(super) copies: &'a Copies,
+    pub(super) plain: &'a PlainPartitions,
     /// The held topics that gates do not wait for at the moment.
     pub(super) released: BTreeSet<String>,
 }
@@ -46,10 +48,10 @@ impl Standby for PublishedTarget<'_> {
 
     fn is_given_up(&self, place: &TopicPartition) -> bool {
         self.released.contains(&*place.0)
-            || self
-                .copies
-                .get(place)
-                .is_some_and(|copy| !copy.is_held && (copy.pace == Pace::Troubled || copy.leader.is_none()))
+            || self.copies.get(place).is_some_and(|copy| {
+                (copy.pace == Pace::Troubled || copy.leader.is_none())
+                    && (!copy.is_held || self.plain.has(place))
+            })
     }
 }
 

@@ -189,8 +189,8 @@ impl Copier<'_> {
         let released =
             self.context.plan.hold.as_ref().map(|hold| hold.standby.released()).unwrap_or_default();
         let copies = self.context.confirming.copies.borrow();
-        let advanced =
-            self.ledger.lock().advance(&PublishedTarget { copies: &copies, released }, &commits, &is_urgent);
+        let target = PublishedTarget { copies: &copies, plain: &self.context.confirming.plain, released };
+        let advanced = self.ledger.lock().advance(&target, &commits, &is_urgent);
         self.due.extend(advanced);
     }
 

@@ -21,7 +21,7 @@ pub(crate) trait Standby {
     /// Up to where it has a partition. None if that is unknown.
     fn stored(&self, place: &TopicPartition) -> Option<Position>;
 
-    /// Whether gates do not wait for the partition, and it cannot be copied.
+    /// Whether the partition cannot be copied, and has no result that gates wait for.
     fn is_given_up(&self, place: &TopicPartition) -> bool;
 
     /// Whether it has the records before an end. The mirror compares both logs when it meets a later leader epoch.
