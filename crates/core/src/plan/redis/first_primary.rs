@@ -88,6 +88,9 @@ fn choose<'a>(c: &Context<'a>) -> Result<&'a MemberSpec, NoChoice> {
     if let Some(member) = ahead_of_all(&seen) {
         return Ok(member);
     }
+    if let Some(member) = chosen_before_restart(c, &seen) {
+        return Ok(member);
+    }
     let eligible = || seen.iter().filter(|(m, _)| m.priority > 0);
     // A primary with a mark has served. Its clients may have deleted the keys that another member still has.
     let any_keys = seen.iter().any(|(_, s)| s.keys > 0);
@@ -119,6 +122,22 @@ fn choose<'a>(c: &Context<'a>) -> Result<&'a MemberSpec, NoChoice> {
     };
     let undecided = || NoChoice::Ambiguous("the members that hold data have priority 0".to_owned());
     chosen.map(|(m, _)| *m).ok_or_else(undecided)
+}
+
+/// The member whose promotion a restart of all servers has ended. Their replication ids no longer show that they hold
+/// the same data. Among snapshots, the offset still shows the newest.
+fn chosen_before_restart<'a>(
+    c: &Context<'_>,
+    seen: &[(&'a MemberSpec, &MemberStatus)],
+) -> Option<&'a MemberSpec> {
+    let given_up =
+        c.group.history.back().filter(|t| t.from.is_none() && t.phase == crate::Phase::RollBack)?;
+    let (member, status) =
+        seen.iter().find(|(m, s)| m.name == given_up.to && m.priority > 0 && s.keys > 0)?;
+    let has_restarted = given_up.to_run_id.as_ref().is_some_and(|chosen| *chosen != status.run_id);
+    let is_newest = status.condition.persistence >= crate::view::Persistence::Log
+        || seen.iter().all(|(_, other)| other.reach_bytes() <= status.reach_bytes());
+    (has_restarted && is_newest && seen.iter().all(|(_, s)| s.condition.from_disk)).then_some(*member)
 }
 
 /// A survivor that founds the cluster anew may have missed that a member was added and promoted.

@@ -14,6 +14,9 @@
 //! in any case. That loss is reported, and it blocks only a group that may lose nothing. An empty server
 //! never replaces one that has data.
 //!
+//! The servers may have stopped in a transition. A committed promotion stands, because its primary may have been opened
+//! without a commit. But the disks may then hold only what was written before it.
+//!
 //! Applications can delete the mark, or restore an old one. So step 3 does not take the lack of the present
 //! mark as proof of old data.
 
@@ -24,7 +27,10 @@ use crate::plan::Origin;
 use crate::plan::block::block;
 use crate::plan::{Context, Step, StepKind};
 use crate::view::{DataMark, MemberStatus, Persistence};
-use crate::{BlockReason, Cause, Command, Epoch, Estimate, MaxLoss, MemberName, MemberSpec, NodeId, Primary};
+use crate::{
+    BlockReason, Cause, Command, Epoch, Estimate, MaxLoss, MemberName, MemberSpec, NodeId, Phase, Primary,
+    lost_sites,
+};
 use std::time::Duration;
 
 const RULE: &str = "restart";
@@ -87,13 +93,12 @@ fn propose(command: Option<Command>) -> Vec<Step> {
 }
 
 /// Whether `fail_over` would choose a restarted standby whose disk lacks an unknown amount of data. In a
-/// group that may lose anything, it would choose the first such standby that answers. A budget in time would
-/// let it take one whose disk is some seconds older than that of the restarted primary.
+/// group that may lose anything, it would choose the first such standby that answers. Another budget would
+/// let it take one whose disk is a little older than that of the restarted primary.
 fn is_old_dump(c: &Context<'_>, to: &MemberName, verdict: &Verdict) -> bool {
     let is_let_through = match c.group.spec.max_loss() {
         MaxLoss::Any => true,
-        MaxLoss::Auto | MaxLoss::Ms(_) => verdict.health == Health::Restarted,
-        MaxLoss::Bytes(_) => false,
+        MaxLoss::Auto | MaxLoss::Ms(_) | MaxLoss::Bytes(_) => verdict.health == Health::Restarted,
     };
     let status = c.view.freshest(&c.group.spec.name, to).map(|(_, status)| status);
     is_let_through
@@ -108,7 +113,7 @@ struct MemberData<'a> {
     status: &'a MemberStatus,
     /// The last epoch under which its data was written; none if no promotion of this group marked it.
     epoch: Option<Epoch>,
-    /// How far its data reaches in the stream of the old primary, if it still knows that.
+    /// How far its data reaches in the stream of that epoch, if it still knows that.
     reach_bytes: Option<u64>,
     is_primary: bool,
 }
@@ -147,9 +152,9 @@ fn look<'a>(c: &Context<'a>) -> Vec<Option<MemberData<'a>>> {
     let Some(primary) = &c.group.primary else { return vec![] };
     let look = |spec: &'a MemberSpec| {
         let (_, status) = c.view.answer(&c.group.spec.name, &spec.name, c.now)?;
-        let same = status.replid == primary.lineage.start.replid;
+        let by_id = epoch_of_stream(c, primary, &spec.name, status);
         // A member that has lost its replication id can show only by a mark where its data comes from.
-        let told = status.condition.markable || same;
+        let told = status.condition.markable || by_id.is_some();
         let ready = told && !status.loading && !status.condition.syncing;
         let known = |mark: &&DataMark| {
             let before = mark.epoch < primary.epoch;
@@ -157,15 +162,49 @@ fn look<'a>(c: &Context<'a>) -> Vec<Option<MemberData<'a>>> {
             **mark == DataMark::of(primary) || (before && ended)
         };
         let marked = status.condition.mark.as_ref().filter(known).map(|mark| mark.epoch);
+        let has_offset = by_id.is_some() || (marked.is_some() && keeps_offset(status));
         ready.then(|| MemberData {
             spec,
             status,
-            epoch: marked.max(same.then_some(primary.epoch)),
-            reach_bytes: same.then(|| status.reach_bytes()),
+            epoch: marked.max(by_id),
+            reach_bytes: has_offset.then(|| status.reach_bytes()),
             is_primary: spec.name == primary.member,
         })
     };
     c.group.spec.members.iter().map(look).collect()
+}
+
+/// The epoch of the stream that a member's replication id names. The mark may be older: it is written some time after
+/// a promotion.
+fn epoch_of_stream(
+    c: &Context<'_>,
+    primary: &Primary,
+    member: &MemberName,
+    status: &MemberStatus,
+) -> Option<Epoch> {
+    let start = &primary.lineage.start;
+    if status.replid == start.replid {
+        return Some(primary.epoch);
+    }
+    let mut promotions =
+        c.group.newest_first().filter(|t| matches!(t.phase, Phase::Redirect | Phase::Settle));
+    let successor = promotions.find(|t| {
+        let previous = primary.lineage.previous.as_ref().filter(|_| t.epoch == primary.epoch);
+        [previous, t.expected.as_ref(), t.end.as_ref().map(|end| &end.replid)].contains(&Some(&status.replid))
+    });
+    if successor.is_some() {
+        return Some(promotions.next().map(|t| t.epoch).unwrap_or_default());
+    }
+    // A promotion that was never committed has given the same data an id that the log lacks.
+    let mut given_up = c.group.newest_first().take_while(|t| t.epoch > primary.epoch);
+    let was_promoted = given_up.any(|t| t.to == *member && t.proof.is_some());
+    (was_promoted && keeps_offset(status) && status.keys > 0 && status.reach_bytes() >= start.offset_bytes)
+        .then_some(primary.epoch)
+}
+
+/// A snapshot keeps the offset, which goes on through promotions. An append-only file does not.
+fn keeps_offset(status: &MemberStatus) -> bool {
+    matches!(status.condition.persistence, Persistence::Nothing | Persistence::Snapshots)
 }
 
 /// Counts the append-only file of the old primary as written under its epoch, although the file lacks that
@@ -191,7 +230,9 @@ fn newest<'m, 'a>(
     primary: &Primary,
     members: &'m [Option<MemberData<'a>>],
 ) -> Result<&'m MemberData<'a>, String> {
-    let missing = c.group.spec.members.iter().zip(members).find(|(_, member)| member.is_none());
+    let is_awaited = |spec: &MemberSpec| !lost_sites::is_lost(c.group, &spec.name, c.view, c.now);
+    let missing =
+        c.group.spec.members.iter().zip(members).find(|(spec, data)| data.is_none() && is_awaited(spec));
     if let Some((spec, _)) = missing {
         return Err(format!("{} may hold newer data, and has not reported its data yet", spec.name));
     }
@@ -212,7 +253,10 @@ fn newest<'m, 'a>(
     members.retain(|m| m.epoch == last && (m.spec.priority > 0 || !all_empty));
     let comparable = members.iter().all(|m| m.reach_bytes.is_some());
     let best = members.into_iter().max_by_key(|m| {
-        let recent = (!comparable).then(|| (m.is_recent(), m.is_primary, m.status.condition.persistence));
+        let persistence = m.status.condition.persistence;
+        // The second that a file has lost may have had the first keys.
+        let is_sound = replicated(m) && (m.status.keys > 0 || persistence == Persistence::EveryWrite);
+        let recent = (!comparable).then(|| (m.is_recent(), is_sound, m.is_primary, persistence));
         (recent, m.reach_bytes, m.is_primary, m.spec.priority)
     });
     let best = best.ok_or("every member has priority 0")?;
@@ -244,7 +288,7 @@ fn lost(
     back: &MemberData<'_>,
     verdict: &Verdict,
 ) -> Estimate {
-    if best.reach_bytes.is_none() {
+    if best.status.replid != primary.lineage.start.replid {
         return Estimate::UNKNOWN;
     }
     // The previous process had ended when this one started.
