@@ -31,6 +31,7 @@ pub mod stray_writers;
 pub mod sync_standby;
 pub mod tuning;
 pub mod types;
+pub mod unstable;
 pub mod users;
 pub mod view;
 pub mod vouch;

@@ -14,7 +14,8 @@
 //! that node must have fewer primaries, or as many and more next candidates. The leader stays if the nodes at
 //! other sites are no majority: without its site they could not elect a leader anyway.
 //!
-//! An evacuated site may be switched off at any moment. So the leader leaves it in any case, and never moves there for a better place.
+//! A site that is evacuated or keeps failing may be gone at any moment. So the leader leaves it in any case, and never
+//! moves there for a better place.
 
 use crate::detect::{Health, known_since, verdict};
 use crate::view::{Observation, View};
@@ -43,17 +44,16 @@ pub fn better_leader(state: &State, view: &View, now: Moment) -> Option<NodeId> 
     let site = view.nodes.get(&view.me)?;
     let elsewhere = view.nodes.values().filter(|at| *at != site).count();
     let is_in_every_majority = elsewhere * 2 <= view.nodes.len();
-    let stays = !view.is_evacuated(site) && (is_in_every_majority || many_have_moved(state, view, now));
+    let stays = !view.avoids(site) && (is_in_every_majority || many_have_moved(state, view, now));
     // A run would wait for the leases of this leader.
     if stays || state.admin.journal.progress.run.is_some() {
         return None;
     }
-    let rank = |site: &SiteName| {
-        (view.is_evacuated(site), primaries(state, site), Reverse(successors(state, view, site)))
-    };
+    let rank =
+        |site: &SiteName| (view.avoids(site), primaries(state, site), Reverse(successors(state, view, site)));
     let here = rank(site);
     let better = view.nodes.iter().map(|(id, site)| (rank(site), *id)).filter(|(rank, _)| *rank < here);
-    let better = better.filter(|((is_evacuated, ..), id)| !is_evacuated && !view.leaving.contains(id));
+    let better = better.filter(|((is_avoided, ..), id)| !is_avoided && !view.leaving.contains(id));
     let (_, best) = better.filter(|(_, id)| view.is_heard(*id, now) && sees_as_much(view, *id)).min()?;
     state.groups.values().all(|group| is_calm(group, view, now)).then_some(best)
 }
@@ -103,7 +103,7 @@ fn who_reaches(needed: &[(&GroupName, &MemberName)], view: &View, now: Moment) -
     };
     let others = view.nodes.iter().filter(|(id, _)| **id != view.me && view.is_heard(**id, now));
     let able = others.filter(|(id, _)| needed.iter().all(|member| reaches(**id, member)));
-    able.min_by_key(|(_, site)| view.is_evacuated(site)).map(|(id, _)| *id)
+    able.min_by_key(|(_, site)| view.avoids(site)).map(|(id, _)| *id)
 }
 
 /// The present or next primary, which the leader makes accept writes.
@@ -168,7 +168,7 @@ fn successors(state: &State, view: &View, site: &SiteName) -> usize {
         let others = group.spec.members.iter().filter(|m| Some(&m.name) != primary && m.priority > 0);
         // Among members of equal priority the first one in the file counts.
         others
-            .min_by_key(|m| (view.is_evacuated(&m.site), Reverse(m.priority)))
+            .min_by_key(|m| (view.avoids(&m.site), Reverse(m.priority)))
             .is_some_and(|member| member.site == *site)
     };
     state.groups.values().filter(at).count()

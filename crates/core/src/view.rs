@@ -225,6 +225,8 @@ pub struct View {
     pub leaving: BTreeSet<NodeId>,
     /// The sites that are evacuated, by the committed state.
     pub evacuated: BTreeSet<String>,
+    /// Which sites keep failing.
+    pub site_watch: crate::unstable::SiteWatch,
     /// The begin of each outage of all clients that an earlier leader has recorded, and that lasts.
     pub earlier_outages: BTreeMap<GroupName, WallTime>,
     /// When each node last reported to the leader, this node included.
@@ -321,11 +323,12 @@ pub struct Facts<'a> {
 const GAP: Duration = Duration::from_millis(250);
 
 impl View {
-    /// Takes in how long the leases of earlier leaders may hold, which of their outages last, and which sites are evacuated.
+    /// Takes in how long the leases of earlier leaders may hold, which of their outages last, and which sites to avoid.
     pub fn follow_leadership(&mut self, state: &State) {
         let longest = state.leadership.map_or(0, |l| l.lease_ttl_us);
         self.times.lease_ttl_before = Duration::from_micros(longest);
         self.evacuated = crate::run::evacuated::sites(state);
+        self.site_watch.follow(&state.admin.journal.progress);
         let open = state.admin.journal.progress.open.iter();
         let earlier = open.filter(|p| {
             p.kind == crate::PeriodKind::Outage && !p.gates_only && p.from < self.leading_since_wall
@@ -341,7 +344,7 @@ impl View {
         earlier.map_or(seen, |from| seen.min(*from))
     }
 
-    /// Whether a site gets work only where no other site can do it.
+    /// Whether an operator has evacuated a site.
     pub fn is_evacuated(&self, site: &SiteName) -> bool {
         self.evacuated.contains(site.as_str())
     }
@@ -362,6 +365,9 @@ impl View {
         let name = &group.spec.name;
         self.record_rate(group, member, node, &observation);
         self.note_busy(name, member, &observation);
+        if let Some(spec) = group.spec.member(member) {
+            self.site_watch.observe(&spec.site, &observation);
+        }
         if let Some(primary) = group.primary.as_ref().filter(|p| p.member == *member) {
             let answer = observation.last_answer();
             let ours = |s: &MemberStatus| is_the_one(s, &primary.lineage);
@@ -407,6 +413,9 @@ impl View {
         let last = self.heard.insert(node, at);
         if node == self.me && last.is_some_and(|last| at.since(last) > GAP) {
             self.awake_since = at;
+        }
+        if node == self.me {
+            self.count_failures(at);
         }
     }
 

@@ -40,6 +40,9 @@ kinds! {
     NoPrimary = "no_primary", Risk, "A new group has no primary yet.";
     Blocked = "blocked", Risk, "The group needs an operator, although its primary may serve.";
     Paused = "paused", Risk, "The group is paused, so it has no failover.";
+    PrimaryKeepsFailing = "primary_keeps_failing", Risk, "The primary or its site keeps failing, and the group has not left it.";
+    SiteKeepsFailing = "site_keeps_failing", Risk, "A site was cut off several times in a row.";
+    StandbyKeepsFailing = "standby_keeps_failing", Risk, "A standby fell silent several times in a row while it was the primary.";
     UserLockedOut = "user_locked_out", Risk, "A change of the primary has locked out a user in the last hour.";
     KafkaProblem = "kafka_problem", Risk, "Some partitions take no writes, or a switchover would be refused.";
     ServesAlone = "serves_alone", Risk, "The group serves from the one site that was left.";

@@ -23,6 +23,7 @@ mod restarts;
 mod site_loss;
 mod standbys;
 mod surroundings;
+mod unstable;
 mod warnings;
 mod writes;
 
@@ -51,11 +52,13 @@ const GROUP_RULES: &[fn(&Facts<'_>, &Group) -> Vec<Finding>] = &[
     fence::findings,
     refusals::findings,
     restarts::findings,
+    unstable::of_members,
 ];
 
 /// The rules about the cluster as a whole.
 const CLUSTER_RULES: &[fn(&Facts<'_>, &Surroundings) -> Vec<Finding>] = &[
     // One file for each.
     cluster::findings,
+    unstable::of_sites,
     warnings::findings,
 ];

@@ -8,6 +8,7 @@
 use super::{Context, Step};
 use crate::check::{self, Request};
 use crate::detect::{self, Health, HomeFault};
+use crate::unstable::Instability;
 use crate::view::Facts;
 use crate::{Cause, Command, Group, MemberSpec, Moment, StartTransition, TransitionOutcome, WallTime};
 use std::time::Duration;
@@ -51,6 +52,9 @@ pub fn away<'a>(facts: &Facts<'_>, group: &'a Group) -> Option<Away<'a>> {
             Failback::Waits(crate::run::evacuated_words(home.site.as_str()))
         }
         None if group.outage_block().is_some() => Failback::Waits("the group is blocked".to_owned()),
+        None if let Some(instability) = Instability::of(group, home, facts.view) => {
+            Failback::Waits(instability.words(home))
+        }
         None => match detect::verdict(group, &home.name, facts.view, facts.now).health {
             health @ (Health::Silent | Health::Dead) => {
                 Failback::Waits(format!("{} is {}", home.name, health.word()))
@@ -121,6 +125,8 @@ fn obstacle(facts: &Facts<'_>, group: &Group, home: &MemberSpec) -> Option<Strin
         Some(format!("{} {} is under way", run.request.kind.word(), run.id))
     } else if crate::run::evacuated::sites(facts.state).contains(site.as_str()) {
         Some(crate::run::evacuated_words(site.as_str()))
+    } else if let Some(instability) = Instability::of(group, home, facts.view) {
+        Some(instability.words(home))
     } else {
         facts.view.leaving.first().map(|node| format!("n{node} is about to stop"))
     }

@@ -11,6 +11,7 @@ mod failback;
 mod idle;
 mod invariants;
 mod kafka;
+mod leave_unstable;
 mod origin;
 mod redis;
 mod repeated;
@@ -19,6 +20,7 @@ mod wait;
 
 pub(crate) use endpoint::start as start_endpoint;
 pub use failback::{Away, Failback, away};
+pub(crate) use leave_unstable::to_stable_member;
 pub(crate) use origin::Origin;
 pub use redis::conclude;
 pub(crate) use redis::{never_fenced, silent_writers, start};
@@ -111,7 +113,10 @@ pub fn plan_group(state: &State, name: &GroupName, view: &View, now: Moment, wal
     };
     let context = Context { group, view, now, wall, waits: RefCell::default() };
     let (steps, returns_at) = match context.steps() {
-        steps if steps.is_empty() => failback::steps(&Facts { state, view, now, wall }, group),
+        steps if steps.is_empty() => {
+            let facts = Facts { state, view, now, wall };
+            leave_unstable::steps(&facts, group).unwrap_or_else(|| failback::steps(&facts, group))
+        }
         steps => (steps, None),
     };
     for step in &steps {

@@ -139,6 +139,7 @@ impl Recorder {
         draft.progress.drills.retain(|name, _| state.groups.contains_key(name));
         draft.progress.gate_nodes.retain(|name, _| state.groups.contains_key(name));
         run::evacuated::forget_returned(state, &mut draft.progress);
+        crate::unstable::record(view, &mut draft.progress);
         present.extend(canary::record(facts, draft));
         periods::open_and_close(present, |name| self.groups.get(name)?.reopened_at, draft);
         run::start_scheduled(facts, &due, times.rtt(), draft);

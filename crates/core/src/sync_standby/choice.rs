@@ -112,13 +112,12 @@ impl Choice<'_> {
                 let cluster_id = view.freshest(&group.spec.name, &standby.member)?.1.run_id.clone();
                 Some(SyncStandby { stage: SyncStage::Complete, cluster_id, ..standby.clone() })
             }
-            // An evacuated site is about to be shut down.
+            // A site that is evacuated or keeps failing may be gone at any moment.
             SyncStage::Complete => {
-                let is_evacuated =
-                    |name: &MemberName| group.spec.member(name).is_some_and(|m| view.is_evacuated(&m.site));
-                let leaves = is_evacuated(&standby.member) && active_serves(group, view, now);
-                self.first(|report| self.keeps_up(report))
-                    .filter(|next| leaves && !is_evacuated(&next.member))
+                let is_avoided =
+                    |name: &MemberName| group.spec.member(name).is_some_and(|m| view.avoids_member(group, m));
+                let leaves = is_avoided(&standby.member) && active_serves(group, view, now);
+                self.first(|report| self.keeps_up(report)).filter(|next| leaves && !is_avoided(&next.member))
             }
         }
     }
@@ -141,7 +140,7 @@ impl Choice<'_> {
         let fitting =
             up.filter_map(|m| Some((m, report(group, &m.name, view).filter(|report| fits(report))?)));
         let (member, report) =
-            fitting.min_by_key(|(m, _)| (view.is_evacuated(&m.site), Reverse(m.priority)))?;
+            fitting.min_by_key(|(m, _)| (view.avoids_member(group, m), Reverse(m.priority)))?;
         Some(self.appointed(&member.name, report))
     }
 

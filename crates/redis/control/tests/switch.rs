@@ -115,6 +115,22 @@ async fn lifting_a_fence_restores_the_primary() {
 }
 
 #[tokio::test]
+async fn a_rollback_before_the_fence_leaves_the_pause_of_an_operator() {
+    let dir = Workdir::create().unwrap();
+    let (a, _b) = pair(&dir).await;
+    let mut client = a.redis_address().connect().await.unwrap();
+    redis::cmd("CLIENT").arg(&["PAUSE", "60000", "WRITE"]).exec_async(&mut client).await.unwrap();
+    assert_eq!(perform(&ActionExecutor::new(open_access()), &a, LIFT).await.unwrap(), Outcome::Lifted);
+    tokio::spawn(async move { redis::cmd("SET").arg(&["k", "v"]).exec_async(&mut client).await });
+    primacy_testbed::wait_for("the write to wait", Duration::from_secs(10), async || {
+        anyhow::ensure!(a.info_field("blocked_clients").await? == "1");
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
+
+#[tokio::test]
 async fn each_action_is_idempotent() {
     let dir = Workdir::create().unwrap();
     let (a, b) = pair(&dir).await;

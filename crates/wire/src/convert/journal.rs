@@ -2,6 +2,7 @@
 
 use super::{chosen, each, mirror, optional, parsed, required};
 use crate::{WireError, v1};
+use primacy_core::unstable::SiteFailures;
 use primacy_core::{
     Alert, DrillTimes, Epoch, EvacuatedGroup, NodeId, OnFailure, Period, PeriodKind, Progress, Record, Run,
     RunCheck, RunKind, RunRequest, RunStep, StepState, Term, WallTime,
@@ -86,7 +87,14 @@ pub(super) fn encode_progress(progress: &Progress) -> Vec<u8> {
         path: path.clone(),
         lost_total: *lost,
     });
+    let site_failures = progress.site_failures.iter().map(|(site, row)| v1::SiteFailures {
+        site: site.to_string(),
+        count: row.count,
+        down_us: row.down.as_micros() as u64,
+        failed_at_us: row.failed_at.0,
+    });
     let state = v1::RecoveryState {
+        site_failures: site_failures.collect(),
         canary_losses: canary_losses.collect(),
         watched_in_term: progress.watched_in.0,
         emptied_sites: progress.emptied_sites.iter().cloned().collect(),
@@ -128,7 +136,12 @@ pub(super) fn decode_progress(bytes: &[u8]) -> Result<Progress, WireError> {
     let canary_losses = state.canary_losses.into_iter().map(|one| {
         Ok(((parsed(&one.group, "canary_losses.group")?, NodeId(one.node_id), one.path), one.lost_total))
     });
+    let site_failures = state.site_failures.into_iter().map(|row| {
+        let (down, failed_at) = (std::time::Duration::from_micros(row.down_us), WallTime(row.failed_at_us));
+        Ok((parsed(&row.site, "site_failures.site")?, SiteFailures { count: row.count, down, failed_at }))
+    });
     Ok(Progress {
+        site_failures: site_failures.collect::<Result<_, WireError>>()?,
         canary_losses: canary_losses.collect::<Result<_, WireError>>()?,
         watched_in: Term(state.watched_in_term),
         emptied_sites: state.emptied_sites.into_iter().collect(),

@@ -100,6 +100,7 @@ prop_compose! {
             last_number: number,
             open: vec![Period { kind, group: of.clone(), from: at, to: later, detail: words.clone(), rto_ms: Some(number), rto_missed: later.is_some(), gates_only: of.is_some() }],
             watched_in: primacy_core::Term(number),
+            site_failures: [("east".parse().unwrap(), primacy_core::unstable::SiteFailures { count: 3, down: std::time::Duration::from_micros(7), failed_at: primacy_core::WallTime(9) })].into(),
             emptied_sites: [words.clone()].into(),
             gate_nodes: [(group.clone(), [NodeId(number)].into())].into(),
             canary_losses: [((group.clone(), NodeId(number), words.clone()), number)].into(),

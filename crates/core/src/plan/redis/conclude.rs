@@ -54,15 +54,20 @@ fn single(
         (Outcome::Fenced { code, run_id, end, drained_us }, Phase::Fence) => {
             let lineage = &group_state.primary.as_ref()?.lineage;
             let drained = matches!(&action.kind, ActionKind::Fence { drain: Some(_), .. });
-            if let Some(failure) = no_way_on(transition, drained, *run_id == lineage.run_id, *drained_us) {
+            let goes_on =
+                *run_id == lineage.run_id && crate::unstable::overrides_answer(group_state, transition);
+            let failure = no_way_on(transition, drained, *run_id == lineage.run_id, *drained_us);
+            if let Some(failure) = failure.filter(|_| !goes_on) {
                 return Some(Command::RollBack { group, epoch, failure, at });
             }
             let proof = Proof::Acknowledged { code: code.clone() };
             let ours = *run_id == lineage.run_id
                 && (end.replid == lineage.start.replid || lineage.previous.as_ref() == Some(&end.replid));
             let (end, drained_us) = (ours.then(|| end.clone()), *drained_us);
+            // The witness is back with its primary.
+            let witness = group_state.primary.as_ref()?.witness.filter(|_| goes_on);
             // A drained candidate already has the whole stream.
-            let rescue = transition.rescue.filter(|_| drained_us.is_none());
+            let rescue = transition.rescue.or(witness).filter(|_| drained_us.is_none());
             let grown = end.as_ref().filter(|_| drained_us.is_none() && rescue.is_none());
             Some(Command::ConfirmFence {
                 group,

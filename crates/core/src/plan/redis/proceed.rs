@@ -77,6 +77,9 @@ fn fence(c: &Context<'_>, t: &Transition) -> Vec<Step> {
         }
         Health::Busy if !t.planned => return busy::steps(c, t, from, verdict.since.unwrap_or(c.now)),
         Health::Silent | Health::Suspected if waits_out(c, t, from) => return wait_out(c, t, from, &verdict),
+        Health::Up | Health::Silent | Health::Suspected if crate::unstable::overrides_answer(c.group, t) => {
+            return wait_out(c, t, from, &verdict);
+        }
         Health::Up if !t.planned && t.cause == Cause::Silence => {
             return give_up(c, t, RULE, format!("{} answers again", from.name));
         }
@@ -352,7 +355,7 @@ fn redirect(c: &Context<'_>, t: &Transition) -> Vec<Step> {
         let said = fail_over::say_who_keeps_it_shut(c);
         said.map(|said| Context::propose(RULE, said)).unwrap_or_default()
     } else {
-        fail_over::steps(c)
+        super::restart::steps(c, fail_over::steps(c))
     };
     if !instead.is_empty() {
         return instead;

@@ -44,8 +44,8 @@ fn wanted(c: &Context<'_>, primary: &Primary, site: &SiteName) -> (Option<NodeId
     let (fed, refuses) = (can_be_fed(c, site), !c.group.may_degrade());
     let node = match present {
         Some(id) if (idle || c.view.leaving.contains(&id)) && fed => another(c, primary, site).or(Some(id)),
-        Some(id) if fed && is_evacuated(c, id) => {
-            another(c, primary, site).filter(|other| !is_evacuated(c, *other)).or(Some(id))
+        Some(id) if fed && is_avoided(c, id) => {
+            another(c, primary, site).filter(|other| !is_avoided(c, *other)).or(Some(id))
         }
         // The gates close, because no node could acknowledge the stream.
         Some(_) if idle && refuses => None,
@@ -100,9 +100,7 @@ fn another(c: &Context<'_>, primary: &Primary, site: &SiteName) -> Option<NodeId
     let best = best_site(c, site);
     let others = c.view.nodes.iter().filter(|(id, at)| *at != site && Some(**id) != primary.copy_node);
     let others = others.filter(|(id, _)| heard(c, **id) && !c.view.leaving.contains(id));
-    others
-        .min_by_key(|(id, at)| (c.view.is_evacuated(at), Reverse(best == Some(*at)), **id))
-        .map(|(id, _)| *id)
+    others.min_by_key(|(id, at)| (c.view.avoids(at), Reverse(best == Some(*at)), **id)).map(|(id, _)| *id)
 }
 
 /// The site of the best candidate that is not at the primary's site.
@@ -115,8 +113,8 @@ fn is_elsewhere(c: &Context<'_>, node: NodeId, site: &SiteName) -> bool {
     c.view.nodes.get(&node).is_some_and(|at| at != site)
 }
 
-fn is_evacuated(c: &Context<'_>, node: NodeId) -> bool {
-    c.view.nodes.get(&node).is_some_and(|site| c.view.is_evacuated(site))
+fn is_avoided(c: &Context<'_>, node: NodeId) -> bool {
+    c.view.nodes.get(&node).is_some_and(|site| c.view.avoids(site))
 }
 
 fn heard(c: &Context<'_>, node: NodeId) -> bool {

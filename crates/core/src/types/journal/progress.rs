@@ -101,6 +101,8 @@ pub struct Progress {
     pub evacuated: Vec<EvacuatedGroup>,
     /// The sites that an evacuation has left without a primary.
     pub emptied_sites: BTreeSet<String>,
+    /// The sites that have failed lately.
+    pub site_failures: BTreeMap<crate::SiteName, crate::unstable::SiteFailures>,
     /// The nodes with gates to each group. A new leader hears nothing from those that are lost.
     pub gate_nodes: BTreeMap<GroupName, BTreeSet<NodeId>>,
     /// The recorded losses of each canary path whose present clients have lost writes.
