@@ -7,7 +7,7 @@
 use crate::setup::member_number;
 use crate::world::World;
 use primacy_core::view::{MemberRole, Observation, Reach, SafetyTimes};
-use primacy_core::{Command, Group, GroupName, Loss, LossTime, MaxLoss, Moment, Outcome, State};
+use primacy_core::{Command, Group, GroupName, Loss, LossTime, MaxLoss, Moment, Outcome, Phase, State};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -137,6 +137,18 @@ defects! {
     SilentKept,
     /// A step of a run starts its transition before it is committed as begun.
     StepBeforeCommit,
+    /// The rules for restarts are not asked while a promoted member waits to be opened.
+    RestartIgnoredBeforeOpen,
+    /// A server that has loaded a snapshot reports no offset.
+    SnapshotOffsetHidden,
+    /// No switchover leaves a site that keeps failing.
+    FailingSiteKept,
+    /// The next leader does not learn which sites have failed.
+    FailuresNotRecorded,
+    /// A former primary is measured as if it had nothing more.
+    SurplusHidden,
+    /// An operator's word that a host is off counts before the leases have ended.
+    HostOffAtOnce,
 }
 
 impl Defect {
@@ -179,7 +191,10 @@ pub(crate) fn bend_observation(
 ) -> Observation {
     let Some(primary) = &group.primary else { return seen };
     let Reach::Up(status) = &mut seen.reach else { return seen };
-    if !matches!(defect, Some(Defect::StaleOffset | Defect::OffsetsAcrossLineages)) {
+    if !matches!(
+        defect,
+        Some(Defect::StaleOffset | Defect::OffsetsAcrossLineages | Defect::SnapshotOffsetHidden)
+    ) {
         return seen;
     }
     let status = Arc::make_mut(status);
@@ -187,6 +202,11 @@ pub(crate) fn bend_observation(
         Some(Defect::StaleOffset) => {
             if let MemberRole::Replica { read_offset_bytes, .. } = &mut status.role {
                 *read_offset_bytes += 5_000 * m as u64;
+            }
+        }
+        Some(Defect::SnapshotOffsetHidden) if status.condition.from_disk => {
+            if let MemberRole::Replica { read_offset_bytes, .. } = &mut status.role {
+                (*read_offset_bytes, status.offset_bytes) = (0, 0);
             }
         }
         Some(Defect::OffsetsAcrossLineages) => status.replid.clone_from(&primary.lineage.start.replid),
@@ -210,6 +230,11 @@ pub(crate) fn bend_state(defect: Option<Defect>, state: &State, name: &GroupName
 }
 
 pub(crate) fn bend_command(world: &World, mut command: Command) -> Command {
+    if let Command::RecordOrphaned { lost: Some(lost), .. } = &mut command
+        && world.has(Defect::SurplusHidden)
+    {
+        *lost = Loss::Exact(0);
+    }
     let (lost, time) = match &mut command {
         Command::StartTransition(start) => (&mut start.lost, &mut start.lost_time),
         Command::ConfirmFence { lost, lost_time, .. } if world.has(Defect::LossHidden) || lost.is_some() => {
@@ -232,6 +257,13 @@ pub(crate) fn bend_outcome(_: Option<Defect>, outcome: Outcome) -> Outcome {
 }
 
 impl World {
+    /// Whether the leader `n` leaves out the steps of a rule.
+    pub(crate) fn skips(&self, n: usize, rule: &str) -> bool {
+        let phase = || Some(self.nodes[n].group()?.transition.as_ref()?.phase);
+        (self.has(Defect::RestartIgnoredBeforeOpen) && rule == "restart" && phase() == Some(Phase::Redirect))
+            || (self.has(Defect::FailingSiteKept) && rule == "leave_unstable")
+    }
+
     /// With `OpensBeforeCommit` the leader acts before a command is committed.
     pub(crate) fn early_effects(&mut self, n: usize, command: &Command) {
         if let (true, Command::ConfirmPromotion { group: name, epoch, .. }) =

@@ -7,6 +7,7 @@ pub(crate) use draw::{
     draw, early, freeze_owner, late, lose_primary_site, restart_candidate, run_beside, switchover_before,
 };
 
+use crate::incident::restart::Stop;
 use crate::message::{Payload, Who};
 use crate::net::{ConnId, End, Kind};
 use crate::redis::Source;
@@ -20,6 +21,7 @@ pub(crate) enum OperatorRequest {
     Switchover(Option<usize>),
     Failback,
     Failover { to: Option<usize>, allow_data_loss: bool },
+    HostIsOff,
     Pause,
     Resume,
     Configure,
@@ -40,6 +42,10 @@ pub(crate) enum Act {
     },
     KillServer {
         m: usize,
+    },
+    StopServer {
+        m: usize,
+        stop: Stop,
     },
     FreezePrimary,
     FreezeServer {
@@ -137,7 +143,7 @@ impl Act {
         match self {
             Act::KillPrimary { .. } => "kill_primary",
             Act::KillBehind { .. } => "kill_behind",
-            Act::KillServer { .. } => "kill_server",
+            Act::KillServer { .. } | Act::StopServer { .. } => "kill_server",
             Act::FreezePrimary => "freeze_primary",
             Act::FreezeServer { .. } => "freeze_server",
             Act::CrashLeader => "crash_leader",
@@ -161,7 +167,7 @@ impl Act {
             Act::FreezeOwner => "freeze_owner",
             Act::Operator(OperatorRequest::Switchover(_)) => "switchover",
             Act::Operator(OperatorRequest::Failback) => "failback",
-            Act::Operator(OperatorRequest::Failover { .. }) => "failover",
+            Act::Operator(OperatorRequest::Failover { .. } | OperatorRequest::HostIsOff) => "failover",
             Act::Operator(OperatorRequest::Pause | OperatorRequest::Resume) => "pause",
             Act::Operator(OperatorRequest::Configure) => "configure",
             Act::Operator(OperatorRequest::Run { .. }) => "run",
@@ -186,7 +192,7 @@ pub(crate) struct Fault {
 const LAST_MOVE_US: u64 = 5_000_000;
 
 impl Fault {
-    fn new(at: u64, lasts: u64, act: Act) -> Fault {
+    pub(crate) fn new(at: u64, lasts: u64, act: Act) -> Fault {
         Fault { at, lasts, act, hit: vec![], ends: vec![], conn: None, begun: false }
     }
 }
@@ -207,6 +213,7 @@ impl World {
             Act::KillPrimary { child, .. } => self.hit_server(i, primary, |w, m| w.kill_seen(m, child)),
             Act::KillBehind { after } => self.deafen(i, primary, after),
             Act::KillServer { m } => self.hit_server(i, Some(m), |w, m| w.kill_seen(m, false)),
+            Act::StopServer { m, stop } => self.stop_server(m, stop),
             Act::FreezePrimary => self.hit_server(i, primary, World::freeze_server),
             Act::FreezeServer { m } => self.hit_server(i, Some(m), World::freeze_server),
             Act::CrashLeader => self.hit_node(i, leader, |w, n| w.crash_node(n, false)),
@@ -375,6 +382,10 @@ impl World {
                 self.each(&hit, |w, m| w.servers[m].doomed = false);
                 self.each(&hit, World::start_server);
             }
+            Act::StopServer { m, .. } => {
+                self.servers[m].host_up = true;
+                self.start_server(m);
+            }
             Act::KillBehind { .. } => {
                 for (a, b) in ends {
                     self.net.cut_ends(a, b, false);
@@ -477,11 +488,12 @@ impl World {
             self.place_leader();
         }
         crate::invariant::watch::look(self);
+        crate::invariant::unstable::look(self);
         crate::invariant::runs::wait_for_end(self);
         if self.is_kafka() {
             self.delete_unaligned();
         }
-        if self.calm {
+        if self.calm && self.setup.incident.is_none() {
             crate::invariant::converge::wait_for_pause(self);
             crate::invariant::converge::help(self);
         }

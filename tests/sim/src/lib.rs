@@ -17,6 +17,7 @@ mod dice;
 pub mod exhaustive;
 mod fault;
 mod history;
+mod incident;
 mod invariant;
 mod kafka;
 mod message;
@@ -33,6 +34,7 @@ pub mod many;
 
 pub use defect::Defect;
 pub use dice::Dice;
+pub use incident::Family;
 pub use invariant::Violation;
 pub use invariant::promotion::broken_by_promotion;
 pub use run::RulesSimulator;

@@ -5,7 +5,7 @@
 use clap::Parser;
 use primacy_sim::driver::Request;
 use primacy_sim::exhaustive::{self, Bounds, search};
-use primacy_sim::{Defect, RulesSimulator};
+use primacy_sim::{Defect, Family, RulesSimulator};
 use std::process::ExitCode;
 
 /// A run allocates mostly small, short-lived objects.
@@ -17,6 +17,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 struct Arguments {
     #[command(flatten)]
     request: Request,
+    /// Which runs the seeds stand for
+    #[arg(long, value_enum, default_value_t)]
+    family: Family,
     /// Visits every state of a small world instead
     #[arg(long)]
     exhaustive: bool,
@@ -43,7 +46,7 @@ fn main() -> ExitCode {
         return exhaustive(&arguments);
     }
     let defect = arguments.request.defect(Defect::ALL);
-    arguments.request.perform(&RulesSimulator { defect })
+    arguments.request.perform(&RulesSimulator { defect, family: arguments.family })
 }
 
 fn exhaustive(arguments: &Arguments) -> ExitCode {

@@ -1,11 +1,10 @@
 //! One run of a seed, from the first event to the result.
 
-use crate::coverage;
 use crate::defect::Defect;
 use crate::driver::{Options, Outcome, Simulator};
 use crate::fault::Fault;
+use crate::incident::Family;
 use crate::invariant;
-use crate::setup::Setup;
 use crate::trace::Trace;
 use crate::world::{Event, World};
 
@@ -14,21 +13,28 @@ use crate::world::{Event, World};
 pub struct RulesSimulator {
     /// A deliberate defect in the adapters.
     pub defect: Option<Defect>,
+    /// Which runs the seeds stand for.
+    pub family: Family,
 }
 
 impl Simulator for RulesSimulator {
     const RUNS_ENOUGH: u64 = 5_000;
 
     fn task(&self) -> &'static str {
-        "sim"
+        match self.family {
+            Family::Random => "sim",
+            Family::Restart => "sim --family restart",
+            Family::HostOff => "sim --family host-off",
+            Family::Flapping => "sim --family flapping",
+        }
     }
 
     fn wanted(&self) -> Vec<String> {
-        coverage::wanted()
+        self.family.wanted()
     }
 
     fn run(&self, seed: u64, options: &Options) -> Outcome {
-        let mut setup = Setup::draw(seed);
+        let mut setup = self.family.setup(seed);
         let drawn = setup.faults.into_iter().enumerate();
         let kept: Vec<(usize, Fault)> =
             drawn.filter(|(number, _)| !options.without.contains(number)).collect();
@@ -41,6 +47,7 @@ impl Simulator for RulesSimulator {
         world.schedule(now + 500_000, Event::Operator);
         while world.step() {}
         if world.violation.is_none() {
+            invariant::proven_loss::check(&mut world);
             invariant::acknowledged::settle(&mut world);
         }
         if world.violation.is_none() {

@@ -4,6 +4,7 @@
 
 use crate::dice::Dice;
 use crate::fault::{self, Fault};
+use crate::incident::Incident;
 use crate::kafka::TopicTrouble;
 use primacy_core::{
     Address, Durability, Entrance, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupName, GroupSpec,
@@ -76,6 +77,8 @@ pub(crate) struct Setup {
     /// primary of all others. More mean separate primaries.
     pub(crate) running: usize,
     pub(crate) faults: Vec<Fault>,
+    /// None in a run with random faults.
+    pub(crate) incident: Option<Incident>,
     /// The latest time at which the last fault ends.
     pub(crate) calm_at: u64,
     /// When the run ends.
@@ -177,6 +180,7 @@ impl Setup {
             with_data: 0,
             running: 0,
             faults: vec![],
+            incident: None,
             calm_at: 0,
             end_at: 0,
             nodes,

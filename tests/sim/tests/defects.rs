@@ -2,7 +2,8 @@
 //! passes without the defect.
 
 use primacy_sim::driver::{Options, Simulator};
-use primacy_sim::{Defect, RulesSimulator};
+use primacy_sim::many::{Span, many};
+use primacy_sim::{Defect, Family, RulesSimulator};
 
 const FOUND_BY: &[(Defect, u64)] = &[
     (Defect::LostFence, 53),
@@ -61,12 +62,34 @@ const FOUND_BY: &[(Defect, u64)] = &[
 fn long_every_defect_violates_an_invariant() {
     let mut missed = Vec::new();
     for (defect, seed) in FOUND_BY {
-        let found = |defect| RulesSimulator { defect }.run(*seed, &Options::default()).violation.is_some();
+        let found = |defect| {
+            RulesSimulator { defect, family: Family::Random }
+                .run(*seed, &Options::default())
+                .violation
+                .is_some()
+        };
         if !found(Some(*defect)) || found(None) {
             missed.push((defect, seed));
         }
     }
     assert!(missed.is_empty(), "{missed:?}");
+}
+
+/// `seeds.rs` shows that the same seeds pass without a defect.
+#[test]
+fn long_staged_incidents_find_their_defects() {
+    for (family, defect, invariant) in [
+        (Family::Restart, Defect::RestartIgnoredBeforeOpen, "serves_again"),
+        (Family::Restart, Defect::SnapshotOffsetHidden, "newest_survives"),
+        (Family::Flapping, Defect::FailingSiteKept, "leaves_failing_site"),
+        (Family::Flapping, Defect::FailuresNotRecorded, "leaves_failing_site"),
+        (Family::HostOff, Defect::HostOffAtOnce, "lease_exclusivity"),
+    ] {
+        let span = Span { from: 0, seeds: family.seeds(), jobs: 1, violations_max: 1, within: None };
+        let found =
+            many(&span, &RulesSimulator { defect: Some(defect), family }, &Options::default()).violations;
+        assert_eq!(found.first().map(|(_, violation)| violation.invariant), Some(invariant), "{defect:?}");
+    }
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Seeds that once found a defect pass now. Thousands of other seeds pass and cover every situation.
 
-use primacy_sim::RulesSimulator;
 use primacy_sim::driver::{Options, Simulator};
 use primacy_sim::many::{Span, many};
+use primacy_sim::{Family, RulesSimulator};
 
 #[test]
 fn seeds_that_once_failed_pass() {
@@ -17,10 +17,35 @@ fn seeds_that_once_failed_pass() {
 
 #[test]
 fn long_thousands_of_seeds_pass_and_cover_every_situation() {
+    passes_and_covers(Family::Random);
+}
+
+#[test]
+fn long_a_group_serves_again_after_all_servers_stop_at_any_step_of_a_transition() {
+    passes_and_covers(Family::Restart);
+}
+
+#[test]
+fn a_site_that_keeps_failing_loses_its_work_at_any_rhythm() {
+    passes_and_covers(Family::Flapping);
+}
+
+#[test]
+fn a_host_that_was_declared_off_may_boot_at_any_time() {
+    passes_and_covers(Family::HostOff);
+}
+
+fn passes_and_covers(family: Family) {
+    let simulator = RulesSimulator { defect: None, family };
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);
-    let span = Span { from: 0, seeds: 5_000, jobs, violations_max: 1, within: None };
-    let summary = many(&span, &RulesSimulator::default(), &Options::default());
-    assert!(summary.violations.is_empty(), "cargo xtask sim --trace --seed: {:?}", summary.violations);
-    let missing = summary.missing(&RulesSimulator::default());
+    let span = Span { from: 0, seeds: family.seeds(), jobs, violations_max: 1, within: None };
+    let summary = many(&span, &simulator, &Options::default());
+    assert!(
+        summary.violations.is_empty(),
+        "cargo xtask {} --trace --seed: {:?}",
+        simulator.task(),
+        summary.violations
+    );
+    let missing = summary.missing(&simulator);
     assert!(missing.is_empty(), "never met: {missing:?}");
 }

@@ -14,10 +14,13 @@ impl World {
         // Some candidates are back before any node's next connection is refused.
         let lasts =
             if self.dice.chance(40) { self.dice.range(50, 300) } else { self.dice.range(10_000, 100_000) };
-        let fault = Fault::new(at, lasts, Act::KillServer { m });
+        self.add_fault(Fault::new(at, lasts, Act::KillServer { m }));
+    }
+
+    pub(crate) fn add_fault(&mut self, fault: Fault) {
         let number = self.setup.faults.len();
-        self.schedule(at, Event::Begin { fault: number });
-        self.schedule(at + fault.lasts, Event::End { fault: number });
+        self.schedule(fault.at, Event::Begin { fault: number });
+        self.schedule(fault.at + fault.lasts, Event::End { fault: number });
         self.setup.faults.push(fault);
     }
 

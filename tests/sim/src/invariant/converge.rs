@@ -1,5 +1,5 @@
 //! `resumes` and `converges`: after the last fault every group has one primary, all other members follow
-//! it, and all nodes agree.
+//! it, and all nodes agree. `serves_again` is the same after a staged incident, in which no operator helps.
 
 use crate::coverage::Mark;
 use crate::fault::OperatorRequest;
@@ -99,7 +99,7 @@ fn best(world: &World) -> Option<usize> {
 /// Runs at the end of a run.
 pub(crate) fn at_the_end(world: &mut World) {
     if let Some(why) = unsettled(world) {
-        world.violate("converges", why);
+        world.violate(if world.setup.incident.is_some() { "serves_again" } else { "converges" }, why);
     } else {
         world.mark(Mark::Converged);
     }

@@ -32,7 +32,11 @@ pub(crate) fn proven(world: &mut World, proof: &Proof, before: Option<&Group>) {
     let rests_on_leases = match proof {
         Proof::Expired { .. } => true,
         Proof::Acknowledged { .. } => endpoint,
-        Proof::ProcessDead { .. } | Proof::Vacant | Proof::Waived => false,
+        Proof::ProcessDead { .. } | Proof::Vacant => false,
+        Proof::Waived => {
+            let transition = world.truth.group().and_then(|group| group.transition.as_ref());
+            transition.is_some_and(|t| t.from.as_ref().is_some_and(|from| t.declares_off(from)))
+        }
     };
     let Some(epoch) = before.and_then(|g| g.primary.as_ref()).map(|p| p.epoch).filter(|_| rests_on_leases)
     else {

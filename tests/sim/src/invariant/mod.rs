@@ -8,15 +8,18 @@ pub(crate) mod fresh;
 pub(crate) mod intent;
 pub(crate) mod lease;
 pub(crate) mod mirrored;
+pub(crate) mod newest;
 pub(crate) mod one_writer;
 pub(crate) mod outage;
 pub(crate) mod paused;
 pub(crate) mod promotion;
+pub(crate) mod proven_loss;
 pub(crate) mod quorum;
 pub(crate) mod residue;
 pub(crate) mod runs;
 pub(crate) mod sealed;
 pub(crate) mod stopped;
+pub(crate) mod unstable;
 pub(crate) mod watch;
 pub(crate) mod witness;
 

@@ -8,6 +8,7 @@ use crate::net::ConnId;
 use crate::setup::{member, member_number, node_number};
 use crate::world::World;
 use primacy_core::plan::conclude;
+use primacy_core::view::DataMark;
 use primacy_core::{
     Action, ActionKind, Lineage, Moment, Outcome, Position, Promotion, PromotionResult, WallTime,
 };
@@ -70,7 +71,7 @@ impl World {
         let m = member_number(&action.member);
         let within = within(&action.kind);
         let deadline = at.after(within);
-        let step = self.first_words(&action.kind, within).map(Step::Say);
+        let step = self.first_words(&action, within).map(Step::Say);
         let mut run = Run {
             action,
             started: self.wall(),
@@ -87,10 +88,10 @@ impl World {
         self.push_runs(n);
     }
 
-    fn first_words(&self, kind: &ActionKind, within: Duration) -> Option<Control> {
+    fn first_words(&self, action: &Action, within: Duration) -> Option<Control> {
         let numbers =
             |names: &[primacy_core::MemberName]| names.iter().map(member_number).collect::<Vec<_>>();
-        Some(match kind {
+        Some(match &action.kind {
             ActionKind::Fence { .. } => {
                 Control::Fence { pause_us: (within + PAUSE_BEYOND).as_micros() as u64 }
             }
@@ -109,8 +110,11 @@ impl World {
             ActionKind::Follow { primary, evict } => {
                 Control::Follow { primary: number_of(&primary.host), evict: *evict }
             }
-            // The modelled servers have no functions and no limit of memory.
-            ActionKind::Mark { .. } | ActionKind::Tune { .. } => Control::Reach,
+            ActionKind::Mark { replid } => {
+                Control::Mark(DataMark { epoch: action.epoch, replid: replid.clone() })
+            }
+            // The modelled servers have no limit of memory.
+            ActionKind::Tune { .. } => Control::Reach,
             ActionKind::Kill { .. } | ActionKind::RecoverTail { .. } => return None,
         })
     }

@@ -52,6 +52,9 @@ impl World {
             leader_state.wake_at = wake_at;
         }
         for step in plan.steps {
+            if self.skips(n, step.rule) {
+                continue;
+            }
             self.coverage.rule(step.rule);
             match step.kind {
                 StepKind::Propose(command) => {

@@ -165,6 +165,7 @@ impl World {
         self.act_tick(n);
         self.report_tick(n);
         self.run_tick(n);
+        self.record_failures(n);
         self.lead(n);
     }
 

@@ -1,13 +1,14 @@
 //! Requests of operators to the leader. The checks of core decide, and give the reason for a refusal.
 
 use crate::coverage::Mark;
+use crate::defect::Defect;
 use crate::fault::OperatorRequest;
 use crate::node::Node;
 use crate::setup::{group, member, member_number};
 use crate::world::{Event, World};
 use primacy_core::apply::{Unlisted, check_groups};
-use primacy_core::check::{Request, failover, switchover};
-use primacy_core::{Cause, Command, Durability, GroupKind, RunKind, RunRequest};
+use primacy_core::check::{Request, failover, host_off, switchover};
+use primacy_core::{Cause, Command, Durability, GroupKind, Proof, RunKind, RunRequest};
 
 impl World {
     /// The leader with a valid quorum lease, if there is one.
@@ -44,6 +45,17 @@ impl World {
             OperatorRequest::Failover { to, allow_data_loss } => {
                 failover(state, &leader_state.view, &request(to, Cause::Operator, allow_data_loss), at, wall)
             }
+            OperatorRequest::HostIsOff if self.truth.primary().is_none_or(|m| self.servers[m].host_up) => {
+                return false;
+            }
+            OperatorRequest::HostIsOff => host_off::failover(
+                state,
+                &leader_state.view,
+                &request(None, Cause::Operator, true),
+                &[],
+                at,
+                wall,
+            ),
             OperatorRequest::Pause => {
                 let command = Command::Pause { group: group(), by: "op".to_owned(), reason: None, at: wall };
                 self.coverage.mark(Mark::Paused);
@@ -75,11 +87,20 @@ impl World {
             }
         };
         let start = checked.ok().and_then(|c| c.start.ok());
-        let Some(start) = start else {
+        let Some(mut start) = start else {
             self.coverage.mark(Mark::WishRefused);
             return false;
         };
         self.coverage.mark(Mark::WishGranted);
+        if wanted == OperatorRequest::HostIsOff {
+            for command in self.nodes[n].group().map(|g| host_off::clear_the_way(g, wall)).unwrap_or_default()
+            {
+                self.propose_aside(n, command);
+            }
+            if self.has(Defect::HostOffAtOnce) {
+                start.proof = Some(Proof::Waived);
+            }
+        }
         self.propose_aside(n, Command::StartTransition(Box::new(start)));
         true
     }

@@ -423,6 +423,7 @@ impl World {
         self.nodes[n].raft.stand_at = at.after(patience);
         self.leave_leader_state(n);
         let to = node_number(to);
+        crate::invariant::unstable::has_work(self, self.setup.nodes[to], "the next leader");
         let (a, b) = ((End::Node(n), self.setup.nodes[n]), (End::Node(to), self.setup.nodes[to]));
         if !self.net.is_cut(a, b) {
             let at = self.now + self.net.travel(a.1, b.1);

@@ -2,6 +2,7 @@
 
 use crate::coverage::Mark;
 use crate::defect::Defect;
+use crate::incident::Incident;
 use crate::setup::member_number;
 use crate::world::World;
 use primacy_core::run::{self, Effect, Runner};
@@ -56,6 +57,23 @@ impl World {
         for effect in effects {
             self.perform_for_run(n, effect);
         }
+        self.write_journal(n, draft);
+    }
+
+    /// The recorder's part in a run with a site that keeps failing.
+    pub(crate) fn record_failures(&mut self, n: usize) {
+        if !matches!(self.setup.incident, Some(Incident::Flapping(_)))
+            || self.has(Defect::FailuresNotRecorded)
+        {
+            return;
+        }
+        let (now, wall, node) = (self.clock(n), self.wall(), &mut self.nodes[n]);
+        let Some(leader_state) = node.leader_state.as_mut().filter(|s| now >= s.run_driver.next_at) else {
+            return;
+        };
+        leader_state.run_driver.next_at = now.after(primacy_core::record::Recorder::EVERY);
+        let mut draft = Draft::new(&node.state.admin.journal, wall);
+        primacy_core::unstable::record(&leader_state.view, &mut draft.progress);
         self.write_journal(n, draft);
     }
 

@@ -49,6 +49,7 @@ impl World {
         if ok && !self.is_endpoint() {
             self.append(m, bytes);
             self.servers[m].keys += 1;
+            self.note_key(m);
             self.accepted(m, id, bytes);
             if std::mem::take(&mut self.servers[m].doomed) {
                 let at = self.now + self.dice.below(TURN_US);

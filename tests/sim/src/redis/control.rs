@@ -3,7 +3,7 @@
 //!
 //! The pipelines have the same commands in the same order as those of `crates/redis/control`.
 
-use super::{Source, id_of, replid, status};
+use super::{Source, id_of, replid};
 use crate::defect::Defect;
 use crate::message::{Answer, Control, Payload, Who};
 use crate::net::{ConnId, End, Kind};
@@ -29,7 +29,12 @@ impl World {
             Control::Append { claim, records, committed } => {
                 self.append_records(m, claim, &records, committed)
             }
-            Control::Probe => Answer::Status(Arc::new(status(&self.servers[m], m, now))),
+            Control::Probe => Answer::Status(Arc::new(self.status_with_disk(m))),
+            Control::Mark(mark) if self.servers[m].is_open(now) => {
+                self.write_mark(m, mark);
+                Answer::Done
+            }
+            Control::Mark(_) => Answer::Refused("it refuses writes".to_owned(), false),
             Control::Reach => self.reach(m),
             Control::Fence { pause_us } => self.run_fence(m, conn, pause_us),
             Control::Detach { promoted } => {

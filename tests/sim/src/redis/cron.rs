@@ -26,7 +26,7 @@ impl World {
         if server.is_primary() && server.pings && !server.replicas.is_empty() {
             self.append(m, PING_BYTES);
         }
-        if self.dice.chance(5) && !self.servers[m].loading {
+        if self.saves_now() && !self.servers[m].loading {
             self.save(m);
         }
     }

@@ -71,17 +71,12 @@ impl World {
         server.good = 0;
     }
 
-    /// The server starts from its configuration file: fenced, and detached from every source. The
-    /// data on its disk is random.
+    /// The server starts from its configuration file: fenced, and detached from every source.
     pub(crate) fn start_server(&mut self, m: usize) {
         if self.servers[m].up || !self.servers[m].host_up {
             return;
         }
-        let disk = match self.dice.below(3) {
-            0 => Disk::Dump,
-            1 => Disk::Log,
-            _ => Disk::Nothing,
-        };
+        let disk = self.disk_at_start();
         self.start_from(m, disk);
     }
 

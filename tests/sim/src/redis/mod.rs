@@ -10,10 +10,12 @@
 mod client;
 mod control;
 mod cron;
+mod disk;
 mod life;
 mod replica;
 mod source;
 
+pub(crate) use disk::Contents;
 #[cfg(test)]
 pub(crate) use life::Disk;
 pub(crate) use replica::id_of;

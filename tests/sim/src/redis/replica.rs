@@ -113,6 +113,10 @@ impl World {
         server.replid2 = None;
         server.keys = 1;
         (server.stage, server.was_linked) = (Stage::Up, true);
+        // A full copy arrives as a file, whatever the persistence is.
+        if self.persistence().is_some() {
+            self.save(m);
+        }
         self.disconnect_replicas(m, |_| true);
         self.acknowledge(m);
     }

@@ -146,6 +146,9 @@ impl World {
                 if looks {
                     return;
                 }
+                if epoch.is_some() {
+                    self.count_step();
+                }
             }
             Payload::Greet => return self.send(conn, End::Server(m), Payload::Greeted),
             Payload::Psync { who, replid, from } => self.psync_arrives(m, conn, who, &replid, from),

@@ -69,6 +69,7 @@ pub(crate) struct Truth {
     pub(crate) state: State,
     pub(crate) log: Vec<Entry>,
     pub(crate) writes: Vec<Write>,
+    pub(crate) contents: crate::redis::Contents,
     pub(crate) promotions: Vec<Promotion>,
     /// When clients produced each record to the active Kafka cluster.
     pub(crate) produced: Vec<u64>,
@@ -174,6 +175,7 @@ impl World {
             self.truth.events.push(batch.clone());
         }
         self.note_committed(index, &command, before.as_ref(), &events);
+        self.count_step();
     }
 
     fn note_committed(
@@ -273,6 +275,9 @@ impl World {
             lost_bytes: 0,
             lost_between: None,
         });
+        if let Some(t) = by {
+            invariant::newest::promoted(self, m, t);
+        }
     }
 
     fn count_event(&mut self, event: &Event) {

@@ -1,0 +1,37 @@
+//! The link of one site keeps failing. The group has `failback`, and loses its leader after it has left the site.
+
+use super::{BEGINS_AT_US, Incident, Kind, next_of, quiet_world};
+use crate::fault::{Act, Fault};
+use crate::setup::Setup;
+
+const KINDS: [Kind; 4] = [Kind::Redis, Kind::Redis, Kind::Endpoint, Kind::Kafka];
+/// For how many milliseconds the link is down, and then up.
+const RHYTHMS: [(u64, u64); 6] =
+    [(800, 1_200), (1_500, 1_500), (2_500, 700), (2_500, 3_500), (2_000, 15_000), (7_000, 8_000)];
+/// The site of the first primary, and that of a standby.
+const SITES: [usize; 2] = [0, 1];
+pub(super) const VARIANTS: u64 = (KINDS.len() * RHYTHMS.len() * SITES.len()) as u64;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Flapping {
+    pub(crate) site: usize,
+    /// From this time on the site must have no work.
+    pub(crate) left_by: u64,
+}
+
+pub(super) fn setup(seed: u64) -> Setup {
+    let digits = &mut { seed };
+    let (kind, (down_ms, up_ms), site) =
+        (next_of(digits, &KINDS), next_of(digits, &RHYTHMS), next_of(digits, &SITES));
+    let mut setup = quiet_world(seed, kind, |setup| setup.members.contains(&2));
+    setup.spec.policy.failback_ms = Some(2_000);
+    let period_us = (down_ms + up_ms) * 1_000;
+    let left_by = BEGINS_AT_US + (5 * period_us).max(60_000_000);
+    let cuts = (BEGINS_AT_US..left_by + 5_000_000).step_by(period_us as usize);
+    setup.faults = cuts.map(|at| Fault::new(at, down_ms * 1_000, Act::CutSite { site })).collect();
+    // The next leader sees no failure itself.
+    setup.faults.push(Fault::new(left_by + 15_000_000, 1_000_000, Act::CrashLeader));
+    (setup.calm_at, setup.end_at) = (left_by + 17_000_000, left_by + 40_000_000);
+    setup.incident = Some(Incident::Flapping(Flapping { site, left_by }));
+    setup
+}
