@@ -11,6 +11,7 @@ mod clocks;
 mod coordinators;
 mod cut_off;
 mod dead_host;
+mod figures;
 mod firewall;
 mod frozen;
 mod host_off;

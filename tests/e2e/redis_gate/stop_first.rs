@@ -49,6 +49,9 @@ async fn a_request_that_does_not_end_rolls_a_switchover_back_and_runs_once() {
     assert_ne!(output.status, Some(0));
     let transition = last_transition(&d, 2).await;
     assert!(transition["failure"].as_str().unwrap().contains("the gates of node 3"), "{transition}");
+    // The gates have held all requests meanwhile, although the primary was never fenced.
+    let held_ms = transition["phases"][0]["ms"].as_f64().unwrap();
+    assert!(transition["outage_ms"].as_f64() >= Some(held_ms), "{transition}");
     assert_eq!(count.unwrap(), 1);
     switch_over(&d, 0).await;
     assert_eq!(client.incr("count", 1).await.unwrap(), 2);

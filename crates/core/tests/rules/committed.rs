@@ -269,6 +269,35 @@ fn the_largest_number_of_orphaned_bytes_is_kept() {
 }
 
 #[test]
+fn only_the_process_that_was_the_primary_proves_a_loss_and_only_once_it_refuses_writes() {
+    let estimate = Loss::AboutBytes(100);
+    for (run_id, min_replicas, surplus, before, after) in [
+        ("old", 1, 200, estimate, Loss::Measured(200)),
+        ("old", 1, 50, Loss::Unknown, Loss::Measured(50)),
+        ("old", 1, 0, estimate, Loss::Exact(0)),
+        ("old", 0, 200, estimate, Loss::AboutBytes(200)),
+        ("restarted", 1, 50, estimate, estimate),
+        ("old", 1, 200, Loss::Exact(0), Loss::Exact(0)),
+    ] {
+        let mut scene = redis();
+        let lineage = Lineage { run_id: "old".to_owned(), ..scene.group.primary.clone().unwrap().lineage };
+        scene.taken_over(Phase::Settle);
+        scene.transition().replaced = Some(lineage);
+        scene.transition().lost = before;
+        scene.view.primary_since.insert(scene.name(), ago(1_000));
+        scene.answers("east", NOW, |s| {
+            (s.replid, s.role) =
+                ("h1".to_owned(), primacy_core::view::MemberRole::Primary { replicas: vec![] });
+            (s.run_id, s.min_replicas, s.offset_bytes) = (run_id.to_owned(), min_replicas, 5_000 + surplus);
+        });
+        let StepKind::Propose(command) = scene.plan().steps.pop().unwrap().kind else { panic!() };
+        let mut state = scene.state();
+        apply(&mut state, &command).unwrap();
+        assert_eq!(state.groups[&scene.name()].transition.as_ref().unwrap().lost, after, "{command:?}");
+    }
+}
+
+#[test]
 fn a_group_remembers_its_last_transitions() {
     let after = |known: usize| {
         let mut scene = redis();
