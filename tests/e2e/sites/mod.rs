@@ -3,7 +3,9 @@
 mod hosts;
 mod writer;
 
+use crate::harness;
 use hosts::{Hosts, OPERATOR};
+use primacy_client::{ClientError, v1};
 use writer::Writer;
 
 /// The rest of the line that begins with `start`.
@@ -45,6 +47,35 @@ async fn interrupt_after_each_step(hosts: &Hosts, command: &str) {
         hosts.ok(OPERATOR, &format!("{command} | sed '/^add n/!q'")).await;
     }
     panic!("{command} makes no progress");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leader_refuses_an_outdated_apply_and_retires_no_member() {
+    let d = harness::deployment().await;
+    let admin = harness::client(&d).admin();
+    let read = admin.status(v1::StatusRequest::default()).await.unwrap().groups.remove(0).spec.unwrap();
+    let apply = |priority| {
+        let mut next = read.clone();
+        next.members[2].priority = priority;
+        admin.apply_groups(v1::ApplyGroupsRequest {
+            groups: vec![next],
+            expected: vec![read.clone()],
+            ..Default::default()
+        })
+    };
+    assert_eq!(apply(7).await.unwrap().problems, []);
+    let outdated = apply(8).await;
+    assert!(
+        matches!(&outdated, Err(ClientError::Refused { rule, .. }) if rule == "groups_changed"),
+        "{outdated:?}"
+    );
+    let retired = admin
+        .change_settings(v1::ChangeSettingsRequest { retire_nodes: vec![1], ..Default::default() })
+        .await;
+    assert!(
+        matches!(&retired, Err(ClientError::Invalid { field, .. }) if field == "retire_nodes"),
+        "{retired:?}"
+    );
 }
 
 #[test]

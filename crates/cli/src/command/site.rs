@@ -115,7 +115,7 @@ pub(crate) async fn run(command: SiteCommand, global: &Global, screen: Screen) -
     | SiteCommand::Replace(ReplaceArgs { site: (site, _), options, .. })
     | SiteCommand::Remove(RemoveArgs { site, options, .. })) = &command;
     let directory = InitDirectory::open(&options.dir)?;
-    let login = login(global, &directory, site);
+    let mut login = login(global, &directory, site);
     let ask = Ask::new(&login, screen)?;
     let cluster = ClusterSnapshot::read(&ask).await?;
     let goal = Goal::of(&command, site, &directory, &cluster)?;
@@ -125,6 +125,8 @@ pub(crate) async fn run(command: SiteCommand, global: &Global, screen: Screen) -
         let lines = steps.iter().map(|step| format!("would {step}"));
         return say(screen, lines.chain(["dry run: nothing was changed".to_owned()]));
     }
+    login.endpoints.retain(|at| goal.former.iter().chain(&goal.node).all(|node| node.address != *at));
+    login.endpoints.extend(goal.node.as_ref().map(|node| node.address.clone()));
     perform::SiteChange { ask, login, options, directory, goal }.run(cluster).await
 }
 

@@ -133,7 +133,11 @@ fn files(
     let is_joining = |peer: &Peer| {
         directory.of(&peer.site).is_some_and(|of| of.node.id == peer.id && of.stage == HostStage::Joining)
     };
-    let peers: Vec<Peer> = cluster.peers().filter(|peer| peer.site != *site && !is_joining(peer)).collect();
+    let mut peers: Vec<Peer> =
+        cluster.peers().filter(|peer| peer.site != *site && !is_joining(peer)).collect();
+    if peers.is_empty() {
+        peers.extend(cluster.peers().filter(|peer| peer.address != node.address));
+    }
     let password = model.path.join("redis.password");
     let password = Secret::load(&password).map_err(|problems| invalid_file(&password, &problems))?;
     let secrets = ConfSecrets { username: USERNAME.to_owned(), password: Some(password.expose().into()) };
