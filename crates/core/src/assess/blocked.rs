@@ -83,7 +83,7 @@ fn loss_flag(facts: &Facts<'_>, group: &Group, to: Option<&MemberName>) -> Optio
 }
 
 fn host_is_off(&Facts { view, now, wall, .. }: &Facts<'_>, group: &Group) -> Vec<Remedy> {
-    let Some(WayOut::Failover { to, allow_data_loss }) = host_off::way_out(group, view, now, wall) else {
+    let Some(WayOut { to, allow_data_loss }) = host_off::way_out(group, view, now, wall) else {
         return Vec::new();
     };
     let to = to.map(|to| format!(" --to {to}")).unwrap_or_default();
@@ -114,7 +114,7 @@ fn unfenced(&Facts { view, now, .. }: &Facts<'_>, group: &Group, member: &Member
             format!("bring {member} and its host back")
         }
         Some(Reach::Down { .. } | Reach::Up(_)) => {
-            format!("kill -9 {member}, and the failover starts by itself")
+            format!("if its host runs, kill -9 {member}, and the failover starts by itself")
         }
     }
 }

@@ -91,12 +91,17 @@ pub(super) fn without_leader(facts: &Facts<'_>, around: &Surroundings) -> Option
     let (me, silent) = (facts.view.me, silent.join(", "));
     let detail =
         "no majority of the nodes answers: nothing is promoted, and gates to Kafka and endpoints are closed";
+    let command = format!("cluster refound -c {} --serve-alone", around.config_file(me));
+    let look = Remedy::run(
+        format!("see on the host of n{me} what serving alone would risk"),
+        format!("{command} --dry-run"),
+    );
     let refound = Remedy::run(
-        format!("if the sites of {silent} are off for good, and not only cut off, run on the host of n{me}"),
-        format!("cluster refound -c {} --others-are-stopped --serve-alone", around.config_file(me)),
+        format!("if the sites of {silent} are off for good, and not only cut off, run there"),
+        format!("{command} --others-are-stopped"),
     );
     let start = Remedy::repair(format!("bring back {silent}, or the network to them"));
-    Some(Finding::new(FindingKind::NoMajority, detail).remedies([start, refound]))
+    Some(Finding::new(FindingKind::NoMajority, detail).remedies([start, look, refound]))
 }
 
 fn last_majority(&Facts { view, now, .. }: &Facts<'_>, around: &Surroundings) -> Option<Finding> {

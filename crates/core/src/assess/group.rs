@@ -70,6 +70,9 @@ pub(super) fn assemble(
     findings.extend(standbys::findings(facts, group, &following, &findings));
     findings.extend(hooks(around, group));
     findings.extend(outlook.iter().flat_map(|outlook| objectives::findings(group, outlook, writes)));
+    if findings.iter().any(|finding| finding.kind == FindingKind::ServesAlone) {
+        findings.retain(|finding| !matches!(finding.kind, FindingKind::Degraded | FindingKind::NoRemoteCopy));
+    }
     let is_ready = |member: &&&MemberSpec| standbys::could_lead(facts, group, member, &findings);
     let standbys_ready = following.iter().filter(is_ready).count() as u32;
     let site_losses = match &outlook {

@@ -66,9 +66,10 @@ pub(super) fn record_leaderless(
 
 /// Gates to Kafka and to endpoints close without a leader. Those to Redis go on while all standbys confirm.
 fn record_lapsed_leases(facts: &Facts<'_>, from: WallTime, to: WallTime, draft: &mut Draft) {
+    let outages = facts.state.admin.journal.progress.outages();
     for (name, group) in facts.state.groups.iter().filter(|(_, group)| !group.spec.is_redis()) {
         let progress = &draft.progress;
-        if from < to && progress.gate_nodes.contains_key(name) && progress.outage_of(name).is_none() {
+        if from < to && progress.gate_nodes.contains_key(name) && !outages.contains_key(name) {
             let detail = "the gates had no lease, because the cluster had no leader".to_owned();
             let period = Period::new(PeriodKind::Outage, Some(name.clone()), from, detail);
             let period = Period { rto_ms: group.spec.policy.rto_ms, gates_only: true, ..period };

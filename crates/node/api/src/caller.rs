@@ -66,11 +66,3 @@ pub(super) fn bearer(headers: &tonic::codegen::http::HeaderMap) -> Option<&str> 
     let (scheme, token) = headers.get("authorization")?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then_some(token)
 }
-
-/// An identity as one word of a command in a shell.
-pub(super) fn quoted(identity: &str) -> String {
-    if identity.chars().all(|c| c.is_alphanumeric() || "@:./_-=,+".contains(c)) {
-        return identity.to_owned();
-    }
-    format!("'{}'", identity.replace('\'', "'\\''"))
-}

@@ -4,10 +4,10 @@
 //! A node knows only the certificates that were shown to it, so each node warns by itself.
 
 use super::Api;
-use super::caller::quoted;
 use metrics::gauge;
 use parking_lot::Mutex;
 use primacy_config::TlsSection;
+use primacy_core::assess::shell_word;
 use primacy_core::{CollectOrdered, Identity, State, WallTime};
 use primacy_runtime::{sleep, wall};
 use primacy_tls::Certificate;
@@ -68,7 +68,7 @@ impl Clients {
         let former: BTreeSet<&String> =
             seen.values().filter_map(|seen| seen.former.as_ref()).collect_ordered();
         let former = former.into_iter().filter(|former| has_grant(state, former)).map(|former| {
-            let word = quoted(former);
+            let word = shell_word(former);
             format!(
                 "{former} has a role, and is only the outer name in certificates; grant a role to each person, then run: primacy access revoke {word}"
             )

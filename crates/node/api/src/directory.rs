@@ -4,9 +4,7 @@ use super::answer::{self, Freshness};
 use super::caller::Caller;
 use super::router::{Route, UNARY_WITHIN};
 use super::{Api, refuse, watch};
-use primacy_core::record::PresentOutage;
-use primacy_core::view::Facts;
-use primacy_core::{AccessRole, GroupName, Moment, Scope};
+use primacy_core::{AccessRole, GroupName, Scope, assess};
 use primacy_wire::v1::directory_server::Directory;
 use primacy_wire::{Refusal, v1};
 use std::sync::Arc;
@@ -67,21 +65,12 @@ impl Api {
     }
 
     /// All groups, with their standbys as this node sees them.
-    pub(crate) fn summaries(&self, fresh: Freshness, at: Moment) -> v1::ListGroupsResponse {
-        let leads = self.cluster_view.read(|_| ()).is_some();
-        self.with_view(at, |view| {
-            self.consensus.read(|state| {
-                let facts = Facts { state, view, now: at, wall: primacy_runtime::wall() };
-                let one = |group| {
-                    let outage = PresentOutage::of(&facts, group).filter(|_| leads);
-                    answer::with_outage(
-                        answer::summary(group, state.revision, fresh, Some((view, at))),
-                        outage.as_ref(),
-                    )
-                };
-                let groups = state.groups.values().map(one).collect();
-                v1::ListGroupsResponse { revision: state.revision.0, groups }
-            })
+    pub(crate) fn summaries(&self, fresh: Freshness) -> v1::ListGroupsResponse {
+        self.with_facts(|facts, around| {
+            let revision = facts.state.revision;
+            let groups = facts.state.groups.values().zip(assess::without_forecasts(facts, around));
+            let groups = groups.map(|(group, assessed)| answer::summary(group, revision, fresh, &assessed));
+            v1::ListGroupsResponse { revision: revision.0, groups: groups.collect() }
         })
     }
 }
@@ -122,7 +111,7 @@ impl Directory for DirectoryService {
     ) -> Result<Response<v1::ListGroupsResponse>, Status> {
         let (metadata, _, message) = request.into_parts();
         let mut list = match self.0.read_at(&metadata, consistency(message.consistency)?).await? {
-            Read::Here(fresh) => self.0.summaries(fresh, primacy_runtime::now()),
+            Read::Here(fresh) => self.0.summaries(fresh),
             Read::Leader(channel) => {
                 let call = |mut client: v1::directory_client::DirectoryClient<_>, request| async move {
                     client.list_groups(request).await

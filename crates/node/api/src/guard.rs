@@ -1,12 +1,13 @@
 //! Proves the identity of a caller, and checks its role.
 
-use super::caller::{Caller, quoted};
+use super::caller::Caller;
 use super::clients::Clients;
 use super::trail::Trail;
 use crate::opaque::Opaque;
 use metrics::counter;
 use primacy_config::NodeConfig;
 use primacy_consensus::Consensus;
+use primacy_core::assess::shell_word;
 use primacy_core::{AccessRole, GroupName, Identity, NodeId, Scope};
 use primacy_node_grpc::Origin;
 use primacy_runtime::wall;
@@ -157,7 +158,7 @@ impl Guard {
             MISSING_ROLE,
             format!(
                 "{lack}{former}; an admin grants it: primacy access grant {} {role}{flag}",
-                quoted(&name)
+                shell_word(&name)
             ),
         ))
     }

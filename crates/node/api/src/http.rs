@@ -325,6 +325,8 @@ fn status_json(status: v1::StatusResponse) -> Value {
         "revision": cluster.revision,
         "leader": leader,
         "warnings": cluster.warnings,
+        "findings": findings_json(&cluster.findings),
+        "own_view_of": cluster.own_view_of,
         "nodes": cluster.nodes.into_iter().map(node).collect::<Vec<_>>(),
         "groups": status.groups.into_iter().map(group_json).collect::<Vec<_>>(),
     })
@@ -351,7 +353,24 @@ fn group_json(group: v1::GroupStatus) -> Value {
         "paused": paused,
         "wait": wait,
         "notes": group.notes,
+        "assessment": group.assessment.as_ref().map(assessment_json),
     })
+}
+
+fn assessment_json(a: &v1::GroupAssessment) -> Value {
+    let loss =
+        |l: &v1::SiteLoss| json!({ "site": l.site, "effect": l.effect, "ends_majority": l.ends_majority });
+    let site_losses: Value = a.site_losses.iter().map(loss).collect();
+    json!({ "writes": a.writes, "site_losses": site_losses, "findings": findings_json(&a.findings) })
+}
+
+fn findings_json(findings: &[v1::AssessedFinding]) -> Value {
+    let remedy = |r: &v1::Remedy| json!({ "text": r.text, "command": r.command, "file": r.file });
+    let finding = |f: &v1::AssessedFinding| {
+        let remedies: Value = f.remedies.iter().map(remedy).collect();
+        json!({ "code": f.code, "severity": f.severity, "member": f.member, "detail": f.detail, "remedies": remedies })
+    };
+    findings.iter().map(finding).collect()
 }
 
 fn fence_json(f: &v1::FenceStatus) -> Value {

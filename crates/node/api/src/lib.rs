@@ -14,6 +14,7 @@ mod admin;
 mod admission;
 mod answer;
 mod archive;
+mod assessment;
 mod caller;
 mod clients;
 mod directory;

@@ -116,7 +116,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// The outage of a group that lasts.
+    /// The outages that last, by group.
     pub fn outages(&self) -> BTreeMap<&GroupName, &Period> {
         let open = self.open.iter().filter(|period| period.kind == PeriodKind::Outage);
         open.filter_map(|period| Some((period.group.as_ref()?, period))).collect_ordered()

@@ -16,7 +16,6 @@ mod status;
 mod transition;
 mod turn;
 mod users;
-mod warnings;
 
 pub(super) use access::{AccessService, settings};
 pub(super) use turn::Turns;
@@ -24,7 +23,7 @@ pub(super) use turn::Turns;
 use super::caller::Caller;
 use super::router::{Route, UNARY_WITHIN, at_leader};
 use super::trail::{Operation, Requester};
-use super::{Api, answer, refuse};
+use super::{Api, refuse};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use primacy_consensus::CommitResult;
@@ -125,7 +124,7 @@ impl Admin for AdminService {
                 let group = state.groups.get(&group).filter(|_| committed.events.is_empty())?;
                 // The client may have sent the same request before and lost the answer.
                 let is_this = group.paused.as_ref().is_some_and(|p| p.by == by && p.reason == reason);
-                answer::paused(group).filter(|_| !is_this)
+                group.paused.as_ref().map(ToString::to_string).filter(|_| !is_this)
             });
             Ok(v1::RevisionResponse { revision: committed.revision.0, already })
         })

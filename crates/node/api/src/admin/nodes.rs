@@ -2,7 +2,7 @@
 
 use crate::{Api, refuse};
 use primacy_consensus::Peer;
-use primacy_core::detect::CURRENT_WITHIN;
+use primacy_core::assess::{self, Finding, Source, Surroundings};
 use primacy_core::{NodeId, SiteName};
 use primacy_runtime::{now, sleep};
 use primacy_wire::v1::admin_client::AdminClient;
@@ -17,38 +17,38 @@ const SETTLED_WITHIN: Duration = Duration::from_secs(2);
 impl Api {
     /// The nodes as this node knows them. Fields that only the leader knows are unset on other nodes.
     pub(crate) fn cluster_status(&self) -> v1::ClusterStatusResponse {
-        let at = now();
-        let leader = self.leader();
-        let heard = self.cluster_view.read(|view| view.heard.clone()).unwrap_or_default();
+        let (around, findings) =
+            self.with_facts(|facts, around| (around.clone(), assess::of_cluster(facts, around)));
+        self.cluster_status_of(around, findings)
+    }
+
+    pub(super) fn cluster_status_of(
+        &self,
+        around: Surroundings,
+        findings: Vec<Finding>,
+    ) -> v1::ClusterStatusResponse {
         let mut versions = self.cluster_view.versions();
         versions.insert(self.config.node.id, env!("CARGO_PKG_VERSION").to_owned());
-        let mut facts = self.neighbours.facts();
-        let nodes = self.consensus.membership().nodes.into_iter().map(|(id, node)| {
-            let me = id == self.config.node.id;
-            // A report and an acknowledgement of the log both show that the node is alive.
-            let ages = [heard.get(&id).map(|heard| at.since(*heard)), node.last_ack_age];
-            let age = if me { Some(Duration::ZERO) } else { ages.into_iter().flatten().min() };
-            v1::NodeStatus {
-                id: id.0,
-                site: node.site.to_string(),
-                address: node.address,
-                voter: node.voter && !node.is_promoting,
-                reachable: age
-                    .is_some_and(|age| age <= CURRENT_WITHIN.max(self.config.cluster.timings.election_max)),
-                last_heard_ms: age.map(|age| age.as_millis() as u64),
-                matched_index: node.matched_index,
-                version: versions.remove(&id).filter(|version| !version.is_empty()),
-                // A caller may not know of every group.
-                facts: facts.remove(&id).map(|facts| v1::NodeFacts { hooks: Vec::new(), ..facts }),
-            }
+        let (mut facts, members) = (self.neighbours.facts(), self.consensus.membership().nodes);
+        let nodes = around.nodes.into_iter().map(|(id, node)| v1::NodeStatus {
+            id: id.0,
+            site: node.site.to_string(),
+            address: node.address,
+            voter: node.is_voter,
+            reachable: node.answers,
+            last_heard_ms: node.silence.map(|age| age.as_millis() as u64),
+            matched_index: members.get(&id).and_then(|member| member.matched_index),
+            version: versions.remove(&id).filter(|version| !version.is_empty()),
+            // A caller may not know of every group.
+            facts: facts.remove(&id).map(|facts| v1::NodeFacts { hooks: Vec::new(), ..facts }),
         });
-        let nodes: Vec<v1::NodeStatus> = nodes.collect();
         v1::ClusterStatusResponse {
             cluster: self.config.cluster.name.clone(),
             revision: self.consensus.read(|state| state.revision.0),
-            leader,
-            warnings: super::warnings::of(&self.config, &self.consensus, &self.neighbours, &nodes),
-            nodes,
+            leader: self.leader().filter(|_| around.has_leader),
+            own_view_of: (around.source == Source::OwnView).then_some(self.config.node.id.0),
+            nodes: nodes.collect(),
+            ..findings.into()
         }
     }
 

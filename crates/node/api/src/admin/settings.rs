@@ -2,9 +2,9 @@
 
 use super::approvals::ProtectedRequest;
 use crate::Api;
-use crate::caller::quoted;
 use crate::trail::{Operation, Requester};
 use primacy_core::approval::Effect;
+use primacy_core::assess::shell_word;
 use primacy_core::{
     AccessRole, AdminCommand, CollectOrdered, Grant, Identity, LossBudget, NodeId, Retention, Settings,
     Token, WallTime, approval,
@@ -234,7 +234,7 @@ fn tokens_left<'a>(before: &'a Settings, next: &'a Settings) -> impl Iterator<It
     let revoked: BTreeSet<String> =
         before.grants.difference(&next.grants).map(|grant| grant.identity.to_string()).collect_ordered();
     next.tokens.iter().filter(move |(_, token)| revoked.contains(&token.created_by)).map(|(name, token)| {
-        let (identity, by) = (quoted(&format!("token:{name}")), &token.created_by);
+        let (identity, by) = (shell_word(&format!("token:{name}")), &token.created_by);
         format!(
             "still valid: {identity}, which {by} has created; end it by: primacy access revoke {identity}"
         )

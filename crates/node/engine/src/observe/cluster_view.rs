@@ -287,6 +287,7 @@ impl ClusterView {
     ) -> View {
         let mut leader_state = LeaderState::new(self.me, Term::default(), now, self.times);
         leader_state.view.nodes = nodes;
+        leader_state.view.hear(self.me, now);
         let view_state = self.lock();
         leader_state.take_in_view_state(self.me, committed, &view_state);
         leader_state.view

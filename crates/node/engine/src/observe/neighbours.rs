@@ -137,6 +137,7 @@ impl Neighbours {
             certificate_ends_us: tls.map(|tls| tls.present.ends_at().0),
             tls_problem: known.tls_problem.clone(),
             sentinel: self.config.sentinel.as_ref().map(|sentinel| sentinel.announce.to_string()),
+            config_file: self.config.file.as_ref().map(|file| file.display().to_string()),
             knows_sentinel_name: true,
             knows_producer_tags: true,
             hooks: known.hooks.clone(),
@@ -145,6 +146,11 @@ impl Neighbours {
             retired_nodes: Vec::new(),
             file_problems: known.file_problems.values().cloned().collect(),
         }
+    }
+
+    /// When each other node last answered.
+    pub fn answered_at(&self) -> BTreeMap<NodeId, Moment> {
+        self.known.lock().facts.iter().map(|(id, (_, at))| (*id, *at)).collect_ordered()
     }
 
     /// The runs of all nodes' hooks, by group.

@@ -1,0 +1,116 @@
+//! Gathers what the assessment of `core` needs from this node.
+
+use crate::Api;
+use crate::versions::WITHOUT_AUDIT;
+use primacy_config::{RENEW_BEFORE, TlsMode};
+use primacy_core::assess::{HookFailure, NodeFacts, Source, Surroundings};
+use primacy_core::detect::CURRENT_WITHIN;
+use primacy_core::view::Facts;
+use primacy_core::{CollectOrdered, GroupName, Moment, NodeId, WallTime};
+use primacy_runtime::{now, wall};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+impl Api {
+    /// Reads the state with the leader's view, or else with this node's own. `read` must not lock either again.
+    pub(crate) fn with_facts<R>(&self, read: impl Fn(&Facts<'_>, &Surroundings) -> R) -> R {
+        let (around, at) = (self.surroundings(), now());
+        self.with_view(at, |view| {
+            self.consensus.read(|state| read(&Facts { state, view, now: at, wall: wall() }, &around))
+        })
+    }
+
+    fn surroundings(&self) -> Surroundings {
+        let leading = self.cluster_view.read(|view| (view.leading_since, view.heard.clone()));
+        let nodes = self.node_facts(leading.as_ref().map(|(_, heard)| heard));
+        let has_leader = if let Some((since, _)) = &leading {
+            let voters = nodes.values().filter(|node| node.is_voter);
+            let counts =
+                |node: &&NodeFacts| node.silence.unwrap_or(now().since(*since)) <= Surroundings::SILENCE_MAX;
+            2 * voters.clone().filter(counts).count() > voters.count()
+        } else {
+            let is_known = self.consensus.leadership().borrow().leader.is_some();
+            is_known && self.consensus.staleness().is_some_and(|age| age <= Surroundings::SILENCE_MAX)
+        };
+        let mut around = Surroundings {
+            source: if leading.is_some() && has_leader { Source::Leader } else { Source::OwnView },
+            has_leader,
+            times: self.neighbours.times(),
+            nodes,
+            failed_hooks: BTreeMap::new(),
+            lost_gates: BTreeMap::new(),
+        };
+        for run in self.neighbours.hook_runs().into_values().flatten() {
+            if let (Ok(group), Some(error)) = (run.group.parse::<GroupName>(), run.error) {
+                let failure = HookFailure { name: run.name, node: NodeId(run.node), error };
+                around.failed_hooks.entry(group).or_default().push(failure);
+            }
+        }
+        self.add_gates(&mut around);
+        around
+    }
+
+    /// Only the leader gets `reports`. Any other node goes by the answers to its own questions.
+    fn node_facts(&self, reports: Option<&BTreeMap<NodeId, Moment>>) -> BTreeMap<NodeId, NodeFacts> {
+        let (mut told, versions) = (self.neighbours.facts(), self.cluster_view.versions());
+        let (answered_at, at) = (self.neighbours.answered_at(), now());
+        let (heard, silence_max) = match reports {
+            Some(heard) => (heard, CURRENT_WITHIN.max(self.config.cluster.timings.election_max)),
+            None => (&answered_at, Surroundings::SILENCE_MAX),
+        };
+        let nodes = self.consensus.membership().nodes.into_iter().map(|(id, node)| {
+            // An acknowledgement of the log also shows that the node is alive.
+            let own = (id == self.config.node.id).then_some(Duration::ZERO);
+            let silence = [own, heard.get(&id).map(|heard| at.since(*heard)), node.last_ack_age]
+                .into_iter()
+                .flatten()
+                .min();
+            let is_open = told.get(&id).is_some_and(|told| told.tls != TlsMode::Require.word());
+            let told = told.remove(&id).unwrap_or_default();
+            let facts = NodeFacts {
+                site: node.site,
+                address: node.address,
+                is_voter: node.voter && !node.is_promoting,
+                answers: silence.is_some_and(|silence| silence <= silence_max),
+                silence,
+                config_file: told.config_file,
+                is_open,
+                lacks_audit: versions
+                    .get(&id)
+                    .is_some_and(|v| !v.is_empty() && WITHOUT_AUDIT.contains(&v.as_str())),
+                certificate_ends_at: told
+                    .certificate_ends_us
+                    .map(WallTime)
+                    .filter(|end| end.since(wall()) < RENEW_BEFORE),
+                tls_problem: told.tls_problem,
+                file_problems: told.file_problems,
+                gates_without_group: Vec::new(),
+            };
+            (id, facts)
+        });
+        nodes.collect_ordered()
+    }
+
+    fn add_gates(&self, Surroundings { nodes, lost_gates, .. }: &mut Surroundings) {
+        for (id, node) in nodes {
+            let gates = self.neighbours.gates.at(*id);
+            self.consensus.read(|state| {
+                for gate in gates {
+                    match gate
+                        .group
+                        .parse::<GroupName>()
+                        .ok()
+                        .filter(|group| state.groups.contains_key(group))
+                    {
+                        Some(group) if gate.lost => {
+                            lost_gates.entry(group).or_default().push((*id, gate.listen))
+                        }
+                        // A new cluster has its gates before its groups.
+                        None if !state.groups.is_empty() => node.gates_without_group.push(gate.listen),
+                        Some(_) | None => {}
+                    }
+                }
+            });
+        }
+    }
+}
