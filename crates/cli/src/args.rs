@@ -27,6 +27,8 @@ Exit codes:
   3  refused by a rule, which is named; nothing was changed
   4  no leader, or no node reachable
   5  timed out, outcome unknown; the message says how to find out
+  6  status --check: a group or the cluster is at risk
+  7  status --check: clients of a group cannot write
 
 Where to begin:
   primacy demo                            see it work on this machine, in under a minute

@@ -15,6 +15,10 @@ pub(crate) enum Exit {
     NoLeader,
     /// Time ran out after the request was sent. It may have been executed, or may still be.
     Unknown,
+    /// `status --check` has found a risk.
+    AtRisk,
+    /// `status --check` has found a group that takes no writes.
+    Outage,
 }
 
 impl Exit {
@@ -26,6 +30,8 @@ impl Exit {
             Exit::Refused => 3,
             Exit::NoLeader => 4,
             Exit::Unknown => 5,
+            Exit::AtRisk => 6,
+            Exit::Outage => 7,
         }
     }
 }
@@ -72,7 +78,7 @@ impl fmt::Display for Failure {
             return Ok(());
         }
         let head = match self.exit {
-            Exit::Failed | Exit::Usage | Exit::NoLeader => "error",
+            Exit::Failed | Exit::Usage | Exit::NoLeader | Exit::AtRisk | Exit::Outage => "error",
             Exit::Refused => "refused",
             Exit::Unknown => "outcome unknown",
         };
@@ -115,7 +121,15 @@ mod tests {
 
     #[test]
     fn the_exit_codes_are_those_of_the_help() {
-        let all = [Exit::Failed, Exit::Usage, Exit::Refused, Exit::NoLeader, Exit::Unknown];
-        assert_eq!(all.map(Exit::code), [1, 2, 3, 4, 5]);
+        let all = [
+            Exit::Failed,
+            Exit::Usage,
+            Exit::Refused,
+            Exit::NoLeader,
+            Exit::Unknown,
+            Exit::AtRisk,
+            Exit::Outage,
+        ];
+        assert_eq!(all.map(Exit::code), [1, 2, 3, 4, 5, 6, 7]);
     }
 }

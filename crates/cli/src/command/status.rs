@@ -2,6 +2,7 @@ use super::{Ask, failure_of, now_us, understood};
 use crate::exit::{Exit, Failure};
 use crate::show::status::StatusReport;
 use clap::Args;
+use primacy_show::assessment::Condition;
 use primacy_wire::v1;
 use std::io::Write;
 use std::time::Duration;
@@ -9,13 +10,14 @@ use std::time::Duration;
 /// Shows nodes, leader and groups; with a group, its members
 ///
 /// Prints one line for each group: primary, epoch, state, ready standbys, the lag of the standby that is
-/// furthest behind, and the last change with its outage and loss. When a group needs an operator, the reason
-/// and the remedy replace the last change.
+/// furthest behind, and the last change with its outage and loss. An outage comes first, with the commands
+/// that end it. Risks follow the groups.
 #[derive(Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy status                    everything, a line a group
   primacy status features           members, with reachability, offset, lag, fence and evidence
   primacy status features --watch   the same, drawn again as it changes
+  primacy status --check            for a monitor: the exit code says whether all is well
   primacy status -o json            everything for programs, members included")]
 pub(crate) struct StatusArgs {
     /// The group to show with its members
@@ -25,6 +27,10 @@ pub(crate) struct StatusArgs {
     /// Keep running and show changes, until interrupted
     #[arg(short, long)]
     watch: bool,
+
+    /// Exit with 6 if something is at risk, and with 7 in an outage
+    #[arg(long, conflicts_with = "watch")]
+    check: bool,
 }
 
 const REDRAW_INTERVAL: Duration = Duration::from_millis(500);
@@ -39,7 +45,11 @@ pub(crate) async fn run(args: StatusArgs, ask: &Ask) -> Result<(), Failure> {
     } else {
         ask.screen.write(&report.text(now_us(), args.group.is_some(), ask.screen))?;
     }
-    Ok(())
+    match report.condition() {
+        Condition::AtRisk if args.check => Err(Failure::new(Exit::AtRisk, "")),
+        Condition::Outage if args.check => Err(Failure::new(Exit::Outage, "")),
+        Condition::Ok | Condition::AtRisk | Condition::Outage => Ok(()),
+    }
 }
 
 pub(super) async fn fetch(group: Option<String>, ask: &Ask) -> Result<StatusReport, Failure> {

@@ -78,6 +78,7 @@ kinds! {
     Emergency = "emergency", Warning, "An operator has acted without an approval in the last day.";
     TokenEnds = "token_ends", Warning, "A token ends soon, or has ended.";
     WebhookFails = "webhook_fails", Warning, "A webhook does not take alerts.";
+    OlderWarning = "older_warning", Warning, "Any warning of a node before version 0.5.0.";
 
     WritesNotSaved = "writes_not_saved", Note, "A former primary had more than its successor, and no node has a file of that.";
     Evacuated = "evacuated", Note, "A site of the group is evacuated.";
@@ -86,6 +87,7 @@ kinds! {
     SentinelWatches = "sentinel_watches", Note, "Redis Sentinel watches members.";
     Detour = "detour", Note, "A node does not reach a member, or another node stands in for it.";
     Replication = "replication", Note, "The state of a backlog, a remote copy, a Kafka cluster or a mirror.";
+    OlderNote = "older_note", Note, "Any note of a node before version 0.5.0.";
 }
 
 impl FindingKind {

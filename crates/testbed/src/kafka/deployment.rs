@@ -155,10 +155,11 @@ impl KafkaDeployment {
         .await
     }
 
-    /// Waits until that cluster is the active one.
+    /// Waits until that cluster is the active one. Its gates may still refuse producers for lack of a standby.
     pub async fn wait_active(&self, name: &str) -> Result<Value> {
         self.wait_status(&format!("{name} to be the active cluster"), |group| {
-            ensure!(group["state"] == "serving" && group["primary"]["member"] == name, "not yet");
+            let is_open = group["state"] == "serving" || group["assessment"]["writes"] == "direct_only";
+            ensure!(is_open && group["primary"]["member"] == name, "not yet");
             Ok(())
         })
         .await

@@ -18,7 +18,7 @@ impl AwayReport {
         let next = match (self.returns_in_ms, &self.waits_because) {
             (Some(ms), _) => format!("returns in {}", millis(ms as f64)),
             (None, Some(why)) => format!("waits: {why}"),
-            (None, None) => format!("primacy failback {group}"),
+            (None, None) => format!("to return: primacy failback {group}"),
         };
         format!("away from {}; {next}", self.home)
     }
@@ -42,6 +42,6 @@ mod tests {
         };
         assert_eq!(words(Some(540_000), None), "away from east-a; returns in 9m");
         assert_eq!(words(None, Some("east-a is dead")), "away from east-a; waits: east-a is dead");
-        assert_eq!(words(None, None), "away from east-a; primacy failback users");
+        assert_eq!(words(None, None), "away from east-a; to return: primacy failback users");
     }
 }

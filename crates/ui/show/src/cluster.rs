@@ -1,6 +1,7 @@
 //! The coordinator nodes.
 
-use super::{Stamp, printable};
+use super::Stamp;
+use crate::assessment::{FindingReport, older};
 use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right};
 use crate::screen::units::{count, millis};
@@ -43,6 +44,10 @@ pub struct ClusterReport {
     pub leader: Option<LeaderReport>,
     pub nodes: Vec<NodeReport>,
     pub warnings: Vec<String>,
+    /// The worst first. They include the warnings.
+    pub findings: Vec<FindingReport>,
+    /// The answering node, if it has only its own view.
+    pub own_view_of: Option<u64>,
 }
 
 impl ClusterReport {
@@ -55,34 +60,8 @@ impl ClusterReport {
             Some(leader) => format!("leader n{} {}  term {}", leader.id, leader.site, leader.term),
             None => screen.tone(Tone::Bad, "no leader"),
         };
-        format!("{}  {nodes}  {leader}  revision {}", self.cluster, self.revision)
-    }
-
-    /// A line for each node that does not answer, and a warning if no majority answers. Empty if all answer.
-    pub fn troubles(&self, screen: Screen) -> String {
-        let away = self.nodes.iter().filter(|node| !node.reachable);
-        let mut lines: String = away
-            .map(|node| {
-                let since = match node.last_heard_ms {
-                    Some(heard) => format!("unreachable for {}", millis(heard as f64)),
-                    None => "does not answer".to_owned(),
-                };
-                screen.tone(Tone::Bad, &format!("n{} {} ({}) {since}", node.id, node.site, node.address))
-                    + "\n"
-            })
-            .collect();
-        if !self.has_majority() {
-            let lost = "no majority of the nodes answers: nothing is promoted, and gates to Kafka and endpoints are closed; start the others";
-            lines += &(screen.tone(Tone::Bad, lost) + "\n");
-        }
-        lines + &self.warning_lines(screen)
-    }
-
-    fn warning_lines(&self, screen: Screen) -> String {
-        self.warnings
-            .iter()
-            .map(|warning| screen.tone(Tone::Busy, &format!("warning: {}", printable(warning))) + "\n")
-            .collect()
+        let view = self.own_view_of.map(|node| format!("  as n{node} alone sees it")).unwrap_or_default();
+        format!("{}  {nodes}  {leader}  revision {}{view}", self.cluster, self.revision)
     }
 
     /// A line for each site where `groups` have members but there is no node.
@@ -98,16 +77,10 @@ impl ClusterReport {
         let line = |(site, members): (String, Vec<String>)| {
             let members = members.join(", ");
             format!(
-                "warning: no node is at site {site} any more, beside {members}; add one there: primacy cluster add\n"
+                "warning: no node is at site {site} any more, beside {members}; see how to add one there: primacy site --help\n"
             )
         };
         sites.into_iter().map(line).collect()
-    }
-
-    pub fn has_majority(&self) -> bool {
-        let voters = self.nodes.iter().filter(|node| node.voter);
-        let (up, all) = voters.fold((0, 0), |(up, all), node| (up + usize::from(node.reachable), all + 1));
-        up * 2 > all
     }
 
     /// `cluster status`.
@@ -139,7 +112,8 @@ impl ClusterReport {
                 or_dash(node.tls.clone()),
             ]);
         }
-        format!("{}\n{}\n{}", self.headline(screen), self.warning_lines(screen), screen.text(&table))
+        let findings: String = self.findings.iter().map(|finding| finding.text(None, screen)).collect();
+        format!("{}\n{findings}\n{}", self.headline(screen), screen.text(&table))
     }
 }
 
@@ -174,7 +148,8 @@ pub struct SnapshotReport {
 }
 
 impl From<v1::ClusterStatusResponse> for ClusterReport {
-    fn from(status: v1::ClusterStatusResponse) -> Self {
+    fn from(mut status: v1::ClusterStatusResponse) -> Self {
+        older::complete(&mut status);
         let leader = status.leader.map(|leader| LeaderReport {
             id: leader.id,
             site: leader.site,
@@ -201,6 +176,8 @@ impl From<v1::ClusterStatusResponse> for ClusterReport {
             leader,
             nodes: nodes.collect(),
             warnings: status.warnings,
+            findings: status.findings.into_iter().map(Into::into).collect(),
+            own_view_of: status.own_view_of,
         }
     }
 }
@@ -242,6 +219,8 @@ pub(crate) mod tests {
                 node(4, "west", Some(18)),
             ],
             warnings: Vec::new(),
+            findings: Vec::new(),
+            own_view_of: None,
         }
     }
 
@@ -257,16 +236,6 @@ pub(crate) mod tests {
             n4    west   10.0.0.4:7101  learner   up            18 ms ago   12,057  0.1.0    -
         "#]]
         .assert_eq(&report().text(PLAIN));
-        assert_eq!(report().troubles(PLAIN), "n3 west (10.0.0.3:7101) unreachable for 12 s\n");
-        let mut lost = report();
-        lost.nodes[1].reachable = false;
-        lost.nodes[1].last_heard_ms = None;
-        expect![[r"
-            n2 north (10.0.0.2:7101) does not answer
-            n3 west (10.0.0.3:7101) unreachable for 12 s
-            no majority of the nodes answers: nothing is promoted, and gates to Kafka and endpoints are closed; start the others
-        "]]
-        .assert_eq(&lost.troubles(PLAIN));
     }
 
     #[test]
@@ -288,15 +257,15 @@ pub(crate) mod tests {
         left.nodes.retain(|node| node.site != "north");
         assert_eq!(
             left.deserted(groups()),
-            "warning: no node is at site north any more, beside north-a of features, north-a of sessions; add one \
-             there: primacy cluster add\n"
+            "warning: no node is at site north any more, beside north-a of features, north-a of sessions; see how to add one \
+             there: primacy site --help\n"
         );
     }
 
     #[test]
     fn json() {
         let report = ClusterReport { nodes: report().nodes[2..3].to_vec(), ..report() };
-        expect![[r#"{"cluster":"prod","revision":57,"leader":{"id":1,"site":"east","address":"10.0.0.1:7101","term":4},"nodes":[{"id":3,"site":"west","address":"10.0.0.3:7101","voter":true,"leader":false,"reachable":false,"last_heard_ms":12000,"matched_index":null,"version":null,"tls":null,"certificate_ends_at":null}],"warnings":[]}"#]]
+        expect![[r#"{"cluster":"prod","revision":57,"leader":{"id":1,"site":"east","address":"10.0.0.1:7101","term":4},"nodes":[{"id":3,"site":"west","address":"10.0.0.3:7101","voter":true,"leader":false,"reachable":false,"last_heard_ms":12000,"matched_index":null,"version":null,"tls":null,"certificate_ends_at":null}],"warnings":[],"findings":[],"own_view_of":null}"#]]
             .assert_eq(&serde_json::to_string(&report).unwrap());
         let done = DoneReport { done: "paused", group: "features".into(), revision: 60, already: None };
         assert_eq!(

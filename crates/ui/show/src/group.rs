@@ -56,14 +56,12 @@ impl GroupReport {
         format!("{ready}/{}", self.standbys_total)
     }
 
-    /// The reason and the remedy if there is a problem. Otherwise the transition under way, or the last one.
+    /// The reason if there is a problem. Otherwise the transition under way, or the last one.
     pub fn last_words(&self, under_way: Option<&TransitionReport>, now_us: u64) -> String {
-        let trouble: Vec<String> =
-            self.reason.iter().chain(&self.remedy).map(|text| wrapped(text, REASON_WIDTH)).collect();
-        match under_way.or(self.last_transition.as_ref()) {
-            _ if !trouble.is_empty() => trouble.join("\n"),
-            Some(transition) => transition.summary(now_us),
-            None => "-".to_owned(),
+        match (&self.reason, under_way.or(self.last_transition.as_ref())) {
+            (Some(reason), _) => wrapped(reason, REASON_WIDTH),
+            (None, Some(transition)) => transition.summary(now_us),
+            (None, None) => "-".to_owned(),
         }
     }
 

@@ -1,9 +1,7 @@
 //! What the hooks of the nodes have done about the last change of a group's primary.
 
 use super::Stamp;
-use super::group::REASON_WIDTH;
 use crate::remark::Remark;
-use crate::screen::table::wrapped;
 use crate::screen::units::{ago, plural};
 use crate::vocabulary::HookState;
 use primacy_wire::v1;
@@ -37,23 +35,12 @@ impl HookReport {
         all
     }
 
-    /// What the list of groups shows.
-    pub fn notice(&self) -> Option<String> {
-        let words = format!("hook {} on n{} fails: {}", self.name, self.node, self.error.as_ref()?);
-        Some(wrapped(&words, REASON_WIDTH))
-    }
-
     pub fn line(&self, now_us: u64) -> Remark {
         let HookReport { name, node, member, epoch, state, .. } = self;
         let (attempts, since) = (plural(u64::from(self.attempts), "attempt"), ago(now_us, self.since.0));
-        let remedy = if *state == HookState::Failed {
-            format!("; correct it, and restart n{node}")
-        } else {
-            String::new()
-        };
         Remark::new(
             format!("hook {name} on n{node}"),
-            format!("{state} for {member} (epoch {epoch}), {attempts}, {since}{remedy}"),
+            format!("{state} for {member} (epoch {epoch}), {attempts}, {since}"),
         )
     }
 }

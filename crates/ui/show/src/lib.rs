@@ -9,6 +9,7 @@
 // expect-test writes its findings in this form.
 #![cfg_attr(test, allow(clippy::needless_raw_string_hashes))]
 
+pub mod assessment;
 pub mod audit;
 pub mod away;
 pub mod canary;

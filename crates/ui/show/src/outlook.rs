@@ -2,9 +2,9 @@
 
 use super::{Stamp, ms};
 use crate::remark::Remark;
-use crate::screen::table::wrapped;
 use crate::screen::units::{bytes, millis, plural};
 use crate::vocabulary::{AffectedClients, Fault};
+use primacy_core::Precision;
 use primacy_wire::v1;
 use serde::Serialize;
 
@@ -14,6 +14,8 @@ pub struct OutlookReport {
     pub forecasts: Vec<ForecastReport>,
     /// What the loss of the primary's site would lose now. `null`: unknown.
     pub at_risk: Option<AtRiskReport>,
+    /// Whether that is exact for clients of gates. Otherwise it is an estimate.
+    pub at_risk_is_exact: bool,
     /// One for each standby.
     pub links: Vec<LinkReport>,
     /// Why an objective would be missed, and what stops some clients of a Kafka group or its switchover.
@@ -62,12 +64,13 @@ pub(super) fn affected_clients(gates_only: bool) -> AffectedClients {
 }
 
 impl PresentOutageReport {
-    /// `told` is the reason that the group has shown already.
-    pub fn words(&self, told: Option<&str>) -> String {
-        let way = if self.clients == AffectedClients::Gates { " through gates" } else { "" };
-        let late = if self.rto_missed { ", longer than rto" } else { "" };
-        let why = if told == Some(&self.reason) { String::new() } else { format!(": {}", self.reason) };
-        format!("outage: no writes{way} for {}{late}{why}", millis(self.for_ms as f64))
+    /// For how long it has lasted, as the end of a sentence.
+    pub fn length_words(&self) -> String {
+        format!(
+            " for {}{}",
+            millis(self.for_ms as f64),
+            if self.rto_missed { ", longer than rto" } else { "" }
+        )
     }
 }
 
@@ -133,39 +136,24 @@ impl LinkReport {
 }
 
 impl OutlookReport {
-    /// The problems that concern an objective. The API tells them from the others only by their words.
-    pub(crate) fn misses(&self) -> impl Iterator<Item = &String> {
-        self.problems.iter().filter(|problem| problem.contains(" would be missed"))
-    }
-
-    /// What the list of groups shows.
-    pub fn notices(&self) -> Vec<String> {
-        let late = if self.drill_overdue { "a drill is overdue; the next" } else { "a drill" };
-        let drill = self.drill_planned_at.map(|at| format!("{late} may start from {at}"));
-        let pause = self.failover_pause_ms.map(|ms| {
-            format!("after repeated failovers, the next automatic one pauses for up to {}", millis(ms as f64))
-        });
-        let problems = self
-            .degraded
-            .iter()
-            .chain(&self.would_block)
-            .chain(&self.problems)
-            .chain(&self.canary_failure)
-            .chain(&pause);
-        let waits =
-            self.drill_waits_because.iter().map(|why| wrapped(&format!("the drill waits: {why}"), 60));
-        problems.map(|problem| wrapped(problem, 60)).chain(drill).chain(waits).collect()
+    pub fn at_risk_words(&self) -> String {
+        let amount = AtRiskReport::words(self.at_risk);
+        match self.at_risk {
+            None => amount,
+            Some(_) if self.at_risk_is_exact => format!("{amount} through gates"),
+            Some(_) => Precision::Estimate.words(&amount),
+        }
     }
 
     pub fn lines(&self) -> Vec<Remark> {
         let faults: Vec<String> = self
             .forecasts
             .iter()
-            .map(|f| format!("{} {}{}", f.fault, if f.ms.is_none() { "needs " } else { "" }, f.words()))
+            .map(|f| format!("{} {}{}", f.fault, if f.ms.is_none() { "needs " } else { "about " }, f.words()))
             .collect();
         let recovery = Remark::new(
             "recovery would take",
-            format!("{}; {} at risk", faults.join(", "), AtRiskReport::words(self.at_risk)),
+            format!("{}; {} at risk", faults.join(", "), self.at_risk_words()),
         );
         [recovery]
             .into_iter()
@@ -214,6 +202,7 @@ impl From<v1::Outlook> for OutlookReport {
                 })
                 .collect(),
             at_risk: outlook.at_risk.map(risk),
+            at_risk_is_exact: outlook.at_risk_is_exact,
             links: outlook.links.into_iter().map(link).collect(),
             problems: outlook.problems,
             drill_passed_at: outlook.drill_passed_us.map(Stamp),

@@ -1,21 +1,24 @@
 //! The status of the nodes, the groups and their members.
 
+mod findings;
 mod remarks;
 
+use self::findings::FindingLines;
 use super::Stamp;
+use super::assessment::{AssessmentReport, Condition, FindingReport};
 use super::away::AwayReport;
 use super::cluster::ClusterReport;
 use super::fence::FenceReport;
 use super::group::{GroupReport, REASON_WIDTH};
 use super::hook::HookReport;
 use super::member::MemberReport;
-use super::mirror::{Bar, MirrorLinkReport};
+use super::mirror::Bar;
 use super::outlook::OutlookReport;
 use super::transition::TransitionReport;
 use crate::remark;
 use crate::screen::Screen;
-use crate::screen::table::{Table, Tone, left, right, wrapped};
-use crate::vocabulary::{GroupKind, Health, Role};
+use crate::screen::table::{Table, Tone, left, right, wrapped_findings};
+use crate::vocabulary::{GroupState, Health, Role};
 use primacy_core::Transition;
 use primacy_wire::{WireError, v1};
 use serde::Serialize;
@@ -51,6 +54,7 @@ pub struct WaitReport {
 pub struct GroupStatusReport {
     #[serde(flatten)]
     pub group: GroupReport,
+    pub assessment: AssessmentReport,
     pub members: Vec<MemberReport>,
     /// None while it has no primary.
     pub fence: Option<FenceReport>,
@@ -80,13 +84,21 @@ pub struct StatusReport {
 impl StatusReport {
     /// All groups, one line each. Lists the members too if one group was asked for.
     pub fn text(&self, now_us: u64, with_members: bool, screen: Screen) -> String {
-        let mut text = self.cluster.headline(screen) + "\n";
-        text += &self.cluster.troubles(screen);
+        let mut findings = FindingLines::new(screen);
+        let mut text = findings.outages(self);
+        if !text.is_empty() {
+            text.push('\n');
+        }
+        text.extend([&self.cluster.headline(screen), "\n", &findings.of_cluster(self)]);
         text.push('\n');
         if self.groups.is_empty() {
             return text + "no groups yet; primacy apply -f groups.toml creates them\n";
         }
         text += &screen.text(&self.groups_table(now_us));
+        let concerns = findings.of_groups(self);
+        if !concerns.is_empty() {
+            text.extend(["\n", &concerns]);
+        }
         if with_members {
             for group in &self.groups {
                 text.push('\n');
@@ -107,7 +119,9 @@ impl StatusReport {
             node.last_heard_ms = None;
             node.matched_index = None;
         }
+        self.cluster.findings.iter_mut().for_each(FindingReport::rest);
         for status in &mut self.groups {
+            status.assessment.findings.iter_mut().for_each(FindingReport::rest);
             if let Some(primary) = &mut status.group.primary {
                 (primary.revision, primary.age_ms) = (0, 0);
             }
@@ -170,29 +184,14 @@ impl StatusReport {
 }
 
 impl GroupStatusReport {
-    /// The last change of the group, or its problem. Adds a lost primary that is not replaced because the
-    /// group is paused, and what the mirrors do not copy.
+    /// The last change of the group or its problem, and the changes that are to come.
     fn last_words(&self, now_us: u64) -> String {
-        let words = self.group.last_words(self.transition.as_ref(), now_us);
-        let lost = self.primary().filter(|member| self.paused.is_some() && member.is_lost());
-        let lost = lost.map(|member| {
-            let remedy = self.replaced_by_hand().map(|command| format!("\n{command}")).unwrap_or_default();
-            format!(
-                "{} is {}, and is not replaced while the group is paused{remedy}",
-                member.member, member.health
-            )
-        });
-        let outage = self.outlook.iter().flat_map(|outlook| &outlook.outage);
-        outage
-            .map(|outage| wrapped(&outage.words(self.group.reason.as_deref()), REASON_WIDTH))
-            .chain([words])
-            .chain(lost)
-            .chain(self.away.iter().map(|away| wrapped(&away.words(&self.group.group), REASON_WIDTH)))
-            .chain(self.mirror_words())
-            .chain(self.hooks.iter().filter_map(HookReport::notice))
-            .chain(self.outlook.iter().flat_map(OutlookReport::notices))
-            .collect::<Vec<_>>()
-            .join("\n")
+        let away =
+            self.away.iter().map(|away| wrapped_findings(&away.words(&self.group.group), REASON_WIDTH));
+        let drill = self.outlook.iter().filter_map(|outlook| outlook.drill_planned_at);
+        let mut lines = vec![self.group.last_words(self.transition.as_ref(), now_us)];
+        lines.extend(away.chain(drill.map(|at| format!("a drill may start from {at}"))));
+        lines.join("\n")
     }
 
     /// How the primary is, for the answer to `pause`.
@@ -200,12 +199,7 @@ impl GroupStatusReport {
         match self.primary() {
             None => "it has no primary, and gets none meanwhile".to_owned(),
             Some(member) if member.is_lost() => {
-                let remedy = self.replaced_by_hand().map(|command| format!(" ({command} does it)"));
-                let remedy = remedy.unwrap_or_default();
-                format!(
-                    "its primary {} is {}, and is not replaced meanwhile{remedy}",
-                    member.member, member.health
-                )
+                format!("its primary {} is {}, and is not replaced meanwhile", member.member, member.health)
             }
             Some(member) if member.health == Health::Up => "its primary keeps serving".to_owned(),
             Some(member) => format!("its primary {} is {}", member.member, member.health),
@@ -214,23 +208,6 @@ impl GroupStatusReport {
 
     pub fn primary(&self) -> Option<&MemberReport> {
         self.members.iter().find(|member| member.role == Role::Primary)
-    }
-
-    /// The command that replaces the primary. None for a group of Kafka clusters.
-    fn replaced_by_hand(&self) -> Option<String> {
-        (self.group.kind != GroupKind::Kafka).then(|| format!("primacy failover {}", self.group.group))
-    }
-
-    /// Mirrors that do not reach a cluster, unless the group's reason says it, and topics that are not
-    /// copied.
-    pub fn mirror_words(&self) -> impl Iterator<Item = String> {
-        let told = self.members.iter().flat_map(|member| {
-            let silent = member.mirror.as_ref().filter(|_| self.group.reason.is_none());
-            let words = silent.and_then(MirrorLinkReport::silent).into_iter();
-            let words = words.chain(member.mirror.as_ref().and_then(MirrorLinkReport::not_copied));
-            words.map(|words| format!("mirror to {}: {words}", member.member))
-        });
-        told.map(|words| wrapped(&words, REASON_WIDTH))
     }
 }
 
@@ -272,10 +249,16 @@ impl TryFrom<v1::GroupStatus> for GroupStatusReport {
     type Error = WireError;
 
     fn try_from(status: v1::GroupStatus) -> Result<Self, WireError> {
-        let summary = status.summary.ok_or_else(|| WireError::missing("summary"))?;
+        let assessment = AssessmentReport::of(&status);
+        let mut group = GroupReport::try_from(status.summary.ok_or_else(|| WireError::missing("summary"))?)?;
+        // A node before version 0.5.0 goes by the committed state.
+        if group.state == GroupState::Serving && assessment.condition == Condition::Outage {
+            group.state = if status.outlook.is_some() { GroupState::Switching } else { GroupState::Blocked };
+        }
         let transition = status.transition.map(Transition::try_from).transpose()?;
         Ok(GroupStatusReport {
-            group: summary.try_into()?,
+            group,
+            assessment,
             members: status.members.into_iter().map(MemberReport::try_from).collect::<Result<_, _>>()?,
             fence: status.fence.map(FenceReport::from),
             transition: transition.as_ref().map(TransitionReport::from),
@@ -307,9 +290,16 @@ impl TryFrom<v1::StatusResponse> for StatusReport {
     type Error = WireError;
 
     fn try_from(status: v1::StatusResponse) -> Result<Self, WireError> {
-        let cluster = status.cluster.ok_or_else(|| WireError::missing("cluster"))?;
-        let groups = status.groups.into_iter().map(GroupStatusReport::try_from).collect::<Result<_, _>>()?;
-        Ok(StatusReport { cluster: cluster.into(), groups })
+        let cluster = ClusterReport::from(status.cluster.ok_or_else(|| WireError::missing("cluster"))?);
+        // A leader before version 0.5.0 goes on with its outlook when it has lost its majority.
+        let group = |group: v1::GroupStatus| {
+            GroupStatusReport::try_from(v1::GroupStatus {
+                outlook: group.outlook.filter(|_| cluster.own_view_of.is_none()),
+                ..group
+            })
+        };
+        let groups = status.groups.into_iter().map(group).collect::<Result<_, _>>()?;
+        Ok(StatusReport { cluster, groups })
     }
 }
 
@@ -322,8 +312,15 @@ mod tests {
     use super::super::{cluster, group, mirror};
     use super::*;
     use crate::evidence::tests::seen_by;
+    use crate::mirror::MirrorLinkReport;
     use expect_test::expect;
     use primacy_core::Finding;
+    use primacy_core::assess::{self, FindingKind, Remedy};
+
+    fn assessed(writes: &str, findings: Vec<assess::Finding>) -> AssessmentReport {
+        let findings = findings.into_iter().map(Into::into).collect();
+        v1::GroupAssessment { writes: writes.to_owned(), site_losses: vec![], findings }.into()
+    }
 
     fn member(name: &str, site: &str) -> MemberReport {
         let primary = name == "east-a";
@@ -393,6 +390,7 @@ mod tests {
             group,
             members,
             fence,
+            assessment: assessed("pass", vec![]),
             wait: None,
             away: None,
             transition: None,
@@ -413,32 +411,70 @@ mod tests {
     }
 
     #[test]
-    fn the_overview_puts_the_remedy_next_to_the_problem() {
+    fn an_outage_comes_first_with_its_command_on_a_line_of_its_own() {
+        let mut report = report();
+        assert_eq!(report.condition(), Condition::Ok);
+        let down = assess::Finding::new(FindingKind::StandbyDown, "west-a is dead")
+            .remedy(Remedy::repair("start it"));
+        report.groups[0].assessment = assessed("pass", vec![down]);
+        assert_eq!(report.condition(), Condition::AtRisk);
+        let outage = assess::Finding::new(FindingKind::NoWrites, "east-a is down")
+            .remedy(Remedy::repair("bring it back"))
+            .remedy(Remedy::run("accept the loss", "failover sessions --allow-data-loss"));
+        report.groups[1].assessment = assessed("fail", vec![outage]);
+        assert_eq!(report.condition(), Condition::Outage);
         expect![[r#"
+            outage: no writes to sessions: east-a is down
+              bring it back
+              or accept the loss:
+                primacy failover sessions --allow-data-loss
+
             prod  3/4 nodes  leader n1 east  term 4  revision 57
-            n3 west (10.0.0.3:7101) unreachable for 12 s
 
             GROUP     KIND   PRIMARY        EPOCH  STATE    STANDBYS  LAG  LEASE  LAST CHANGE
             features  redis  east-a (east)     42  serving  2/2       0 B  2.4 s  3m ago  death  61 ms  0 lost
             sessions  redis  east-a (east)     42  blocked  0/2         -      -  failover would lose up to 3145728 bytes (budget 1 MiB)
-                                                                                  bring the old primary back, or accept the loss: primacy
-                                                                                  failover sessions --allow-data-loss
+
+            at risk: features: west-a is dead; start it
         "#]]
-        .assert_eq(&report().text(NOW_US, false, PLAIN));
+        .assert_eq(&report.text(NOW_US, false, PLAIN));
     }
 
     #[test]
-    fn a_primary_that_was_lost_while_paused_is_named_with_the_remedy() {
-        let mut status = report().groups.remove(0);
-        status.members[0].health = "dead".into();
-        assert!(!status.last_words(NOW_US).contains("paused"), "it is replaced");
-        status.paused = Some(PausedReport { by: "ann@ops1".into(), reason: None, at: Stamp(NOW_US) });
-        let words = status.last_words(NOW_US);
-        let added =
-            "\neast-a is dead, and is not replaced while the group is paused\nprimacy failover features";
-        assert!(words.ends_with(added), "{words}");
-        status.group.kind = "kafka".into();
-        assert!(status.last_words(NOW_US).ends_with("while the group is paused"), "nothing replaces it");
+    fn an_older_node_without_a_majority_is_not_believed_that_it_has_a_leader_and_serves() {
+        let report = |answering: u64, health: &str| {
+            let node =
+                |id| v1::NodeStatus { id, voter: true, reachable: id <= answering, ..Default::default() };
+            let cluster = v1::ClusterStatusResponse {
+                leader: Some(v1::LeaderStatus::default()),
+                nodes: (1..=3).map(node).collect(),
+                ..Default::default()
+            };
+            let primary = v1::MemberStatus {
+                role: v1::Role::Primary.into(),
+                health: health.into(),
+                ..Default::default()
+            };
+            let group = v1::GroupStatus {
+                summary: Some(v1::GroupSummary {
+                    state: v1::GroupState::Serving.into(),
+                    ..Default::default()
+                }),
+                outlook: Some(v1::Outlook::default()),
+                members: vec![primary],
+                ..Default::default()
+            };
+            StatusReport::try_from(v1::StatusResponse { cluster: Some(cluster), groups: vec![group] })
+                .unwrap()
+        };
+        let reports = [report(3, "up"), report(2, "up"), report(1, "up"), report(1, "suspected")];
+        let conditions = [Condition::Ok, Condition::AtRisk, Condition::AtRisk, Condition::Outage];
+        assert_eq!(reports.each_ref().map(StatusReport::condition), conditions);
+        let text = reports[3].text(NOW_US, false, PLAIN);
+        assert!(
+            text.contains("refound") && !text.contains("serving") && !text.contains("leader n"),
+            "{text}"
+        );
     }
 
     #[test]
@@ -450,8 +486,7 @@ mod tests {
         };
         assert_eq!(told("up"), "its primary keeps serving");
         assert_eq!(told("suspected"), "its primary east-a is suspected");
-        let lost =
-            "its primary east-a is dead, and is not replaced meanwhile (primacy failover features does it)";
+        let lost = "its primary east-a is dead, and is not replaced meanwhile";
         assert_eq!(told("dead"), lost);
         status.members.clear();
         assert_eq!(status.primary_while_paused(), "it has no primary, and gets none meanwhile");
@@ -467,20 +502,6 @@ mod tests {
         };
         status.members[1].mirror = Some(cut_off);
         assert_eq!(lag_words(&status.members), "340 records, 41 s ago");
-        let added = "\nmirror to north-a: the active cluster has been out of\nreach of n3 for 40 s";
-        assert!(status.last_words(NOW_US).ends_with(added), "{}", status.last_words(NOW_US));
-        status.group.reason = Some("the active cluster does not answer".into());
-        assert!(!status.last_words(NOW_US).contains("mirror to"), "the group says it");
-    }
-
-    #[test]
-    fn a_topic_that_is_not_copied_is_named_in_the_overview() {
-        let mut status = report().groups.remove(0);
-        let mut mirror = mirror::tests::mirror("live");
-        mirror.topics[1].state = Some(primacy_core::Alignment::Unaligned);
-        status.members[1].mirror = Some(mirror);
-        let words = status.last_words(NOW_US);
-        assert!(words.ends_with("\nmirror to north-a: 1 topic is not copied: clicks"), "{words}");
     }
 
     #[test]
@@ -497,7 +518,9 @@ mod tests {
         let reason = Some("kernel update".into());
         report.groups[0].paused =
             Some(PausedReport { by: "ann@ops1".into(), reason, at: Stamp(NOW_US - 5_000_000) });
-        report.groups[0].notes = vec!["fence = \"none\": two writers are possible".into()];
+        let note =
+            assess::Finding::new(FindingKind::WeakSetting, "fence = \"none\": two writers are possible");
+        report.groups[0].assessment = assessed("pass", vec![note]);
         let text = report.text(NOW_US, true, PLAIN);
         expect![[r#"
             MEMBER   SITE   ADDRESS        ROLE     HEALTH  SEEN FROM            OFFSET  LAG  FENCE     RTT  REMARK
@@ -548,7 +571,7 @@ mod tests {
         report.groups[0].group.last_transition = None;
         report.groups[0].group.primary = None;
         report.groups[0].members.drain(1..);
-        expect![[r#"{"cluster":"prod","revision":57,"leader":{"id":1,"site":"east","address":"10.0.0.1:7101","term":4},"nodes":[],"warnings":[],"groups":[{"group":"features","kind":"redis","primary":null,"state":"serving","reason":null,"remedy":null,"standbys_ready":2,"standbys_total":2,"last_transition":null,"members":[{"member":"east-a","site":"east","address":"10.0.0.1:6379","role":"primary","priority":100,"health":"up","reachable_from":["east","north","west"],"offset_bytes":88231904,"lag_bytes":0,"link_up":null,"syncing":false,"shut":false,"rtt_ms":0.21,"version":"7.0.15","restarts":"fenced","eligible":false,"why_not":"it is the primary","evidence":[]}],"fence":{"min_replicas":2,"min_replicas_in_force":2,"replicas":["north-a","west-a"],"attached":2,"unmanaged_replicas":0,"strangers":0,"witness_node":1,"witness":{"attached":true,"end_bytes":88231904,"tail_bytes":67108864,"copies":0,"age_ms":21},"lease_left_ms":2400,"copy_node":null,"holder_node":null,"degraded":false,"sync_standby":null,"sync_complete":false},"transition":null,"paused":null,"blocked":null,"wait":null,"notes":[],"hooks":[]}]}"#]]
+        expect![[r#"{"cluster":"prod","revision":57,"leader":{"id":1,"site":"east","address":"10.0.0.1:7101","term":4},"nodes":[],"warnings":[],"findings":[],"own_view_of":null,"groups":[{"group":"features","kind":"redis","primary":null,"state":"serving","reason":null,"remedy":null,"standbys_ready":2,"standbys_total":2,"last_transition":null,"assessment":{"condition":"ok","writes":"pass","site_losses":[],"findings":[]},"members":[{"member":"east-a","site":"east","address":"10.0.0.1:6379","role":"primary","priority":100,"health":"up","reachable_from":["east","north","west"],"offset_bytes":88231904,"lag_bytes":0,"link_up":null,"syncing":false,"shut":false,"rtt_ms":0.21,"version":"7.0.15","restarts":"fenced","eligible":false,"why_not":"it is the primary","evidence":[]}],"fence":{"min_replicas":2,"min_replicas_in_force":2,"replicas":["north-a","west-a"],"attached":2,"unmanaged_replicas":0,"strangers":0,"witness_node":1,"witness":{"attached":true,"end_bytes":88231904,"tail_bytes":67108864,"copies":0,"age_ms":21},"lease_left_ms":2400,"copy_node":null,"holder_node":null,"degraded":false,"sync_standby":null,"sync_complete":false},"transition":null,"paused":null,"blocked":null,"wait":null,"notes":[],"hooks":[]}]}"#]]
             .assert_eq(&serde_json::to_string(&report).unwrap());
     }
 }

@@ -139,6 +139,17 @@ vocabulary! {
         All = "all",
         Gates = "gates",
     }
+    Writes {
+        Pass = "pass",
+        DirectOnly = "direct_only",
+        Fail = "fail",
+        Unknown = "unknown",
+    }
+    SiteEffect {
+        Serves = "serves",
+        FailsOver = "fails_over",
+        Stops = "stops",
+    }
     Fault {
         ProcessKilled = "process killed",
         ProcessFrozen = "process frozen",

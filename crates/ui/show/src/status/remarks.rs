@@ -1,6 +1,7 @@
 //! The lines below the members of a group.
 
 use super::GroupStatusReport;
+use crate::assessment::Severity;
 use crate::fence::FenceReport;
 use crate::member::MemberReport;
 use crate::mirror::Bar;
@@ -39,7 +40,10 @@ impl GroupStatusReport {
             let topic = format!("paused by {} {}", paused.by, ago(now_us, paused.at.0));
             Remark::new(topic, paused.reason.clone().unwrap_or_default())
         });
-        let notes = self.notes.iter().map(|note| Remark::new("note", note));
+        let notes = self.assessment.findings.iter().filter(|finding| finding.severity == Severity::Note);
+        let notes = notes.map(|finding| Remark::new("note", finding.words()));
+        let losses = self.assessment.site_losses.iter();
+        let losses = losses.map(|loss| Remark::new(format!("if {} is lost", loss.site), loss.words()));
         // The count is that of the primary's last answer.
         let is_lost = self.primary().is_some_and(MemberReport::is_lost);
         let fence = self.fence.iter().flat_map(|fence| {
@@ -59,6 +63,7 @@ impl GroupStatusReport {
             .chain(paused)
             .chain(self.hooks.iter().map(|hook| hook.line(now_us)))
             .chain(self.outlook.iter().flat_map(OutlookReport::lines))
+            .chain(losses)
             .chain(notes)
             .collect()
     }

@@ -1,0 +1,78 @@
+//! The findings of `status`: outages above everything else, the others below the groups.
+
+use super::{GroupStatusReport, StatusReport};
+use crate::assessment::{Condition, FindingReport, RemedyReport, Severity};
+use crate::outlook::PresentOutageReport;
+use crate::screen::Screen;
+use crate::vocabulary::Writes;
+use std::collections::BTreeSet;
+
+/// Prints findings in turn. Groups often share a cause, so each command is printed once.
+pub(super) struct FindingLines<'a> {
+    screen: Screen,
+    commands: BTreeSet<&'a str>,
+}
+
+impl<'a> FindingLines<'a> {
+    pub(super) fn new(screen: Screen) -> Self {
+        FindingLines { screen, commands: BTreeSet::new() }
+    }
+
+    pub(super) fn outages(&mut self, report: &'a StatusReport) -> String {
+        let mut text = String::new();
+        for status in &report.groups {
+            for finding in status.assessment.concerns().filter(|finding| finding.severity == Severity::Outage)
+            {
+                text += &self.one(finding, Some(&status.outage_words()));
+            }
+        }
+        text
+    }
+
+    pub(super) fn of_cluster(&mut self, report: &'a StatusReport) -> String {
+        report.cluster.findings.iter().map(|finding| self.one(finding, None)).collect()
+    }
+
+    /// The risks of all groups, then their warnings.
+    pub(super) fn of_groups(&mut self, report: &'a StatusReport) -> String {
+        let mut text = String::new();
+        for severity in [Severity::Risk, Severity::Warning] {
+            for status in &report.groups {
+                for finding in status.assessment.concerns().filter(|finding| finding.severity == severity) {
+                    text += &self.one(finding, Some(&status.group.group));
+                }
+            }
+        }
+        text
+    }
+
+    fn one(&mut self, finding: &'a FindingReport, subject: Option<&str>) -> String {
+        let known = self.commands.len();
+        let mut commands = finding.remedies.iter().filter_map(|remedy| remedy.command.as_deref());
+        self.commands.extend(commands.clone());
+        if commands.next().is_none() || self.commands.len() > known {
+            return finding.text(subject, self.screen);
+        }
+        let above = RemedyReport { text: "the remedy is above".to_owned(), command: None, file: None };
+        FindingReport { remedies: vec![above], ..finding.clone() }.text(subject, self.screen)
+    }
+}
+
+impl StatusReport {
+    /// The worst of the cluster and the groups. One node's own view cannot show that all is well.
+    pub fn condition(&self) -> Condition {
+        let of_groups = self.groups.iter().map(|status| status.assessment.condition);
+        let of_view = self.cluster.own_view_of.map(|_| Condition::AtRisk);
+        of_groups.chain(of_view).fold(Condition::of(&self.cluster.findings), Condition::max)
+    }
+}
+
+impl GroupStatusReport {
+    /// `no writes to features through gates for 12 s`.
+    fn outage_words(&self) -> String {
+        let way = if self.assessment.writes == Writes::DirectOnly { " through gates" } else { "" };
+        let recorded = self.outlook.as_ref().and_then(|outlook| outlook.outage.as_ref());
+        let length = recorded.map(PresentOutageReport::length_words).unwrap_or_default();
+        format!("no writes to {}{way}{length}", self.group.group)
+    }
+}
