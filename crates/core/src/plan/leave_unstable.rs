@@ -8,7 +8,8 @@ use crate::check::{self, Request};
 use crate::unstable::Instability;
 use crate::view::Facts;
 use crate::{
-    Cause, Command, FailoverMode, Group, MemberSpec, Moment, StartTransition, TransitionOutcome, detect,
+    Cause, Command, FailoverMode, Group, MemberSpec, Moment, StartTransition, TransitionOutcome, compare,
+    detect,
 };
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -47,7 +48,7 @@ pub(crate) fn to_stable_member(
 ) -> Option<StartTransition> {
     let candidates = detect::candidates(group, view, now).into_iter().map(|candidate| candidate.member);
     let mut stable: Vec<&MemberSpec> = candidates.filter(|m| !view.avoids_member(group, m)).collect();
-    stable.sort_by_key(|m| Reverse(m.priority));
+    stable.sort_by_key(|m| (compare::switchover_rank(group, view, &m.name), Reverse(m.priority)));
     stable.into_iter().find_map(|to| {
         let request = Request {
             group: group.spec.name.clone(),
@@ -55,7 +56,7 @@ pub(crate) fn to_stable_member(
             requested_by: String::new(),
             reason: None,
             allow_data_loss: false,
-            allow_differences: false,
+            allow_differences: cause.automatic() && group.spec.is_redis(),
             cause,
         };
         check::switchover(state, view, &request, now, wall).ok()?.start.ok()

@@ -34,7 +34,12 @@ pub(super) fn standbys_outside<'a>(facts: &Facts<'_>, group: &'a Group, site: &s
     let is_outside = |m: &&MemberSpec| m.site.as_str() != site && !facts.view.is_evacuated(&m.site);
     let mut members: Vec<_> = candidates.map(|c| c.member).filter(is_outside).collect();
     members.sort_by_key(|member| {
-        (compare::switchover_rank(group, facts.view, &member.name), Reverse(member.priority), &member.name)
+        (
+            facts.view.avoids_member(group, member),
+            compare::switchover_rank(group, facts.view, &member.name),
+            Reverse(member.priority),
+            &member.name,
+        )
     });
     members
 }
