@@ -33,7 +33,7 @@ async fn deployment() -> Deployment {
 }
 
 /// Restarts the leader with a fault point, and makes it the leader again.
-async fn arm(d: &mut Deployment, fault: &str) -> u64 {
+pub async fn arm(d: &mut Deployment, fault: &str) -> u64 {
     let leader = wait_leader(d, None).await;
     let node = d.cluster.node_mut(leader).unwrap();
     node.set_env(vec![("PRIMACY_FAULT".to_owned(), fault.to_owned())]);

@@ -1,6 +1,7 @@
 //! All servers and nodes are killed at once, and restart with the data on their disks.
 
-use crate::harness::{GROUP, PATIENCE, at_rest, last_transition, ok, options};
+use crate::harness::{GROUP, PATIENCE, at_rest, last_transition, manual_placement, ok, options};
+use crate::leader_faults::arm;
 use primacy_testbed::{Deployment, RedisAddress, wait_for};
 use redis::aio::MultiplexedConnection;
 
@@ -80,6 +81,49 @@ async fn after_a_power_cut_the_primary_has_all_writes() {
     assert_eq!((primary.as_str(), found(&d, &primary).await), ("north-a", KEYS));
     let restarted = last_transition(&d, 3).await;
     assert_eq!(restarted["lost"]["bytes"], 0, "{restarted}");
+}
+
+/// Writes a key and kills the primary. Everything else stops when the failover has come to `point`, and starts again.
+/// Without an append-only file, only the disk of the old primary has that key.
+async fn restart_in_a_failover(d: &mut Deployment, point: &str) {
+    let leader = arm(d, point).await;
+    at_rest(d).await;
+    marked(d).await;
+    crate::harness::loss_is_known(d).await;
+    let before = d.primary().await.unwrap();
+    let old = before.member.unwrap();
+    let mut commands = redis::pipe();
+    commands.set(point, "kept").cmd("WAIT").arg(2).arg(0).cmd("SAVE");
+    commands.exec_async(&mut application(d, &old).await).await.unwrap();
+    // The last node is no majority, so the transition stays at that point.
+    let mut nodes = d.cluster.nodes().iter();
+    let spare =
+        nodes.rfind(|node| node.id() != leader && Some(node.site()) != before.site.as_deref()).unwrap().id();
+    d.cluster.node(spare).unwrap().kill().unwrap();
+    d.group.member(&old).unwrap().kill().unwrap();
+    let armed = d.cluster.node_mut(leader).unwrap();
+    armed.process().wait_exit(PATIENCE).await.unwrap();
+    armed.set_env(vec![]);
+    cut_power(d);
+    for member in ["west-a", "north-a", "east-a"] {
+        d.group.member_mut(member).unwrap().restart().await.unwrap();
+    }
+    at_rest(d).await;
+    let mut primary = application(d, &d.primary().await.unwrap().member.unwrap()).await;
+    let deleted: u64 = redis::cmd("DEL").arg(point).query_async(&mut primary).await.unwrap();
+    assert_eq!(deleted, 1, "{point}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_a_group_serves_again_after_a_power_cut_around_a_promotion() {
+    for lines in [&["appendonly yes", "appendfsync always"][..], &["save 3600 1"]] {
+        let mut options = manual_placement(options());
+        options.member_lines = lines.iter().map(|&line| line.to_owned()).collect();
+        let mut d = Deployment::start_serving(options).await.unwrap();
+        for point in ["crash_after:confirm_promotion", "crash_after:start_transition"] {
+            restart_in_a_failover(&mut d, point).await;
+        }
+    }
 }
 
 /// The standby that was away is then the only member with a mark.

@@ -13,6 +13,7 @@ mod cut_off;
 mod dead_host;
 mod figures;
 mod firewall;
+mod flapping;
 mod frozen;
 mod host_off;
 mod killed;

@@ -31,6 +31,7 @@ mod stop_first;
 mod sync_standby;
 mod tail;
 mod transitions;
+mod unstable;
 mod views;
 mod vouches;
 mod waiting_out;

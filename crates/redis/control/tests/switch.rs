@@ -122,7 +122,7 @@ async fn a_rollback_before_the_fence_leaves_the_pause_of_an_operator() {
     redis::cmd("CLIENT").arg(&["PAUSE", "60000", "WRITE"]).exec_async(&mut client).await.unwrap();
     assert_eq!(perform(&ActionExecutor::new(open_access()), &a, LIFT).await.unwrap(), Outcome::Lifted);
     tokio::spawn(async move { redis::cmd("SET").arg(&["k", "v"]).exec_async(&mut client).await });
-    primacy_testbed::wait_for("the write to wait", Duration::from_secs(10), async || {
+    wait_for("the write to wait", Duration::from_secs(10), async || {
         anyhow::ensure!(a.info_field("blocked_clients").await? == "1");
         Ok(())
     })

@@ -1,0 +1,48 @@
+//! The link of the primary's site keeps failing, each time too briefly for a failover.
+
+use super::{ByGate, Scene, far_apart, node_at, over_a_wan};
+use crate::harness::{GROUP, PATIENCE, can_go_to, let_lead, ok, place_leader, transitions, wait_other};
+use crate::remedy;
+use primacy_testbed::wait_for;
+use std::time::Duration;
+
+const DOWN: Duration = Duration::from_millis(2_500);
+
+#[test]
+fn long_a_group_leaves_a_site_that_keeps_failing_and_the_next_leader_keeps_it_away() {
+    over_a_wan(&[], async |wan| {
+        let mut options = far_apart(&wan);
+        options.group_settings.push("failback = \"1s\"".to_owned());
+        let scene = Scene::start(options).await;
+        let d = &scene.d;
+        place_leader(d).await;
+        for _ in 0..3 {
+            scene.at_rest().await;
+            wan.isolate("east").unwrap();
+            tokio::time::sleep(DOWN).await;
+            wan.heal_all();
+        }
+        wait_other(d, "east-a").await;
+        scene.at_rest().await;
+        let left = transitions(d, 2).await.pop().unwrap();
+        assert!(left["reason"].as_str().unwrap_or_default().contains("keeps failing"), "{left}");
+
+        let_lead(d, node_at(d, "west")).await;
+        remedy::finding(d, "site_keeps_failing").await;
+        wait_for("the failback to wait", PATIENCE, async || {
+            let status = d.cli(["status", GROUP]).await?.stdout;
+            let waits = |line: &str| line.contains("east-a") && line.contains("the site east keeps failing");
+            anyhow::ensure!(status.lines().any(waits), "{status}");
+            Ok(())
+        })
+        .await
+        .unwrap();
+
+        // An operator may go back, and is told how to leave again.
+        can_go_to(d, "east-a").await;
+        ok(d, &format!("switchover {GROUP} --to east-a")).await;
+        scene.at_rest().await;
+        remedy::follow(d, "primary_keeps_failing").await;
+        scene.reckon("a site that keeps failing", ByGate::Nothing).await;
+    });
+}
