@@ -4,13 +4,14 @@ use super::GroupRecoveryReport;
 use super::verdict::LastDrill;
 use super::words::{date, time};
 use crate::Stamp;
-use crate::outlook::OutlookReport;
+use crate::assessment::{FindingReport, Severity};
 use crate::screen::table::Tone;
 use crate::vocabulary::SpanKind;
+use primacy_core::assess;
 use serde::Serialize;
 
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Finding {
+pub(super) struct RecoveryFinding {
     pub(super) kind: FindingKind,
     /// What was found, and what to do.
     pub(super) advice: String,
@@ -31,6 +32,7 @@ pub(super) enum FindingKind {
     StandbyDown,
     WouldBlock,
     WouldMiss,
+    AtRisk,
     AboveRpo,
     DrillOverdue,
     NeverDrilled,
@@ -51,6 +53,7 @@ impl FindingKind {
             FindingKind::StandbyDown => "standby down",
             FindingKind::WouldBlock => "failover would wait",
             FindingKind::WouldMiss => "objective at risk",
+            FindingKind::AtRisk => "at risk",
             FindingKind::AboveRpo => "lag above RPO",
             FindingKind::DrillOverdue => "drill overdue",
             FindingKind::NeverDrilled => "never drilled",
@@ -72,6 +75,7 @@ impl FindingKind {
             FindingKind::StandbyDown => "Bring the standby back; `primacy status GROUP` says what it lacks.",
             FindingKind::WouldBlock => "A failover would wait for an operator; Readiness has the remedies.",
             FindingKind::WouldMiss => "A fault would miss an objective now; Readiness has the remedies.",
+            FindingKind::AtRisk => "`primacy status` has the causes and the remedies.",
             FindingKind::AboveRpo => "A lost site would have missed the RPO at times; see Risks.",
             FindingKind::DrillOverdue => "`primacy drill GROUP --rehearse` says what holds it back.",
             FindingKind::NeverDrilled => "Run `primacy drill GROUP`, and schedule drills in groups.toml.",
@@ -87,32 +91,30 @@ impl FindingKind {
         }
     }
 
-    fn found(self) -> Finding {
-        Finding { kind: self, advice: self.advice().to_owned() }
+    fn found(self) -> RecoveryFinding {
+        RecoveryFinding { kind: self, advice: self.advice().to_owned() }
     }
 
-    fn because(self, fact: &str) -> Finding {
-        Finding { kind: self, advice: format!("{} {}", sentence(fact), self.advice()) }
+    fn because(self, fact: &str) -> RecoveryFinding {
+        RecoveryFinding { kind: self, advice: format!("{} {}", sentence(fact), self.advice()) }
     }
 
     /// For a fact that has its own remedy.
-    fn saying(self, advice: &str) -> Finding {
-        Finding { kind: self, advice: sentence(advice) }
+    fn saying(self, advice: &str) -> RecoveryFinding {
+        RecoveryFinding { kind: self, advice: sentence(advice) }
     }
 }
 
 /// The most urgent first.
-pub(super) fn of(group: &GroupRecoveryReport, last_drill: Option<&LastDrill>) -> Vec<Finding> {
+pub(super) fn of(group: &GroupRecoveryReport, last_drill: Option<&LastDrill>) -> Vec<RecoveryFinding> {
     let mut all = of_record(group);
-    if let Some(outlook) = &group.outlook {
-        all.extend(of_present(outlook));
+    all.extend(group.findings.iter().filter_map(|finding| of_present(group, finding)));
+    if group.outlook.is_some() {
         all.extend(match last_drill {
             None => Some(FindingKind::NeverDrilled.found()),
             Some(drill) => drill.failure.as_deref().map(|why| FindingKind::DrillFailed.because(why)),
         });
         all.extend((group.rto_ms.is_none() && group.rpo.is_none()).then(|| FindingKind::NoObjective.found()));
-    } else if let Some(outage) = group.outages.last().filter(|outage| outage.to.is_none()) {
-        all.push(FindingKind::Outage.because(&format!("No writes since {}", date(outage.from))));
     }
     all.sort_by_key(|finding| finding.kind);
     all
@@ -131,7 +133,7 @@ pub(super) fn longest_miss(group: &GroupRecoveryReport) -> Option<(f64, Stamp, O
     changes.chain(outages).max_by(|a, b| a.0.total_cmp(&b.0))
 }
 
-fn of_record(group: &GroupRecoveryReport) -> Vec<Finding> {
+fn of_record(group: &GroupRecoveryReport) -> Vec<RecoveryFinding> {
     let late = longest_miss(group).map(|(ms, at, _)| {
         FindingKind::RtoMissed.because(&format!("The longest outage lasted {} from {}", time(ms), date(at)))
     });
@@ -140,6 +142,13 @@ fn of_record(group: &GroupRecoveryReport) -> Vec<Finding> {
             let t = &group.incidents.iter().rfind(|one| one.rpo.is_some() && one.rpo_met == met)?.transition;
             Some(kind.because(&format!("At {}: {}", date(t.started_at), t.loss_words())))
         });
+    let is_open = group.rpo.is_some()
+        && group.rpo_met.is_none()
+        && group.availability.ratio.is_some()
+        && lossy.iter().all(Option::is_none);
+    let open = is_open.then(|| {
+        FindingKind::RpoNotProven.saying("Writes may be lost that no recorded change of primary accounts for")
+    });
     let above = group.spans.iter().rfind(|span| span.kind == SpanKind::AboveRpo && span.to.is_some());
     let above = above.map(|span| FindingKind::AboveRpo.because(&format!("Last at {}", date(span.from))));
     let lost = group.spans.iter().rfind(|span| span.kind == SpanKind::Canary && span.to == Some(span.from));
@@ -148,27 +157,39 @@ fn of_record(group: &GroupRecoveryReport) -> Vec<Finding> {
         group.rto_ms.is_some() && group.rto_met.is_none() && group.availability.unknown_ms > 0.0;
     lossy
         .into_iter()
-        .chain([late, above, lost, is_unproven.then(|| FindingKind::RtoNotProven.found())])
+        .chain([late, open, above, lost, is_unproven.then(|| FindingKind::RtoNotProven.found())])
         .flatten()
         .collect()
 }
 
-fn of_present(outlook: &OutlookReport) -> Vec<Finding> {
-    let outage = outlook.outage.iter().map(|outage| {
-        let fact = format!("No writes since {}: {}", date(outage.since), outage.reason);
-        match &outage.remedy {
-            Some(remedy) => FindingKind::Outage.saying(&format!("{fact}; {remedy}")),
-            None => FindingKind::Outage.because(&fact),
-        }
-    });
-    let down = outlook.links.iter().filter(|link| link.processing_ms.is_none());
-    let down = down.map(|link| FindingKind::StandbyDown.because(&format!("{} does not follow", link.member)));
-    let blocks = outlook.would_block.iter().map(|why| FindingKind::WouldBlock.saying(why));
-    let problems = outlook.misses().map(|problem| FindingKind::WouldMiss.saying(problem));
-    let waits = outlook.drill_waits_because.as_deref().map(|why| FindingKind::DrillOverdue.saying(why));
-    let overdue = waits.or_else(|| outlook.drill_overdue.then(|| FindingKind::DrillOverdue.found()));
-    let canary = outlook.canary_failure.iter().map(|why| FindingKind::CanaryFails.saying(why));
-    outage.chain(canary).chain(down).chain(blocks).chain(problems).chain(overdue).collect()
+/// Gives a finding of the assessment its heading in the report.
+fn of_present(group: &GroupRecoveryReport, finding: &FindingReport) -> Option<RecoveryFinding> {
+    use assess::FindingKind as Assessed;
+    const HEADINGS: [(Assessed, FindingKind); 7] = [
+        (Assessed::CanaryFails, FindingKind::CanaryFails),
+        (Assessed::StandbyDown, FindingKind::StandbyDown),
+        (Assessed::StandbyUnready, FindingKind::StandbyDown),
+        (Assessed::WouldBlock, FindingKind::WouldBlock),
+        (Assessed::WouldMiss, FindingKind::WouldMiss),
+        (Assessed::DrillOverdue, FindingKind::DrillOverdue),
+        (Assessed::DrillWaits, FindingKind::DrillOverdue),
+    ];
+    let heading = HEADINGS.into_iter().find(|(kind, _)| finding.kind() == Some(*kind));
+    let kind = match (heading, finding.severity) {
+        (Some((_, kind)), _) => kind,
+        (None, Severity::Outage) => FindingKind::Outage,
+        (None, Severity::Risk) => FindingKind::AtRisk,
+        (None, Severity::Warning | Severity::Note) => return None,
+    };
+    let outage = group.outages.last().filter(|outage| kind == FindingKind::Outage && outage.to.is_none());
+    let since = outage.map(|outage| format!("No writes since {}: ", date(outage.from)));
+    let words = since.unwrap_or_default() + &finding.words();
+    Some(match finding.remedies.last() {
+        None => kind.because(&words),
+        // A full stop would be copied with the command.
+        Some(last) if last.command.is_some() => RecoveryFinding { kind, advice: words },
+        Some(_) => kind.saying(&words),
+    })
 }
 
 fn sentence(text: &str) -> String {

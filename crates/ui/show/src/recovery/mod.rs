@@ -23,6 +23,7 @@ use super::outlook::{OutlookReport, affected_clients};
 use super::run::RunReport;
 use super::transition::{LostReport, TransitionReport};
 use super::{Stamp, ms};
+use crate::assessment::{AssessmentReport, FindingReport};
 use crate::vocabulary::{AffectedClients, SpanKind};
 use primacy_core::record::{self, Availability, ClientLoss, Incident, Outage, Tier};
 use primacy_core::{GroupName, GroupSpec, Period, PeriodKind, Policy, Rpo, Transition, WallTime};
@@ -87,6 +88,9 @@ pub struct GroupRecoveryReport {
     /// The times in which it existed, for its timeline.
     #[serde(skip)]
     managed: Vec<SpanReport>,
+    /// Those of the present assessment, about it and about the cluster.
+    #[serde(skip)]
+    findings: Vec<FindingReport>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -209,6 +213,7 @@ struct GroupRecords {
     periods: Vec<Period>,
     present: Option<(GroupSpec, Option<v1::Outlook>, String)>,
     memory: Option<u64>,
+    findings: Vec<FindingReport>,
     /// When the last transition that may have lost writes began, if the journal does not have it yet.
     unrecorded_at: Option<WallTime>,
 }
@@ -237,6 +242,10 @@ impl RecoveryReport {
             );
         }
         for group in status.groups {
+            let mut findings = AssessmentReport::of(&group).findings;
+            findings.extend(
+                status.cluster.iter().flat_map(|cluster| &cluster.findings).cloned().map(FindingReport::from),
+            );
             let spec = GroupSpec::try_from(group.spec.ok_or_else(|| WireError::missing("spec"))?)?;
             let summary = group.summary.unwrap_or_default();
             let latest = [group.transition, summary.last_transition];
@@ -248,6 +257,7 @@ impl RecoveryReport {
             };
             let unrecorded = latest.iter().flatten().find(is_unrecorded);
             recorded.unrecorded_at = unrecorded.map(|t| WallTime(t.started_at_us));
+            recorded.findings = findings;
             recorded.present = Some((spec, group.outlook, site));
         }
         for memory in all.memory {
@@ -422,6 +432,7 @@ impl GroupRecords {
                 .collect(),
             outlook,
             managed: self.periods.iter().filter(|p| p.kind == PeriodKind::Managed).map(span).collect(),
+            findings: self.findings,
             traffic_bytes,
             standby_memory_bytes: self.memory,
             cost: costs.map(|(price, bytes)| price * bytes as f64 / GIB).reduce(|a, b| a + b),

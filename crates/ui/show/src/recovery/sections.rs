@@ -15,6 +15,7 @@ use crate::run::RunReport;
 use crate::screen::table::Tone;
 use crate::screen::units::{bytes, millis};
 use crate::vocabulary::{RunOutcome, SpanKind};
+use primacy_core::assess;
 use std::collections::BTreeMap;
 
 pub(super) const AVAILABILITY: &str = "Availability";
@@ -101,8 +102,8 @@ fn of_present(report: &RecoveryReport) -> [Section; 5] {
     [
         Section {
             title: "Readiness",
-            remark: "The time without writes that each fault would cost now, and what a lost site would lose. Both \
-                     are estimates.",
+            remark: "The time without writes that each fault would cost now, and what a lost site would lose. The \
+                     times are estimates.",
             columns: "GROUP,RTO,RPO,KILLED,FROZEN,SITE LOST,AT RISK,FORECAST,NEXT DRILL",
             rows: present().map(readiness).collect(),
         },
@@ -114,7 +115,7 @@ fn of_present(report: &RecoveryReport) -> [Section; 5] {
         },
         Section {
             title: "Links",
-            remark: "",
+            remark: "The amounts at risk are estimates.",
             columns: "GROUP,STANDBY,DELAY,AT RISK",
             rows: links
                 .map(|(g, l)| row![&*g.group, &*l.member, l.words(), AtRiskReport::words(l.at_risk)])
@@ -266,11 +267,12 @@ fn measurements(series: &SeriesReport, report: &RecoveryReport) -> Row {
 }
 
 fn readiness((group, outlook): (&GroupRecoveryReport, &OutlookReport)) -> Row {
-    let forecast = match outlook.misses().next() {
-        None if group.rto_ms.is_none() && group.rpo.is_none() => Cell::from("-"),
-        None => Cell::new("would meet", Tone::Good),
-        Some(_) => Cell::new("would miss", Tone::Bad),
-    };
+    let forecast =
+        match group.findings.iter().find(|finding| finding.kind() == Some(assess::FindingKind::WouldMiss)) {
+            None if group.rto_ms.is_none() && group.rpo.is_none() => Cell::from("-"),
+            None => Cell::new("would meet", Tone::Good),
+            Some(_) => Cell::new("would miss", Tone::Bad),
+        };
     let next = match outlook.drill_planned_at {
         Some(at) if outlook.drill_overdue => Cell::new(format!("overdue: {}", date(at)), Tone::Bad),
         planned => Cell::from(or_dash(planned.map(date))),
@@ -279,7 +281,7 @@ fn readiness((group, outlook): (&GroupRecoveryReport, &OutlookReport)) -> Row {
     row.cells.extend(
         (0..3).map(|fault| Cell::from(or_dash(outlook.forecasts.get(fault).map(ForecastReport::words)))),
     );
-    row.cells.extend([AtRiskReport::words(outlook.at_risk).into(), forecast, next]);
+    row.cells.extend([outlook.at_risk_words().into(), forecast, next]);
     row.noting(
         outlook
             .degraded

@@ -1,6 +1,6 @@
 //! The first page of a report: whether each group has met its objectives, and what needs action.
 
-use super::findings::{self, Finding, FindingKind};
+use super::findings::{self, FindingKind, RecoveryFinding};
 use super::words::{day, time};
 use super::{GroupRecoveryReport, RecoveryReport};
 use crate::run::RunReport;
@@ -39,7 +39,7 @@ pub struct Verdict<'a> {
     /// `null` if it never had one.
     pub last_drill: Option<LastDrill>,
     /// What needs action, the most urgent first.
-    pub(super) actions: Vec<Finding>,
+    pub(super) actions: Vec<RecoveryFinding>,
     #[serde(skip)]
     pub record: &'a GroupRecoveryReport,
 }
