@@ -22,6 +22,7 @@ mod grpc;
 mod guard;
 mod health;
 mod http;
+mod leaderless;
 mod limits;
 mod node;
 mod opaque;

@@ -72,6 +72,7 @@ impl Node {
             let (health, health_service) = tonic_health::server::health_reporter();
             engine.tasks.add("health", spawn(health::run(api.clone(), health)));
             engine.tasks.add("clients", spawn(clients::follow(api.clone())));
+            engine.tasks.add("leaderless", spawn(crate::leaderless::keep_record(api.clone())));
             engine.tasks.add("audit", spawn(api.clone().keep_trail()));
             if let Some((section, listener)) = config.sentinel.clone().zip(sentinel) {
                 engine.tasks.add("sentinel", spawn(sentinel::serve(api.clone(), section, listener)));

@@ -5,7 +5,7 @@
 
 use super::ClusterView;
 use super::gate_table::GateTable;
-use super::node_records::{NodeRecords, OwnRecorder};
+use super::node_records::NodeRecords;
 use crate::peers::Peers;
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -178,7 +178,7 @@ impl Neighbours {
         cluster_view: Arc<ClusterView>,
     ) {
         let (mut ticks, mut looked_up) = (interval(EVERY), 0);
-        let (me, this, mut recorder) = (self.config.node.id, self.clone(), OwnRecorder::default());
+        let (me, this) = (self.config.node.id, self.clone());
         let _listing = primacy_runtime::spawn(async move {
             this.records.list_files(me, this.config.node.data_dir.clone()).await;
         });
@@ -188,7 +188,6 @@ impl Neighbours {
             self.known.lock().facts.retain(|id, _| nodes.contains_key(id));
             self.known.lock().round_trips.retain(|site, _| nodes.values().any(|node| node.site == *site));
             self.records.retain(|id| *id == me || nodes.contains_key(id));
-            recorder.look(me, &self, &consensus, &cluster_view);
             let others = nodes.into_iter().filter(|(id, _)| *id != self.config.node.id);
             let others: Vec<Peer> =
                 others.map(|(id, node)| Peer { id, site: node.site, address: node.address }).collect();
