@@ -15,7 +15,7 @@ groups:
           runbook_url: deploy/manual/alerts.md#primacyclusterdown
 
       - alert: PrimacyNoLeader
-        expr: max by (job) (primacy_node_ready) == 0
+        expr: max by (job) (primacy_node_ready * (1 - primacy_node_leaderless) or primacy_node_ready) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -41,9 +41,12 @@ groups:
   - name: primacy-groups
     interval: 15s
     rules:
-      # Only ready nodes count, because a node that is cut off keeps its last state.
+      # A node that is cut off keeps its last state. Its own view counts only while no node has a leader.
+      - record: primacy:node_counts
+        expr: (primacy_node_ready == 1 unless primacy_node_leaderless == 1) or on (job) primacy_node_leaderless == 1
+
       - alert: PrimacyGroupBlocked
-        expr: max by (job) (primacy_groups{state="blocked"} and on (job, instance) primacy_node_ready == 1) > 0
+        expr: max by (job) (primacy_groups{state="blocked"} and on (job, instance) primacy:node_counts) > 0
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -52,7 +55,7 @@ groups:
 
       - alert: PrimacyGroupDown
         expr: |
-          max by (job, group) (primacy_group_outage{state!="blocked"} and on (job, instance) primacy_node_ready == 1) == 1
+          max by (job, group) (primacy_group_outage{state!="blocked"} and on (job, instance) primacy:node_counts) == 1
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -60,7 +63,7 @@ groups:
           runbook_url: deploy/manual/alerts.md#primacygroupdown
 
       - alert: PrimacyGroupUnassigned
-        expr: max by (job) (primacy_groups{state="unassigned"} and on (job, instance) primacy_node_ready == 1) > 0
+        expr: max by (job) (primacy_groups{state="unassigned"} and on (job, instance) primacy:node_counts) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -68,12 +71,43 @@ groups:
           runbook_url: deploy/manual/alerts.md#primacygroupunassigned
 
       - alert: PrimacyGroupLeftPaused
-        expr: max by (job) (primacy_groups{state="paused"} and on (job, instance) primacy_node_ready == 1) > 0
+        expr: max by (job) (primacy_groups{state="paused"} and on (job, instance) primacy:node_counts) > 0
         for: 1d
         labels: {severity: warning}
         annotations:
           summary: "A group has been paused for a day, and has no automatic failover."
           runbook_url: deploy/manual/alerts.md#primacygroupleftpaused
+
+      # These two take every finding that has no alert of its own, also those of later versions.
+      - alert: PrimacyAtRisk
+        expr: |
+          max by (job, group, code) (
+            primacy_finding{
+              severity="risk",
+              code!~"no_majority|no_leader|node_down|writes_unknown|no_primary|blocked|paused|hook_fails",
+              code!~"refuses_writes|refuses_nodes|would_block|would_miss|kafka_problem|not_copied"
+            } and on (job, instance) primacy:node_counts
+            unless (primacy_finding{code="degraded"} and on (job, group) primacy_kafka_degraded == 1)
+          ) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ or $labels.group "The cluster" }} is at risk: {{ $labels.code }}.'
+          runbook_url: deploy/manual/alerts.md#primacyatrisk
+
+      - alert: PrimacyWarning
+        expr: |
+          max by (job, group, code) (
+            primacy_finding{
+              severity="warning",
+              code!~"drill_overdue|drill_waits|open_cluster|certificate_ends|token_ends|emergency|webhook_fails"
+            } and on (job, instance) primacy:node_counts
+          ) > 0
+        for: 15m
+        labels: {severity: info}
+        annotations:
+          summary: '{{ or $labels.group "The cluster" }} has a warning: {{ $labels.code }}.'
+          runbook_url: deploy/manual/alerts.md#primacywarning
 
       - alert: PrimacyMemberRefusesWrites
         expr: max by (job, group, member) (primacy_member_refuses_writes) == 1

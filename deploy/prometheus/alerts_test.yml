@@ -98,6 +98,74 @@ tests:
           - labels: 'ALERTS{alertname="PrimacyNodeNotReady", alertstate="firing", severity="warning", job="primacy-b", instance="n2"}'
             value: 1
 
+  - name: the own view of the last node counts, although it is still ready; that of a node beside a leader does not
+    interval: 1m
+    input_series:
+      - series: 'primacy_node_ready{job="primacy-a", instance="n1"}'
+        values: 1x5
+      - series: 'primacy_node_leaderless{job="primacy-a", instance="n1"}'
+        values: 1x5
+      - series: 'primacy_groups{job="primacy-a", instance="n1", state="blocked"}'
+        values: 1x5
+      - series: 'primacy_node_ready{job="primacy-b", instance="n1"}'
+        values: 1x5
+      - series: 'primacy_node_leaderless{job="primacy-b", instance="n1"}'
+        values: 1x5
+      - series: 'primacy_groups{job="primacy-b", instance="n1", state="blocked"}'
+        values: 1x5
+      - series: 'primacy_node_ready{job="primacy-b", instance="n2"}'
+        values: 1x5
+      - series: 'primacy_node_leaderless{job="primacy-b", instance="n2"}'
+        values: 0x5
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples:
+          - labels: 'ALERTS{alertname="PrimacyNoLeader", alertstate="firing", severity="critical", job="primacy-a"}'
+            value: 1
+          - labels: 'ALERTS{alertname="PrimacyGroupBlocked", alertstate="firing", severity="critical", job="primacy-a"}'
+            value: 1
+
+  - name: each finding is one alert; a note and a past finding are none
+    interval: 1m
+    input_series:
+      - series: 'primacy_node_ready{job="primacy-a", instance="n1"}'
+        values: 1x20
+      - series: 'primacy_finding{job="primacy-a", instance="n1", group="features", code="standby_down", severity="risk"}'
+        values: 2x20
+      - series: 'primacy_finding{job="primacy-a", instance="n1", group="features", code="degraded", severity="risk"}'
+        values: 1x20
+      - series: 'primacy_finding{job="primacy-a", instance="n1", group="events", code="degraded", severity="risk"}'
+        values: 1x20
+      - series: 'primacy_kafka_degraded{job="primacy-a", instance="n1", group="events"}'
+        values: 1x20
+      - series: 'primacy_finding{job="primacy-a", instance="n1", code="majority_at_risk", severity="risk"}'
+        values: 1x20
+      - series: 'primacy_finding{job="primacy-a", instance="n1", code="file_not_in_force", severity="warning"}'
+        values: 1x20
+      - series: 'primacy_node_ready{job="primacy-b", instance="n1"}'
+        values: 1x20
+      - series: 'primacy_finding{job="primacy-b", instance="n1", group="features", code="paused", severity="risk"}'
+        values: 1x20
+      - series: 'primacy_finding{job="primacy-b", instance="n1", group="features", code="evacuated", severity="note"}'
+        values: 1x20
+      - series: 'primacy_finding{job="primacy-b", instance="n1", group="features", code="standby_down", severity="risk"}'
+        values: 1x10 0x10
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 20m
+        exp_samples:
+          - labels: 'ALERTS{alertname="PrimacyAtRisk", alertstate="firing", severity="warning", job="primacy-a", group="features", code="standby_down"}'
+            value: 1
+          - labels: 'ALERTS{alertname="PrimacyAtRisk", alertstate="firing", severity="warning", job="primacy-a", group="features", code="degraded"}'
+            value: 1
+          - labels: 'ALERTS{alertname="PrimacyKafkaDegraded", alertstate="firing", severity="warning", job="primacy-a", group="events"}'
+            value: 1
+          - labels: 'ALERTS{alertname="PrimacyAtRisk", alertstate="firing", severity="warning", job="primacy-a", code="majority_at_risk"}'
+            value: 1
+          - labels: 'ALERTS{alertname="PrimacyWarning", alertstate="firing", severity="info", job="primacy-a", code="file_not_in_force"}'
+            value: 1
+
   - name: a group has no primary
     interval: 1m
     input_series:

@@ -275,29 +275,8 @@ async fn metrics(State(api): Node) -> Response {
     };
     api.services.record();
     refusals::record(&api);
-    let at = now();
-    let states = api.with_view(at, |view| {
-        api.consensus.read(|state| {
-            let mut states: BTreeMap<&'static str, u32> = BTreeMap::new();
-            for group in state.groups.values() {
-                let hindered = answer::hindrance(group, view, at).is_some();
-                let state = if hindered { GroupState::Blocked } else { group.state() };
-                *states.entry(state.word()).or_default() += 1;
-            }
-            gauge!("primacy_revision").set(state.revision.0 as f64);
-            states
-        })
-    });
-    for state in [
-        GroupState::Unassigned,
-        GroupState::Serving,
-        GroupState::Switching,
-        GroupState::Blocked,
-        GroupState::Paused,
-    ] {
-        let count = states.get(state.word()).copied().unwrap_or(0);
-        gauge!("primacy_groups", "state" => state.word()).set(f64::from(count));
-    }
+    super::assessment_metrics::record(&api);
+    gauge!("primacy_revision").set(api.consensus.read(|state| state.revision.0) as f64);
     let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
     (kind, handle.render()).into_response()
 }

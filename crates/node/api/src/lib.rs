@@ -15,6 +15,7 @@ mod admission;
 mod answer;
 mod archive;
 mod assessment;
+mod assessment_metrics;
 mod caller;
 mod clients;
 mod directory;

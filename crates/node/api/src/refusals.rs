@@ -1,9 +1,8 @@
-//! Metrics of the servers that refuse writes or nodes, and of the groups that have an outage.
+//! Metrics of the servers that refuse writes or nodes.
 
-use super::{Api, answer};
+use super::Api;
 use parking_lot::Mutex;
-use primacy_core::view::View;
-use primacy_core::{GroupState, Moment, PeriodKind, State, hindered};
+use primacy_core::hindered;
 use primacy_node::telemetry::Gauges;
 use primacy_runtime::now;
 use std::sync::LazyLock;
@@ -28,25 +27,10 @@ pub(super) fn record(api: &Api) {
             figures.collect::<Vec<_>>()
         })
     });
-    let outages = api.with_view(at, |view| api.consensus.read(|state| outages(state, view, at)));
     let mut gauges = GAUGES.lock();
-    for labels in outages {
-        gauges.set("primacy_group_outage", &labels, 1.0);
-    }
     for (labels, refuses_writes, refused) in found {
         gauges.set("primacy_member_refuses_writes", &labels, f64::from(u8::from(refuses_writes)));
         gauges.set("primacy_member_refuses_nodes", &labels, refused as f64);
     }
     gauges.end();
-}
-
-/// The labels of each group for which the record has an open outage.
-fn outages(state: &State, view: &View, at: Moment) -> Vec<[(&'static str, String); 2]> {
-    let open = state.admin.journal.progress.open.iter().filter(|period| period.kind == PeriodKind::Outage);
-    let labels = open.filter_map(|period| state.groups.get(period.group.as_ref()?)).map(|group| {
-        let is_hindered = answer::hindrance(group, view, at).is_some();
-        let state = if is_hindered { GroupState::Blocked } else { group.state() };
-        [("group", group.spec.name.to_string()), ("state", state.word().to_owned())]
-    });
-    labels.collect()
 }

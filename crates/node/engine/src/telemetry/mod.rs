@@ -102,7 +102,7 @@ fn describe() {
         "1 while a member refuses writes, or would refuse them as the primary."
     );
     describe_gauge!("primacy_member_refuses_nodes", "How many nodes a member refuses although it runs.");
-    describe_gauge!("primacy_group_outage", "1 while the record has an open outage of a group.");
+    describe_gauge!("primacy_group_outage", "1 while clients of a group cannot write.");
     describe_gauge!("primacy_watchers", "Open Watch streams.");
     describe_gauge!("primacy_sentinel_clients", "Connections of clients of Redis Sentinel.");
     describe_counter!("primacy_stray_writers_closed_total", "Connections closed at a former primary.");
@@ -167,6 +167,11 @@ fn describe() {
 }
 
 fn describe_recovery() {
+    describe_gauge!("primacy_node_leaderless", "1 while this node hears of no leader with a majority.");
+    describe_gauge!("primacy_finding", "Findings of the assessment.");
+    describe_gauge!("primacy_group_writes", "1 for what a client that writes would find.");
+    describe_gauge!("primacy_standbys_ready", "Standbys that follow the primary and could lead.");
+    describe_gauge!("primacy_site_loss_groups", "Groups by what the loss of a site would do to them.");
     describe_gauge!("primacy_failover_would_block", "1 while a lost host would block a group.");
     describe_gauge!("primacy_objective_at_risk", "1 while a group would miss an objective.");
     describe_gauge!("primacy_outage_above_rto", "1 while an outage has lasted longer than rto.");

@@ -1,4 +1,4 @@
-//! The metrics of each group's outlook.
+//! The metrics of the links in each group's outlook.
 
 use crate::telemetry::Gauges;
 use primacy_core::GroupName;
@@ -10,17 +10,7 @@ pub(super) struct OutlookGauges(Gauges);
 
 impl OutlookGauges {
     pub(super) fn set(&mut self, group: &GroupName, outlook: &Outlook) {
-        let (gauges, of_group) = (&mut self.0, [("group", group.to_string())]);
-        for (name, is_set) in [
-            ("primacy_objective_at_risk", !outlook.problems.is_empty()),
-            ("primacy_failover_would_block", outlook.would_block.is_some()),
-            ("primacy_drill_overdue", outlook.drill_overdue),
-            ("primacy_kafka_degraded", outlook.degraded.is_some()),
-            ("primacy_kafka_problem", !outlook.kafka_problems.is_empty()),
-            ("primacy_outage_above_rto", outlook.outage.as_ref().is_some_and(|outage| outage.rto_missed)),
-        ] {
-            gauges.set(name, &of_group, f64::from(u8::from(is_set)));
-        }
+        let gauges = &mut self.0;
         for link in &outlook.links {
             let Some((processing, at_risk)) = link.processing.zip(link.at_risk) else { continue };
             let labels = [("group", group.to_string()), ("member", link.member.to_string())];

@@ -1,0 +1,99 @@
+//! The assessment as metrics. It is made at the scrape, so no verdict outlasts its leader.
+
+use super::Api;
+use parking_lot::Mutex;
+use primacy_core::assess::{Assessment, Finding, FindingKind, GroupAssessment, Source, Surroundings, assess};
+use primacy_core::view::Facts;
+use primacy_core::{GroupName, GroupState};
+use primacy_node::telemetry::Gauges;
+use primacy_runtime::{now, wall};
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+/// One for the process, like the recorder of the metrics.
+static GAUGES: LazyLock<Mutex<Gauges>> = LazyLock::new(Mutex::default);
+
+type Labels = Vec<(&'static str, String)>;
+
+/// The value of each series.
+#[derive(Default)]
+struct Counts(BTreeMap<(&'static str, Labels), u32>);
+
+pub(super) fn record(api: &Api) {
+    let (around, trends) = (api.neighbours.surroundings(&api.consensus), api.recovery.trends());
+    let (now, wall) = (now(), wall());
+    let assessment = api.with_view(now, |view| {
+        api.consensus.read(|state| assess(&Facts { state, view, now, wall }, &around, &trends, None))
+    });
+    let is_kafka = |name: &GroupName| {
+        api.consensus.read(|state| state.groups.get(name).is_some_and(|g| g.spec.is_kafka()))
+    };
+    let mut counts = Counts::of(&assessment, &around);
+    for (name, group) in assessment.groups.iter().filter(|(_, group)| group.outlook.is_some()) {
+        let outage = group.outlook.as_ref().and_then(|outlook| outlook.outage.as_ref());
+        for (metric, is_set) in [
+            ("primacy_objective_at_risk", group.has(FindingKind::WouldMiss)),
+            ("primacy_failover_would_block", group.has(FindingKind::WouldBlock)),
+            ("primacy_drill_overdue", group.has(FindingKind::DrillOverdue)),
+            ("primacy_kafka_degraded", group.has(FindingKind::Degraded) && is_kafka(name)),
+            ("primacy_kafka_problem", group.has(FindingKind::KafkaProblem)),
+            ("primacy_outage_above_rto", outage.is_some_and(|outage| outage.rto_missed)),
+        ] {
+            counts.add(metric, &[("group", name.as_str())], is_set.into());
+        }
+    }
+    let mut gauges = GAUGES.lock();
+    for ((name, labels), value) in counts.0 {
+        gauges.set(name, &labels, value.into());
+    }
+    gauges.end();
+}
+
+impl Counts {
+    fn of(assessment: &Assessment, around: &Surroundings) -> Counts {
+        use GroupState::{Blocked, Paused, Serving, Switching, Unassigned};
+        let mut counts = Counts::default();
+        counts.add("primacy_node_leaderless", &[], (!around.has_leader).into());
+        for state in [Unassigned, Serving, Switching, Blocked, Paused] {
+            let groups = assessment.groups.values().filter(|group| group.state == state);
+            counts.add("primacy_groups", &[("state", state.word())], groups.count() as u32);
+        }
+        for (name, group) in assessment.groups.iter().filter(|(_, group)| group.has(FindingKind::NoWrites)) {
+            counts.add("primacy_group_outage", &[("group", name.as_str()), ("state", group.state.word())], 1);
+        }
+        // A follower knows less than its leader, and must not contradict it.
+        if assessment.source == Source::Leader || !around.has_leader {
+            counts.add_findings(&[], &assessment.findings);
+            for (name, group) in &assessment.groups {
+                counts.add_group(name, group);
+            }
+        }
+        counts
+    }
+
+    fn add_group(&mut self, name: &GroupName, group: &GroupAssessment) {
+        let label = ("group", name.as_str());
+        self.add_findings(&[label], &group.findings);
+        self.add("primacy_group_writes", &[label, ("writes", group.writes.word())], 1);
+        self.add("primacy_standbys_ready", &[label], group.standbys_ready);
+        for loss in &group.site_losses {
+            self.add(
+                "primacy_site_loss_groups",
+                &[("site", loss.site.as_str()), ("effect", loss.effect.word())],
+                1,
+            );
+        }
+    }
+
+    fn add_findings(&mut self, of: &[(&'static str, &str)], findings: &[Finding]) {
+        for finding in findings {
+            let own = [("code", finding.kind.word()), ("severity", finding.severity().word())];
+            self.add("primacy_finding", &[of, &own].concat(), 1);
+        }
+    }
+
+    fn add(&mut self, name: &'static str, labels: &[(&'static str, &str)], value: u32) {
+        let labels = labels.iter().map(|(key, value)| (*key, (*value).to_owned())).collect();
+        *self.0.entry((name, labels)).or_default() += value;
+    }
+}
