@@ -5,6 +5,8 @@ use crate::show::event::{EventKind, EventReport};
 use clap::Args;
 use futures::StreamExt;
 use primacy_core::EventBatch;
+use primacy_wire::v1::Consistency;
+use std::io::Write;
 use std::pin::pin;
 
 /// Prints events as they are committed, until interrupted
@@ -30,9 +32,25 @@ pub(crate) struct WatchArgs {
 }
 
 pub(crate) async fn run(args: WatchArgs, ask: &Ask) -> Result<(), Failure> {
-    let mut batches = pin!(ask.client.watch(args.groups, args.from));
-    while let Some(batch) = batches.next().await {
-        print(&batch.map_err(|error| failure_of(&error))?, ask)?;
+    let mut batches = pin!(ask.client.watch(args.groups.clone(), args.from));
+    let events = async {
+        while let Some(batch) = batches.next().await {
+            print(&batch.map_err(|error| failure_of(&error))?, ask)?;
+        }
+        Ok(())
+    };
+    tokio::try_join!(events, warn_of_unknown(&args.groups, ask)).map(drop)
+}
+
+/// A group may be watched before it is applied. But a misspelt one must not look quiet.
+async fn warn_of_unknown(groups: &[String], ask: &Ask) -> Result<(), Failure> {
+    if groups.is_empty() {
+        return Ok(());
+    }
+    // The stream reports a cluster that does not answer.
+    let Ok(known) = ask.client.list_groups(Consistency::Local).await else { return Ok(()) };
+    for name in groups.iter().filter(|name| known.groups.iter().all(|group| group.group != **name)) {
+        writeln!(std::io::stderr(), "warning: there is no group {name} now; `primacy groups` lists them")?;
     }
     Ok(())
 }

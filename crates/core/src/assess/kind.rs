@@ -74,6 +74,7 @@ kinds! {
     CertificateEnds = "certificate_ends", Warning, "The certificate of a node ends soon.";
     FileNotInForce = "file_not_in_force", Warning, "A node does not use a changed file.";
     GateWithoutGroup = "gate_without_group", Warning, "A gate names a group that does not exist.";
+    DrillWithoutGroup = "drill_without_group", Warning, "A schedule of drills matches no group.";
     NoAdmin = "no_admin", Warning, "No identity has the role admin.";
     Emergency = "emergency", Warning, "An operator has acted without an approval in the last day.";
     TokenEnds = "token_ends", Warning, "A token ends soon, or has ended.";

@@ -20,6 +20,7 @@ mod own_view;
 mod refusals;
 mod remedy;
 mod restarts;
+mod schedule;
 mod site_loss;
 mod standbys;
 mod surroundings;
@@ -60,5 +61,6 @@ const CLUSTER_RULES: &[fn(&Facts<'_>, &Surroundings) -> Vec<Finding>] = &[
     // One file for each.
     cluster::findings,
     unstable::of_sites,
+    schedule::findings,
     warnings::findings,
 ];
