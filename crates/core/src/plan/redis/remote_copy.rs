@@ -10,6 +10,7 @@
 use crate::detect::{self, Candidate};
 use crate::lost_sites::SiteWaiver;
 use crate::plan::{Context, Step, StepKind};
+use crate::unstable::Instability;
 use crate::{Command, Durability, MemberSpec, Moment, NodeId, Primary, SiteName};
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -20,6 +21,8 @@ const AWAY: Duration = Duration::from_secs(2);
 /// A node that reports and acknowledges nothing for this long is replaced, if another node can receive the
 /// stream.
 const IDLE: Duration = Duration::from_millis(1_500);
+/// The same if the site of that other node keeps failing. The stream may only have lacked a witness for a lease.
+const IDLE_FOR_LONG: Duration = Duration::from_secs(10);
 
 /// Commits a change of that node. Only while the primary serves: after its death there is no other copy to
 /// make.
@@ -43,7 +46,11 @@ fn wanted(c: &Context<'_>, primary: &Primary, site: &SiteName) -> (Option<NodeId
     let idle = unable_for.is_some_and(|d| d >= IDLE);
     let (fed, refuses) = (can_be_fed(c, site), !c.group.may_degrade());
     let node = match present {
-        Some(id) if (idle || c.view.leaving.contains(&id)) && fed => another(c, primary, site).or(Some(id)),
+        Some(id) if c.view.leaving.contains(&id) && fed => another(c, primary, site).or(Some(id)),
+        Some(id) if idle && fed => {
+            let is_worth_it = |other: &NodeId| !keeps_failing(c, *other) || unable_for >= Some(IDLE_FOR_LONG);
+            another(c, primary, site).filter(is_worth_it).or(Some(id))
+        }
         Some(id) if fed && is_avoided(c, id) => {
             another(c, primary, site).filter(|other| !is_avoided(c, *other)).or(Some(id))
         }
@@ -115,6 +122,10 @@ fn is_elsewhere(c: &Context<'_>, node: NodeId, site: &SiteName) -> bool {
 
 fn is_avoided(c: &Context<'_>, node: NodeId) -> bool {
     c.view.nodes.get(&node).is_some_and(|site| c.view.avoids(site))
+}
+
+fn keeps_failing(c: &Context<'_>, node: NodeId) -> bool {
+    c.view.nodes.get(&node).is_some_and(|site| Instability::of_site(site, c.view).is_some())
 }
 
 fn heard(c: &Context<'_>, node: NodeId) -> bool {
