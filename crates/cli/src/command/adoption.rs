@@ -10,6 +10,7 @@ use futures::FutureExt;
 use primacy_client::ClientError;
 use primacy_config::{GroupsFile, NodeConfig, Secret};
 use primacy_core::{GroupName, GroupSpec};
+use primacy_node::credentials::access_for;
 use primacy_redis::Access;
 use primacy_redis::adoption::{Record, Servers, Step};
 use primacy_show::vocabulary::ChangeKind;
@@ -87,10 +88,8 @@ impl GroupArgs {
         }
         let path = self.node_path();
         let config = NodeConfig::load(&path).map_err(|problems| invalid_file(&path, &problems))?;
-        let of_nodes = config.redis.of(&spec.name);
-        let tls = of_nodes.tls.as_ref().map(|tls| tls.client.clone());
-        let control =
-            Access { username: of_nodes.username.clone(), password: of_nodes.passwords(), tls: tls.clone() };
+        let control = access_for(&config.redis, &spec.name);
+        let tls = control.tls.clone();
         let password = secret(self.password_file.as_deref())?.map(|secret| secret.expose().to_owned());
         let password =
             password.or_else(|| std::env::var("REDISCLI_AUTH").ok().filter(|text| !text.is_empty()));
@@ -129,7 +128,7 @@ impl GroupArgs {
     }
 }
 
-fn usual(name: &str) -> PathBuf {
+pub(super) fn usual(name: &str) -> PathBuf {
     if Path::new(name).exists() { name.into() } else { Path::new(INSTALLED).join(name) }
 }
 

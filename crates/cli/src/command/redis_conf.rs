@@ -1,3 +1,5 @@
+mod apply;
+
 use super::{Ask, cert, invalid_file};
 use crate::args::Global;
 use crate::exit::Failure;
@@ -11,7 +13,8 @@ use std::path::{Path, PathBuf};
 /// Prints the lines that a member's redis.conf needs
 ///
 /// With these lines, a server that boots refuses writes until Primacy opens it at run time. Primacy never
-/// rewrites the file. Append the lines to redis.conf, or include them from it.
+/// rewrites the file. Append the lines to redis.conf, or include them from it. With --apply, the running servers
+/// get the users and passwords of these lines, while they serve.
 #[derive(Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy redis-conf --group features --member east-a                    as the cluster knows the group
@@ -23,14 +26,16 @@ use std::path::{Path, PathBuf};
   primacy redis-conf --group features --member east-a --only users       the lines for an aclfile
   primacy redis-conf --group features --member east-a --systemd -c node.toml
                                                                          the drop-in for the server's unit
-  primacy redis-conf -c node.toml -f groups.toml --write primacy.conf    in a container without a shell")]
+  primacy redis-conf -c node.toml -f groups.toml --write primacy.conf    in a container without a shell
+  primacy redis-conf --group features --apply --write /etc/redis/primacy.conf
+                                                                         new lines for running servers")]
 pub(crate) struct RedisConfArgs {
     /// The group; by default the only Redis group of the file
-    #[arg(long, value_name = "GROUP", required_unless_present_any = ["file", "config"])]
+    #[arg(long, value_name = "GROUP", required_unless_present_any = ["file", "config", "apply"])]
     group: Option<String>,
 
     /// The member; by default the only one at the site of the node that --config names
-    #[arg(long, value_name = "MEMBER", required_unless_present = "config")]
+    #[arg(long, value_name = "MEMBER", required_unless_present_any = ["config", "apply"])]
     member: Option<String>,
 
     /// Read the group from this file instead of asking a node; by default from the groups_file of --config
@@ -61,6 +66,19 @@ pub(crate) struct RedisConfArgs {
     /// server stops
     #[arg(long, conflicts_with_all = ["backup_password_file", "app_password_file", "only"])]
     systemd: bool,
+
+    /// Give the users and passwords to all running servers of the group, the primary first, and print no lines.
+    /// Without --config it reads the node.toml of --as-node, of this directory or of /etc/primacy
+    #[arg(long, conflicts_with = "systemd")]
+    apply: bool,
+
+    /// With --apply: print the changes, and make none
+    #[arg(long, requires = "apply")]
+    dry_run: bool,
+
+    /// With --apply: log in as this user, where that of the nodes is locked out; REDISCLI_AUTH has its password
+    #[arg(long, value_name = "NAME", requires = "apply")]
+    user: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -76,6 +94,9 @@ pub(super) const USERNAME: &str = "primacy";
 const NODE_TOML: &str = "/etc/primacy/node.toml";
 
 pub(crate) async fn run(args: RedisConfArgs, global: &Global, screen: Screen) -> Result<(), Failure> {
+    if args.apply {
+        return apply::run(&args, global, screen).await;
+    }
     let load = |path: &PathBuf| NodeConfig::load(path).map_err(|problems| invalid_file(path, &problems));
     let config = args.config.as_ref().map(load).transpose()?;
     let file = args.file.as_ref().or(config.as_ref().and_then(|config| config.node.groups_file.as_ref()));
@@ -93,11 +114,13 @@ pub(crate) async fn run(args: RedisConfArgs, global: &Global, screen: Screen) ->
         lines(&args, &spec, &member, config.as_ref())?
     };
     match &args.write {
-        Some(file) => {
-            cert::write(file, &text, 0o640).map(drop).map_err(|e| e.remedy("name a file that you may write"))
-        }
+        Some(file) => write(file, &text),
         None => Ok(screen.write(&text)?),
     }
+}
+
+fn write(file: &Path, text: &str) -> Result<(), Failure> {
+    cert::write(file, text, 0o640).map(drop).map_err(|e| e.remedy("name a file that you may write"))
 }
 
 fn member_of(

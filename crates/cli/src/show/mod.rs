@@ -5,5 +5,6 @@ pub(crate) mod adoption;
 pub(crate) mod apply;
 pub(crate) mod export;
 pub(crate) mod refound;
+pub(crate) mod users;
 
 pub(crate) use primacy_show::*;

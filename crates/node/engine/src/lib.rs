@@ -30,7 +30,6 @@ mod reload;
 pub mod site;
 pub mod telemetry;
 mod timers;
-pub mod users;
 
 pub use engine::{Engine, Tasks, consensus_config};
 pub use open::{StartError, listen};

@@ -10,6 +10,7 @@
 //! So there is one secret to keep. A file contains its own member's password and the hashes of the others.
 
 use crate::Passwords;
+pub(crate) use primacy_core::users::REPLICATION_USER_PREFIX;
 use primacy_core::{GroupName, GroupSpec, MemberName, MemberSpec};
 use sha2::{Digest, Sha256};
 use std::fmt::Write;
@@ -54,8 +55,6 @@ pub enum ConfError {
     UserTaken(String),
 }
 
-pub(crate) const REPLICATION_USER_PREFIX: &str = "primacy-repl-";
-
 /// The user that a member replicates as.
 pub(crate) fn replication_user(member: &MemberName) -> String {
     format!("{REPLICATION_USER_PREFIX}{member}")
@@ -77,11 +76,11 @@ fn hex(bytes: &[u8]) -> String {
 /// category, because a server before Redis 7.0 does not start with an unknown command in its file.
 const CONTROL_RIGHTS: &str = "resetkeys resetchannels ~primacy:fence-probe -@all +auth +ping +info +del +replicaof +psync +replconf \
      +config|get +config|set +client|setname +client|list +client|kill +client|pause +client|unpause \
-     +acl|setuser +acl|getuser +pubsub|numsub +role +@scripting -eval -evalsha -script";
+     +acl|setuser +acl|getuser +acl|list +acl|deluser +pubsub|numsub +role +@scripting -eval -evalsha -script";
 /// The further rights of the control user, with which gates learn the commands and carry scripts over.
 pub(crate) const GATE_RIGHTS: [&str; 2] = ["+command", "+script|load"];
 /// The commands that a replica sends to its source.
-const REPLICATION_RIGHTS: &str = "resetkeys resetchannels -@all +auth +ping +psync +replconf";
+pub(crate) const REPLICATION_RIGHTS: &str = "resetkeys resetchannels -@all +auth +ping +psync +replconf";
 /// The commands that are taken from applications: each can undo a fence, or make a client a replica that
 /// counts. The rules only take rights away, so they are safe for any user.
 pub(crate) const DEFAULT_DENIED: &str = "-psync -sync -replconf -replicaof -slaveof -failover -debug -config|set \

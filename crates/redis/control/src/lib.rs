@@ -33,6 +33,7 @@ mod server;
 mod stale_replicas;
 mod stray_writers;
 mod trial;
+mod user_writer;
 mod users;
 mod witness;
 
@@ -47,6 +48,7 @@ pub use primacy_core::view::BootFault;
 pub use probe::{Prober, ProberHandle, ServerProcess, Sighting, end_process};
 pub use profile::CommandTables;
 pub use server::{CommandInfo, Server, ServerPosition, offset_in_role};
+pub use user_writer::{UserWriter, WriteReport};
 pub use witness::{
     Read, Replay, Tail, TailAccess, TailGap, TailOffer, TailServer, Witness, WitnessOptions, WitnessStatus,
 };

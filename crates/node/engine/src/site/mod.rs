@@ -27,6 +27,7 @@ pub(crate) mod orphans;
 mod remote_copy;
 mod spares;
 mod tails;
+mod users;
 mod witness_session;
 
 pub use gates::ClientFilter;
@@ -41,7 +42,6 @@ use crate::peers::Peers;
 use crate::reload::LatestConfig;
 use crate::telemetry::Gauges;
 use crate::timers::Timers;
-use crate::users::UserUpkeep;
 use leases::{LeaseNeed, Leases};
 use mirrors::Mirrors;
 use parking_lot::{Mutex, MutexGuard};
@@ -78,8 +78,6 @@ pub struct SiteServices {
     pub(crate) news: Arc<News>,
     /// The channels to the other nodes.
     pub peers: Arc<Peers>,
-    /// Writes the users of Redis servers while this node leads.
-    pub users: UserUpkeep,
     pub(crate) tails: TailServer,
     /// The address at which replicas fetch tails from this node, and under which a primary lists its witness.
     pub(crate) announce: (String, u16),
@@ -133,7 +131,6 @@ impl SiteServices {
             cluster_view,
             news,
             peers,
-            users: UserUpkeep::default(),
             tails: TailServer::new(),
             announce,
             gates,

@@ -140,9 +140,11 @@ pub(super) struct Answers {
 }
 
 impl Answers {
-    /// The last answer to the command that begins with `name`.
+    /// The last answer to the command that begins with these whole words: one member's name may begin with another's.
     pub(super) fn raw(&self, name: &str) -> &Value {
-        let found = self.names.iter().rposition(|n| n.starts_with(name));
+        let is_meant =
+            |n: &String| n.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '));
+        let found = self.names.iter().rposition(is_meant);
         found.and_then(|i| self.replies.get(i)).unwrap_or(&Value::Nil)
     }
 

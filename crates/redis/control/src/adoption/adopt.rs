@@ -180,7 +180,10 @@ impl Servers {
                 ));
             }
             // The leader switches off the user of a member that must not count for the fence.
-            let stays = present.is_some() && adoption.controls(server);
+            let is_member =
+                |known: &GroupSpec| known.members.iter().any(|m| replication_user(&m.name) == name);
+            let stays =
+                adoption.controls(server) && (present.is_some() || adoption.known.is_some_and(is_member));
             let rules = rules.iter().map(String::as_str).filter(|rule| !(stays && *rule == "on"));
             work.push(words(["ACL", "SETUSER", name, "resetpass"].into_iter().chain(rules)));
             if present.as_ref().is_none_or(|user| user.hashes != wanted.hashes) {

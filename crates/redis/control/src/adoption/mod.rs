@@ -12,11 +12,13 @@ mod edits;
 mod lines;
 mod record;
 mod release;
+mod renew;
 mod server;
 
 pub use adopt::Adoption;
 pub use edits::{FileCheck, FileState};
 pub use record::Record;
+pub use renew::Renewal;
 
 use crate::{Access, InspectError};
 use futures::future::BoxFuture;

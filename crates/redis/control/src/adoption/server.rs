@@ -11,6 +11,7 @@ use crate::users::User;
 use crate::{Access, ConfSecrets, InspectError, info, redis_conf, sentinels};
 use futures::future::BoxFuture;
 use futures::future::join_all;
+use primacy_core::users::LEDGER_USER;
 use primacy_core::view::{BootFence, MemberRole};
 use primacy_core::{MemberName, MemberSpec};
 use primacy_runtime::{now, sleep};
@@ -129,7 +130,7 @@ impl Servers {
         }
     }
 
-    async fn survey_one(&self, member: &MemberSpec) -> Result<Survey, InspectError> {
+    pub(super) async fn survey_one(&self, member: &MemberSpec) -> Result<Survey, InspectError> {
         let secrets =
             ConfSecrets { username: self.control_user().to_owned(), password: self.control.password.clone() };
         let printed = redis_conf(&self.spec, &member.name, &secrets)
@@ -263,9 +264,9 @@ impl Servers {
     }
 }
 
-/// Whether `primacy redis-conf` prints that user.
+/// Whether `primacy redis-conf` prints that user, or the leader creates it.
 pub(super) fn is_own(user: &str, control: &str) -> bool {
-    user == control || user == "primacy-backup" || user.starts_with(REPLICATION_USER_PREFIX)
+    [control, "primacy-backup", LEDGER_USER].contains(&user) || user.starts_with(REPLICATION_USER_PREFIX)
 }
 
 /// The error names the first command that is refused, without its values.

@@ -1,0 +1,84 @@
+use super::rejoin::{is_older, status};
+use super::{Ask, failure_of, requested_by};
+use crate::exit::{Exit, Failure};
+use crate::show::users::UserChangesReport;
+use clap::Args;
+use primacy_client::Client;
+use primacy_core::GroupSpec;
+use primacy_wire::v1;
+
+/// Gives all Redis servers of a group the applications' users of one member
+///
+/// Redis does not replicate users. This command settles the differences that `primacy status` reports. It copies
+/// passwords and rights, to the primary first, and changes no file. With users = "copy" in groups.toml the leader
+/// does that by itself, except where nothing shows which member is right.
+#[derive(Debug, Args)]
+#[command(after_long_help = "Examples:
+  primacy users features --from east-a --dry-run
+  primacy users features --from east-a --prune")]
+pub(crate) struct UsersArgs {
+    /// The group
+    #[arg(value_name = "GROUP")]
+    group: String,
+
+    /// The member that has the right users
+    #[arg(long, value_name = "MEMBER")]
+    from: String,
+
+    /// Also delete the users that this member lacks; that closes their connections
+    #[arg(long)]
+    prune: bool,
+
+    /// Print the changes, and make none
+    #[arg(long)]
+    dry_run: bool,
+}
+
+pub(crate) async fn run(args: UsersArgs, ask: &Ask) -> Result<(), Failure> {
+    let UsersArgs { group, from, prune, dry_run } = args;
+    let request = v1::CopyUsersRequest {
+        group: group.clone(),
+        from: from.clone(),
+        prune,
+        dry_run,
+        requested_by: requested_by(),
+    };
+    let v1::CopyUsersResponse { changes, problems, kept } = match ask.client.admin().copy_users(request).await
+    {
+        Ok(answer) => answer,
+        Err(error) => return Err(with_old_node(failure_of(&error), &ask.client).await),
+    };
+    let note = |user: &String| {
+        format!("{from} lacks the user {}; --prune deletes it from the others", user.escape_debug())
+    };
+    UserChangesReport { group, dry_run, changes, notes: kept.iter().map(note).collect(), problems }
+        .show(ask.screen)
+}
+
+/// A node before version 0.5.0 drops the key `users` from a request, also if it only passes it on to the leader.
+pub(super) async fn check_key(groups: &[GroupSpec], client: &Client) -> Result<(), Failure> {
+    let Some(group) = groups.iter().find(|group| group.copies_users()) else { return Ok(()) };
+    let Some(node) = old_node(client).await? else { return Ok(()) };
+    let message = format!(
+        "{} has users = \"copy\", and n{node} runs a version before 0.5.0; nothing was changed",
+        group.name
+    );
+    Err(Failure::usage(message).remedy("upgrade that node first"))
+}
+
+/// Such a node refuses the request, and gives a reason that misleads.
+async fn with_old_node(failure: Failure, client: &Client) -> Failure {
+    if matches!(failure.exit, Exit::Refused | Exit::Failed)
+        && let Ok(Some(node)) = old_node(client).await
+    {
+        return failure.remedy(format!(
+            "n{node} runs a version before 0.5.0, which lacks this command; upgrade it first"
+        ));
+    }
+    failure
+}
+
+async fn old_node(client: &Client) -> Result<Option<u64>, Failure> {
+    let nodes = status(client).await?.nodes;
+    Ok(nodes.iter().find(|node| is_older(node) || node.version().starts_with("0.4.")).map(|node| node.id))
+}

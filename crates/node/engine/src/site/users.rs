@@ -1,0 +1,194 @@
+//! While this node leads, it writes the users of Redis servers: after each reading of a group, and on request.
+//!
+//! [`primacy_core::users`] has the rules. The lock of the group's readings lets one write run at a time.
+
+use super::SiteServices;
+use crate::credentials::access_for;
+use futures::future::{BoxFuture, join_all};
+use primacy_core::compare::Profiles;
+use primacy_core::users::{self, CopyObstacle, GroupMemory, MemberChanges, Sweep};
+use primacy_core::{Epoch, Group, MemberName};
+use primacy_redis::{UserWriter, WriteReport};
+use primacy_runtime::wall;
+use primacy_wire::{Refusal, v1};
+use std::collections::BTreeSet;
+use tracing::{info, warn};
+
+const NO_OWN_USER: &str = "no user is copied, because node.toml gives the nodes no user of their own";
+
+/// What a node keeps between two readings of a group.
+#[derive(Default)]
+pub(super) struct UserUpkeep {
+    memory: GroupMemory,
+    /// The epoch and the fence quorum of the last [`Sweep::Everywhere`] that found nothing to repair.
+    swept: Option<(Epoch, BTreeSet<MemberName>)>,
+    /// The problems of the last round. Each is logged when it begins.
+    problems: Vec<String>,
+}
+
+type MemberWrite<'a> = (MemberName, BoxFuture<'a, Result<WriteReport, String>>);
+
+impl SiteServices {
+    /// Gives all members the applications' users of `from`, also while the group is paused.
+    ///
+    /// # Errors
+    /// When `from` or the primary cannot take part. Nothing was changed then.
+    pub fn copy_users<'a>(
+        &'a self,
+        group: &'a Group,
+        from: &'a MemberName,
+        request: &'a v1::CopyUsersRequest,
+    ) -> BoxFuture<'a, Result<v1::CopyUsersResponse, Refusal>> {
+        Box::pin(async move {
+            let readings = self.comparisons.groups.lock().entry(group.spec.name.clone()).or_default().clone();
+            let locked = readings.lock().await;
+            let profiles = self.read_profiles(group, locked.0.last()).await;
+            let answer = copy_from(&self.user_writer(group, &profiles), group, from, request).await;
+            drop(locked);
+            self.compare_now(vec![group.spec.name.clone()]).await;
+            answer.map_err(|why| Refusal::rule("users", format!("{why}; nothing was changed")))
+        })
+    }
+
+    /// Returns whether a user has changed.
+    pub(super) async fn keep_users(
+        &self,
+        group: &Group,
+        profiles: &Profiles,
+        upkeep: &mut UserUpkeep,
+    ) -> bool {
+        upkeep.memory.observe(group);
+        let Some(primary) =
+            group.open_primary().filter(|_| self.consensus.has_authority() && group.paused.is_none())
+        else {
+            return false;
+        };
+        let (writer, mut report) = (self.user_writer(group, profiles), WriteReport::default());
+        if let Some(own) = writer.own_users() {
+            let fence = Some((primary.epoch, primary.fence.replicas.clone()));
+            let sweep = if upkeep.swept == fence { Sweep::Standbys } else { Sweep::Everywhere };
+            let repairs = users::repairs(group, profiles, &own, sweep);
+            if repairs.is_empty() && profiles.contains_key(&primary.member) {
+                upkeep.swept = fence;
+            }
+            let writes = repairs
+                .into_iter()
+                .map(|(member, all)| (member.clone(), writer.repair(member, all)))
+                .collect();
+            primary_first(&primary.member, writes, &mut report).await;
+            if let Some(circumstances) = upkeep.memory.circumstances(group, &own.control_user, wall()) {
+                primary_first(
+                    &primary.member,
+                    copies(&writer, users::copy(&circumstances, profiles)),
+                    &mut report,
+                )
+                .await;
+            }
+        } else if group.spec.copies_users() {
+            report.problems.push(NO_OWN_USER.to_owned());
+        }
+        for change in &report.changes {
+            info!(group = %group.spec.name, change, "a user was written");
+        }
+        for problem in report.problems.iter().filter(|problem| !upkeep.problems.contains(problem)) {
+            warn!(group = %group.spec.name, problem, "users were not written");
+        }
+        upkeep.problems = report.problems;
+        !report.changes.is_empty()
+    }
+
+    /// It may act while this node holds the quorum lease, and the group is as it was before the reading.
+    fn user_writer<'a>(&'a self, group: &'a Group, profiles: &'a Profiles) -> UserWriter<'a> {
+        let epoch = |group: &Group| group.open_primary().map(|primary| primary.epoch);
+        let is_same = move |now: &Group| {
+            epoch(now) == epoch(group) && now.paused == group.paused && now.spec == group.spec
+        };
+        UserWriter {
+            links: &self.links,
+            access: access_for(&self.latest().redis, &group.spec.name),
+            spec: &group.spec,
+            profiles,
+            is_permitted: Box::new(move || {
+                self.consensus.has_authority()
+                    && self.consensus.read(|state| state.groups.get(&group.spec.name).is_some_and(is_same))
+            }),
+        }
+    }
+}
+
+async fn copy_from(
+    writer: &UserWriter<'_>,
+    group: &Group,
+    from: &MemberName,
+    request: &v1::CopyUsersRequest,
+) -> Result<v1::CopyUsersResponse, String> {
+    let name = &group.spec.name;
+    let own = writer.own_users().ok_or(NO_OWN_USER)?;
+    let primary = &group.open_primary().ok_or_else(|| format!("{name} has no primary that serves"))?.member;
+    let profile = |member: &MemberName| {
+        users::participant(writer.profiles, member).map_err(|obstacle| match obstacle {
+            CopyObstacle::Silent => format!("{member} {obstacle}"),
+            CopyObstacle::Unlisted => {
+                format!("{member} {obstacle}: run `primacy redis-conf --group {name} --apply`")
+            }
+            CopyObstacle::ForeignLogin => format!("{member} {obstacle}: run `primacy adopt {name}`"),
+        })
+    };
+    let source = profile(primary).and(profile(from))?;
+    let (mut report, mut kept, mut all) = (WriteReport::default(), BTreeSet::new(), Vec::new());
+    for member in group.spec.members.iter().map(|member| &member.name) {
+        match profile(member).map(|target| users::copy_from(source, target, &own.control_user)) {
+            Ok(mut changes) => {
+                kept.extend(
+                    changes
+                        .extract_if(.., |change| change.user.is_none() && !request.prune)
+                        .map(|change| change.name),
+                );
+                all.extend((!changes.is_empty()).then(|| MemberChanges {
+                    member: member.clone(),
+                    changes,
+                    ledger: None,
+                }));
+            }
+            Err(problem) => report.problems.push(problem),
+        }
+    }
+    all.sort_by_key(|changes| changes.member != *primary);
+    if request.dry_run {
+        for MemberChanges { member, changes, .. } in &all {
+            report.changes.extend(changes.iter().map(|change| writer.describe(member, change)));
+        }
+    } else {
+        primary_first(primary, copies(writer, all), &mut report).await;
+    }
+    Ok(v1::CopyUsersResponse {
+        changes: report.changes,
+        problems: report.problems,
+        kept: kept.into_iter().collect(),
+    })
+}
+
+fn copies<'a>(writer: &'a UserWriter<'_>, all: Vec<MemberChanges>) -> Vec<MemberWrite<'a>> {
+    all.into_iter().map(|changes| (changes.member.clone(), writer.copy(changes))).collect()
+}
+
+/// The standbys are written at the same time, and not at all if the primary fails.
+async fn primary_first(primary: &MemberName, writes: Vec<MemberWrite<'_>>, report: &mut WriteReport) {
+    let (mut results, mut standbys) = (Vec::new(), Vec::new());
+    for (member, write) in writes {
+        if member == *primary {
+            results.push(write.await);
+        } else {
+            standbys.push(write);
+        }
+    }
+    if results.iter().all(Result::is_ok) {
+        results.extend(join_all(standbys).await);
+    }
+    for result in results {
+        let WriteReport { changes, problems } =
+            result.unwrap_or_else(|problem| WriteReport { changes: vec![], problems: vec![problem] });
+        report.changes.extend(changes);
+        report.problems.extend(problems);
+    }
+}
