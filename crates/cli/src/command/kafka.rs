@@ -36,7 +36,8 @@ pub(crate) struct DuplicatesArgs {
     group: GroupName,
 
     /// The configuration of a node, for the login to the brokers
-    #[arg(short, long, value_name = "FILE")]
+    #[arg(short, long, value_name = "FILE", env = "PRIMACY_AS_NODE", hide_env_values = true)]
+    #[arg(default_value = "/etc/primacy/node.toml")]
     config: PathBuf,
 }
 
@@ -54,7 +55,8 @@ pub(crate) struct ExportArgs {
     group: GroupName,
 
     /// The configuration of the node on this host
-    #[arg(short, long, value_name = "FILE")]
+    #[arg(short, long, value_name = "FILE", env = "PRIMACY_AS_NODE", hide_env_values = true)]
+    #[arg(default_value = "/etc/primacy/node.toml")]
     config: PathBuf,
 
     /// Append the records to their partitions through this node's gate; each file is replayed once
@@ -79,7 +81,8 @@ pub(crate) struct RecopyArgs {
     topics: Vec<String>,
 
     /// The configuration of a node, for the login to the brokers
-    #[arg(short, long, value_name = "FILE")]
+    #[arg(short, long, value_name = "FILE", env = "PRIMACY_AS_NODE", hide_env_values = true)]
+    #[arg(default_value = "/etc/primacy/node.toml")]
     config: PathBuf,
 }
 
@@ -101,7 +104,8 @@ pub(crate) struct RestoreArgs {
     topic: String,
 
     /// The configuration of the node on this host
-    #[arg(short, long, value_name = "FILE")]
+    #[arg(short, long, value_name = "FILE", env = "PRIMACY_AS_NODE", hide_env_values = true)]
+    #[arg(default_value = "/etc/primacy/node.toml")]
     config: PathBuf,
 
     /// Go back this many deletions, if the topic was deleted more than once

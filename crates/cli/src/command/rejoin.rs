@@ -33,7 +33,8 @@ const AGAIN_AFTER: Duration = Duration::from_millis(250);
 #[derive(Debug, Args)]
 pub(crate) struct RejoinArgs {
     /// The node's configuration
-    #[arg(short, long, value_name = "FILE")]
+    #[arg(short, long, value_name = "FILE", env = "PRIMACY_AS_NODE", hide_env_values = true)]
+    #[arg(default_value = "/etc/primacy/node.toml")]
     config: PathBuf,
 }
 

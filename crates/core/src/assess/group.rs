@@ -3,7 +3,7 @@
 use super::writes::{self, Service};
 use super::{
     Finding, FindingKind, GROUP_RULES, Remedy, Severity, SiteLoss, Source, Surroundings, WriteAccess,
-    finding, kafka, objectives, own_view, site_loss, standbys,
+    finding, kafka, objectives, orphans, own_view, site_loss, standbys,
 };
 use crate::record::{Outlook, PresentOutage};
 use crate::view::Facts;
@@ -68,6 +68,7 @@ pub(super) fn assemble(
     findings.extend(GROUP_RULES.iter().flat_map(|rule| rule(facts, group)));
     findings.extend(kafka::findings(facts, around, group));
     findings.extend(standbys::findings(facts, group, &following, &findings));
+    findings.extend(orphans::findings(&around.orphan_files, group));
     findings.extend(hooks(around, group));
     findings.extend(outlook.iter().flat_map(|outlook| objectives::findings(group, outlook, writes)));
     if findings.iter().any(|finding| finding.kind == FindingKind::ServesAlone) {

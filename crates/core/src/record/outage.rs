@@ -175,7 +175,11 @@ fn without_primary(facts: &Facts<'_>, group: &Group) -> Writes {
     let remedies =
         resume.chain(blocked.into_iter().flat_map(|why| assess::block_remedies(facts, group, why)));
     let cause = OutageCause { reason, remedies: remedies.collect(), gates_only };
-    Writes::Fail { cause, since: None, is_certain: false }
+    Writes::Fail {
+        cause,
+        since: state.refounding.as_ref().map(|refounding| refounding.at),
+        is_certain: false,
+    }
 }
 
 /// A planned change becomes an outage when it takes longer than `rto`.

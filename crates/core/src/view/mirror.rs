@@ -226,7 +226,7 @@ impl MirrorReport {
         (!names.is_empty()).then(|| {
             format!(
                 "records of {} have other offsets there, so clients that keep offsets would miss some; {first}have \
-                 them copied anew: primacy kafka recopy {group} -c node.toml",
+                 them copied anew, on the host of a node: primacy kafka recopy {group}",
                 names.join(", ")
             )
         })

@@ -37,6 +37,7 @@ impl Api {
             has_leader,
             times: self.neighbours.times(),
             nodes,
+            orphan_files: self.neighbours.records.orphan_files(),
             failed_hooks: BTreeMap::new(),
             lost_gates: BTreeMap::new(),
         };

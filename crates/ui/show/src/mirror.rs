@@ -226,6 +226,21 @@ impl MirrorLinkReport {
         }
     }
 
+    /// The topics that are not copied.
+    pub fn not_copied(&self) -> Option<String> {
+        let left = self.topics.iter().filter(|topic| topic.state == Some(Alignment::Unaligned));
+        let names: Vec<&str> = left.map(|topic| topic.name.as_str()).collect();
+        let shown = names.iter().take(ITEMS_SHOWN).copied().collect::<Vec<_>>().join(", ");
+        // The answer lists only the first ones of many.
+        let least = if names.len() == MirrorReport::ITEMS_MAX { "at least " } else { "" };
+        let more = if names.len() > ITEMS_SHOWN { ", ..." } else { "" };
+        match names.len() as u64 {
+            0 => None,
+            1 => Some(format!("1 topic is not copied: {shown}")),
+            n => Some(format!("{least}{n} topics are not copied: {shown}{more}")),
+        }
+    }
+
     fn progress(&self, bar: Bar) -> String {
         let done = self.done_records.min(self.total_records);
         let part = |of: u64| (done * of).checked_div(self.total_records).unwrap_or(of);

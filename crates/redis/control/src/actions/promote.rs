@@ -124,7 +124,7 @@ fn check_history(replication: &Replication, backlog_ttl: u64, expected: Option<&
     }
     Err(Fault::permanent(
         format!("it holds history {} and not {id}", replication.replid),
-        "promote another member, or accept what it holds: primacy failover GROUP --to MEMBER --allow-data-loss",
+        "if no other member takes over, see the ways out: primacy status",
     ))
 }
 

@@ -2,7 +2,6 @@
 
 use crate::vocabulary::Health;
 use primacy_core::assess::{Finding, FindingKind, Remedy, WriteAccess};
-use primacy_core::view::Alignment;
 use primacy_wire::v1;
 
 /// Leaves the answer of a later node as it is.
@@ -99,16 +98,19 @@ fn service(status: &v1::GroupStatus) -> (WriteAccess, Option<Finding>) {
 
 fn standby(member: &v1::MemberStatus) -> Option<Finding> {
     let mirror = member.mirror.clone().and_then(crate::mirror::link);
-    let leaves_topics =
-        mirror.iter().flat_map(|mirror| &mirror.topics).any(|t| t.state == Some(Alignment::Unaligned));
     let (kind, state) = match &member.why_not {
         _ if !is_up(member) => (FindingKind::StandbyDown, format!("is {}", member.health)),
         Some(why) if member.priority > 0 => (FindingKind::StandbyUnready, why.clone()),
         _ if member.link_up == Some(false) => {
             (FindingKind::StandbyUnready, "does not follow the primary".to_owned())
         }
-        _ if leaves_topics => (FindingKind::NotCopied, "gets no copy of some topics".to_owned()),
-        _ => (FindingKind::NotCopied, format!("gets no copy: {}", mirror?.silent()?)),
+        _ => (
+            FindingKind::NotCopied,
+            format!(
+                "falls behind: {}",
+                mirror.and_then(|mirror| mirror.silent().or_else(|| mirror.not_copied()))?
+            ),
+        ),
     };
     Some(Finding {
         member: member.name.parse().ok(),
