@@ -48,6 +48,14 @@ async fn a_frozen_primary_is_replaced_by_a_manual_failover() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_manual_failover_works_as_status_prints_it() {
+    let d = deployment_with("failover = \"manual\"").await;
+    d.group.member("east-a").unwrap().kill().unwrap();
+    wait_blocked(&d, "manual_failover").await;
+    crate::remedy::follow(&d, "no_writes").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_loss_over_the_budget_waits_for_an_operator() {
     let mut d = deployment_with("max_loss = \"0 bytes\"").await;
     let load = load(&d);
@@ -57,7 +65,7 @@ async fn a_loss_over_the_budget_waits_for_an_operator() {
     let said = refused(&d, &format!("failover {GROUP}"), 3).await;
     assert!(said.contains("loss_over_budget") && said.contains("--allow-data-loss"), "{said}");
     assert_eq!(d.primary().await.unwrap().member.as_deref(), Some("east-a"), "a refusal changes nothing");
-    ok(&d, &format!("failover {GROUP} --allow-data-loss")).await;
+    crate::remedy::follow(&d, "no_writes").await;
     writes_go_on(&load, 100).await;
     d.group.member_mut("east-a").unwrap().restart().await.unwrap();
     at_rest(&d).await;

@@ -13,6 +13,7 @@
 
 mod adoption;
 mod alerts;
+mod assessment;
 mod bad_input;
 mod busy;
 mod by_hand;
@@ -36,6 +37,7 @@ mod nodes;
 mod power_cut;
 mod recovery;
 mod redis_gate;
+mod remedy;
 mod report;
 mod security;
 mod sentinel;

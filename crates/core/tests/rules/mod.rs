@@ -3,6 +3,7 @@
 
 mod acknowledgements;
 mod archive;
+mod assessment;
 mod budget;
 mod busy;
 mod by_hand;

@@ -3,10 +3,10 @@
 use super::kafka::kafka;
 use super::outlook::outlook;
 use super::scene::{NOW, Scene, ago, member};
-use primacy_core::assess::FindingKind;
+use primacy_core::assess::{FindingKind, WriteAccess};
 use primacy_core::view::{MirrorItem, NodeVersion, SyncReport};
 use primacy_core::{
-    Cause, Command, Durability, GroupKind, KafkaSpec, LagBudget, Loss, NodeId, OnNoSite, Phase,
+    Cause, Command, Durability, GroupKind, GroupState, KafkaSpec, LagBudget, Loss, NodeId, OnNoSite, Phase,
     ProducerAnswers, Revision, WallTime, lease, sync_standby,
 };
 
@@ -336,6 +336,15 @@ fn only_a_proven_failover_counts_no_more_than_the_enforced_lag() {
         scene.commit_at(201, &export);
         assert_eq!(scene.transition().lost, counted);
     }
+}
+
+#[test]
+fn a_group_whose_gates_refuse_producers_does_not_serve_even_before_the_outage_is_recorded() {
+    let mut scene = complete();
+    assert_eq!(scene.assessed().state, GroupState::Serving);
+    scene.primary().sync_standby = None;
+    let assessed = scene.assessed();
+    assert_eq!((assessed.writes, assessed.state), (WriteAccess::DirectOnly, GroupState::Blocked));
 }
 
 #[test]

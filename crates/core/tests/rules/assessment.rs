@@ -1,0 +1,198 @@
+//! The one assessment: writes, ready standbys, lost sites, and remedies that the checks accept.
+
+use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, gate_report, member, redis, replica_of};
+use primacy_core::assess::{
+    self, Assessment, FindingKind, GroupAssessment, NodeFacts, Remedy, SiteEffect, Source, Surroundings,
+    WriteAccess,
+};
+use primacy_core::record::{ClusterTimes, Trends};
+use primacy_core::view::{Facts, NodeVersion};
+use primacy_core::{Block, BlockReason, GroupKind, GroupState, MaxLoss, NodeId, Profile, Timings, WallTime};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+impl Scene {
+    /// By n2, which leads unless the other nodes are silent.
+    fn assessment(&self) -> Assessment {
+        let nodes = self.view.nodes.iter().map(|(id, site)| {
+            let facts = NodeFacts {
+                site: site.clone(),
+                address: String::new(),
+                is_voter: true,
+                answers: self.view.is_heard(*id, NOW),
+                silence: None,
+                config_file: Some("/srv/a node.toml".to_owned()),
+                is_open: true,
+                lacks_audit: false,
+                certificate_ends_at: None,
+                tls_problem: None,
+                file_problems: vec![],
+                gates_without_group: vec![],
+            };
+            (*id, facts)
+        });
+        let has_leader = self.view.heard.len() > 1;
+        let around = Surroundings {
+            source: if has_leader { Source::Leader } else { Source::OwnView },
+            has_leader,
+            times: ClusterTimes {
+                timings: Timings::of(Profile::Lan),
+                site: "north".parse().unwrap(),
+                delays: vec![],
+            },
+            nodes: nodes.collect(),
+            orphan_files: vec![],
+            failed_hooks: BTreeMap::new(),
+            lost_gates: BTreeMap::new(),
+        };
+        let mut state = self.state();
+        for (group, node) in self.view.gates.keys().cloned() {
+            Arc::make_mut(&mut state.admin.journal.progress)
+                .gate_nodes
+                .entry(group)
+                .or_default()
+                .insert(node);
+        }
+        assess::assess(
+            &Facts { state: &state, view: &self.view, now: NOW, wall: WALL },
+            &around,
+            &Trends::new(),
+            None,
+        )
+    }
+
+    pub(crate) fn assessed(&self) -> GroupAssessment {
+        self.assessment().groups.remove(&self.name()).unwrap()
+    }
+
+    pub(crate) fn findings(&self, kind: FindingKind) -> Vec<String> {
+        self.assessed()
+            .findings
+            .iter()
+            .filter(|finding| finding.kind == kind)
+            .map(ToString::to_string)
+            .collect()
+    }
+
+    fn without_node(&mut self, node: u64) {
+        self.view.heard.remove(&NodeId(node));
+        self.view.seen.values_mut().for_each(|seen| drop(seen.remove(&NodeId(node))));
+    }
+
+    fn printed_commands(&self) -> Vec<String> {
+        let command = |remedy| if let Remedy::Run { command, .. } = remedy { Some(command) } else { None };
+        self.assessed().remedies.into_iter().filter_map(command).collect()
+    }
+}
+
+fn with_gates() -> Scene {
+    let mut scene = redis();
+    for node in 1..=3 {
+        scene.view.gates.insert((scene.name(), NodeId(node)), gate_report(EPOCH, true));
+    }
+    scene
+}
+
+#[test]
+fn a_node_without_a_majority_says_serving_only_while_clients_can_write() {
+    let alone = |silent: Option<&str>| {
+        let mut scene = with_gates();
+        silent.inspect(|name| scene.silent(name, ago(9_000)));
+        scene.without_node(1);
+        scene.without_node(3);
+        scene
+    };
+    let found = [None, Some("west"), Some("east")]
+        .map(|silent| alone(silent).assessed())
+        .map(|a| (a.writes, a.state));
+    let expected = [
+        (WriteAccess::Pass, GroupState::Serving),
+        (WriteAccess::DirectOnly, GroupState::Blocked),
+        (WriteAccess::Fail, GroupState::Blocked),
+    ];
+    assert_eq!(found, expected);
+    assert_eq!(alone(None).assessment().findings[0].kind, FindingKind::NoMajority);
+    assert_eq!(
+        alone(Some("east")).printed_commands()[1],
+        "primacy cluster refound -c '/srv/a node.toml' --serve-alone --others-are-stopped"
+    );
+}
+
+#[test]
+fn the_loss_of_a_site_is_forecast_with_the_majority() {
+    use SiteEffect::{FailsOver, Serves, Stops};
+    let losses = |scene: &Scene| {
+        scene.assessed().site_losses.iter().map(|loss| (loss.effect, loss.ends_majority)).collect::<Vec<_>>()
+    };
+    let mut scene = with_gates();
+    assert_eq!(losses(&scene), [(FailsOver, false), (Serves, false), (Serves, false)]);
+    scene.without_node(3);
+    assert_eq!(losses(&scene), [(Stops, true), (Stops, true), (Serves, false)]);
+    let forecasts = scene.assessed().outlook.unwrap().forecasts;
+    assert_eq!(
+        forecasts.iter().map(|forecast| forecast.ms.is_some()).collect::<Vec<_>>(),
+        [true, true, false]
+    );
+    assert!(scene.findings(FindingKind::WouldBlock)[0].ends_with("no majority; bring n3 back"));
+}
+
+#[test]
+fn only_standbys_that_follow_the_primary_are_ready() {
+    let mut scene = redis();
+    assert_eq!(scene.assessed().standbys_ready, 2);
+    for (host, link_up) in [("10.0.0.1", false), ("10.0.0.9", true)] {
+        scene.answers("west", NOW, |status| status.role = replica_of(host, 6379, link_up, 5_000));
+        assert_eq!(scene.assessed().standbys_ready, 1);
+        assert_eq!(scene.findings(FindingKind::StandbyUnready), ["west does not follow the primary"]);
+    }
+    scene.silent("east", ago(9_000));
+    assert_eq!(scene.assessed().standbys_ready, 0);
+}
+
+#[test]
+fn a_failover_is_advised_with_the_flags_that_it_needs() {
+    let mut scene = redis();
+    scene.group.blocked =
+        Some(Block { reason: BlockReason::ManualFailover { member: member("east") }, since: WALL });
+    scene.silent("east", ago(1_500));
+    for (budget, flag) in [(MaxLoss::Any, ""), (MaxLoss::Bytes(0), " --allow-data-loss")] {
+        let GroupKind::Redis(spec) = &mut scene.group.spec.kind else { panic!("it is a Redis group") };
+        spec.max_loss = budget;
+        assert_eq!(scene.printed_commands(), [format!("primacy failover features{flag}")]);
+    }
+    scene.dead("east", ago(1_500));
+    scene.dead("north", ago(1_500));
+    scene.answers("west", NOW, |status| {
+        (status.replid, status.role) = ("other".into(), replica_of("10.0.0.1", 6379, false, 0))
+    });
+    assert_eq!(scene.printed_commands(), ["primacy failover features --to west --allow-data-loss"]);
+    scene.dead("west", ago(1_500));
+    assert!(scene.printed_commands().is_empty());
+}
+
+#[test]
+fn no_remedy_names_a_process_on_a_lost_host() {
+    let mut scene = redis();
+    scene.group.blocked =
+        Some(Block { reason: BlockReason::FenceUnproven { member: member("east") }, since: WALL });
+    scene.silent("east", ago(9_000));
+    assert!(scene.findings(FindingKind::NoWrites)[0].contains("kill -9 east"));
+    scene.without_node(1);
+    assert!(!scene.findings(FindingKind::NoWrites)[0].contains("kill"));
+}
+
+#[test]
+fn a_block_keeps_its_begin_when_the_reason_changes() {
+    for (version, since) in [(NodeVersion::Since0_5, WallTime(5)), (NodeVersion::Before0_5, WALL)] {
+        let mut scene = redis();
+        scene.view.versions.insert(NodeId(3), version);
+        for name in ["east", "north", "west"] {
+            scene.silent(name, ago(9_000));
+        }
+        let reason = BlockReason::NoCandidate { detail: String::new() };
+        scene.group.blocked = Some(Block { reason, since: WallTime(5) });
+        scene.commit_at(20, &scene.proposed());
+        let reason = BlockReason::FenceUnproven { member: member("east") };
+        assert_eq!(scene.group.blocked, Some(Block { reason, since }));
+    }
+}

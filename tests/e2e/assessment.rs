@@ -1,0 +1,120 @@
+//! `status` says what a client finds, and the commands that it prints end what it has found.
+
+use crate::harness::{
+    GROUP, PATIENCE, at_rest, deployment, let_lead, ok, options, place_leader, wait_leader,
+};
+use crate::remedy;
+use anyhow::ensure;
+use primacy_testbed::{Deployment, wait_for};
+use serde_json::Value;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+/// Waits until `status --check` exits with `code` and prints `words`, and returns what it prints.
+async fn checked(d: &Deployment, code: i32, words: &str) -> String {
+    wait_for(&format!("exit code {code} with {words:?}"), PATIENCE, async || {
+        let output = d.cli(["status", GROUP, "--check"]).await?;
+        ensure!(
+            output.status == Some(code) && output.stdout.contains(words),
+            "{}{}",
+            output.stdout,
+            output.stderr
+        );
+        Ok(output.stdout)
+    })
+    .await
+    .unwrap()
+}
+
+async fn status(d: &Deployment) -> Value {
+    d.cli(["status", "-o", "json"]).await.unwrap().success().unwrap().json().unwrap()
+}
+
+async fn write(gate: &str) -> anyhow::Result<()> {
+    let (mut connection, mut reply) = (tokio::net::TcpStream::connect(gate).await?, [0; 3]);
+    connection.write_all(b"SET k v\r\n").await?;
+    tokio::time::timeout(Duration::from_secs(2), connection.read_exact(&mut reply)).await??;
+    ensure!(&reply == b"+OK", "{reply:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_agrees_with_a_client_while_the_sites_are_lost_in_turn() {
+    let mut options = options();
+    options.cluster.gates = vec![GROUP.to_owned()];
+    let mut d = Deployment::start_serving(options).await.unwrap();
+    let gate = d.cluster.node(2).unwrap().gate(GROUP).unwrap().to_owned();
+    place_leader(&d).await;
+    checked(&d, 0, "if east is lost: a standby takes over\n").await;
+
+    d.cluster.node(3).unwrap().kill().unwrap();
+    let text = checked(&d, 6, "the loss of east or north would end the majority").await;
+    assert!(
+        text.contains("if east is lost: writes stop") && text.contains("site lost needs an operator"),
+        "{text}"
+    );
+
+    // All standbys stand in for the lease.
+    d.cluster.node(1).unwrap().kill().unwrap();
+    let text = checked(&d, 6, "no leader").await;
+    assert!(text.contains("serving  2/2") && text.contains("no majority"), "{text}");
+    wait_for("a write", PATIENCE, async || write(&gate).await).await.unwrap();
+
+    d.group.member("west-a").unwrap().kill().unwrap();
+    checked(&d, 7, "blocked  1/2").await;
+    wait_for("a write to fail", PATIENCE, async || {
+        write(&gate).await.err().ok_or(anyhow::anyhow!("it passes"))
+    })
+    .await
+    .unwrap();
+    d.group.member("east-a").unwrap().kill().unwrap();
+    // The survivor has led before. After its restart it has not.
+    for _ in 0..2 {
+        let text = checked(&d, 7, "blocked  0/2").await;
+        let (first, _) = text.split_once("\n\n").unwrap();
+        assert!(
+            first.starts_with("outage: no writes") && first.contains("    primacy cluster refound"),
+            "{text}"
+        );
+        let status = status(&d).await;
+        assert_eq!((&status["leader"], &status["own_view_of"]), (&Value::Null, &2.into()));
+        assert!(!status.to_string().contains("\"serving\""), "{status}");
+        d.cluster.node(2).unwrap().kill().unwrap();
+        d.cluster.node_mut(2).unwrap().respawn().unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_each_command_of_status_works_as_printed_and_a_block_keeps_its_begin() {
+    let mut d = deployment().await;
+    at_rest(&d).await;
+    ok(&d, "evacuate west").await;
+    remedy::follow(&d, "evacuated").await;
+    ok(&d, &format!("pause {GROUP}")).await;
+    remedy::follow(&d, "paused").await;
+
+    ok(&d, &format!("pause {GROUP}")).await;
+    d.group.member("east-a").unwrap().kill().unwrap();
+    remedy::follow(&d, "no_writes").await;
+    d.group.member_mut("east-a").unwrap().restart().await.unwrap();
+    at_rest(&d).await;
+    checked(&d, 0, "serving  2/2").await;
+
+    let primary = d.primary().await.unwrap().member.unwrap();
+    let standbys = ["east-a", "north-a", "west-a"].into_iter().filter(|member| *member != primary);
+    for member in standbys.chain([primary.as_str()]) {
+        d.group.member(member).unwrap().kill().unwrap();
+    }
+    checked(&d, 7, "(no_candidate)").await;
+    let before = status(&d).await["groups"][0]["blocked"].clone();
+    let_lead(&d, wait_leader(&d, None).await % 3 + 1).await;
+    // Without its snapshot the server has nothing of the lineage.
+    let east = d.group.member_mut("east-a").unwrap();
+    std::fs::remove_file(east.dir().join("dump.rdb")).ok();
+    east.restart().await.unwrap();
+    let command = remedy::command(&d, "no_writes").await;
+    assert_eq!(command, format!("primacy failover {GROUP} --to east-a --allow-data-loss"));
+    let after = status(&d).await["groups"][0]["blocked"].clone();
+    assert!(after["reason"] != before["reason"] && after["since"] == before["since"], "{before} {after}");
+    remedy::follow(&d, "no_writes").await;
+}

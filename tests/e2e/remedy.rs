@@ -1,0 +1,76 @@
+//! Runs the commands that `status` prints as remedies, as they are printed.
+
+use crate::harness::PATIENCE;
+use anyhow::{Context, Result, ensure};
+use primacy_testbed::{CliOutput, Deployment, wait_for};
+use serde_json::Value;
+use std::process::Stdio;
+
+/// Waits for a finding, runs its first command, and waits until the finding has gone.
+pub async fn follow(d: &Deployment, code: &str) {
+    run_as_printed(d, &command(d, code).await).await.success().unwrap();
+    gone(d, code).await;
+}
+
+/// Waits for a finding about the cluster or a group.
+pub async fn finding(d: &Deployment, code: &str) -> Value {
+    wait_for(&format!("the finding {code}"), PATIENCE, async || {
+        let all = findings(d).await?;
+        all.iter().find(|finding| finding["code"] == code).cloned().with_context(|| format!("{all:#?}"))
+    })
+    .await
+    .unwrap()
+}
+
+/// Waits until a finding has a command, and returns the first one. A line of `status` ends with it.
+pub async fn command(d: &Deployment, code: &str) -> String {
+    wait_for(&format!("a command for {code}"), PATIENCE, async || {
+        let (all, text) = (findings(d).await?, d.cli(["status", d.group.name()]).await?.success()?.stdout);
+        let mut remedies =
+            all.iter().filter(|found| found["code"] == code).flat_map(|found| list(&found["remedies"]));
+        let command = remedies.find_map(|remedy| remedy["command"].as_str()).with_context(|| text.clone())?;
+        ensure!(text.lines().any(|line| line.ends_with(command)), "{command} is not in\n{text}");
+        Ok(command.to_owned())
+    })
+    .await
+    .unwrap()
+}
+
+/// Waits until no finding has that code.
+pub async fn gone(d: &Deployment, code: &str) {
+    wait_for(&format!("the finding {code} to go"), PATIENCE, async || {
+        let all = findings(d).await?;
+        ensure!(all.iter().all(|finding| finding["code"] != code), "{all:#?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
+
+/// Gives the line to the shell of an operator, whose environment names the nodes and the identity.
+pub async fn run_as_printed(d: &Deployment, line: &str) -> CliOutput {
+    let cli = d.cluster.cli();
+    let login = cli.login.chunks(2).map(|pair| {
+        let flag = pair[0].to_str().unwrap().trim_start_matches('-');
+        (format!("PRIMACY_{}", flag.replace('-', "_").to_uppercase()), &pair[1])
+    });
+    let path = format!("{}:{}", cli.binary.parent().unwrap().display(), std::env::var("PATH").unwrap());
+    let mut shell = tokio::process::Command::new("sh");
+    shell.args(["-c", line]).env("PATH", path).env("PRIMACY_ENDPOINTS", cli.endpoints.join(",")).envs(login);
+    let running = shell.current_dir(d.cluster.dir()).stdin(Stdio::null()).kill_on_drop(true).output();
+    let output = tokio::time::timeout(2 * PATIENCE, running).await.unwrap().unwrap();
+    let [stdout, stderr] =
+        [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    eprintln!("$ {line}\n{stdout}{stderr}");
+    CliOutput { command: line.to_owned(), status: output.status.code(), stdout, stderr }
+}
+
+async fn findings(d: &Deployment) -> Result<Vec<Value>> {
+    let status: Value = d.cli(["status", "-o", "json"]).await?.success()?.json()?;
+    let of_groups = list(&status["groups"]).flat_map(|group| list(&group["assessment"]["findings"]));
+    Ok(list(&status["findings"]).chain(of_groups).cloned().collect())
+}
+
+fn list(array: &Value) -> impl Iterator<Item = &Value> {
+    array.as_array().unwrap().iter()
+}
