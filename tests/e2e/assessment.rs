@@ -79,7 +79,6 @@ async fn status_agrees_with_a_client_while_the_sites_are_lost_in_turn() {
         let status = status(&d).await;
         assert_eq!((&status["leader"], &status["own_view_of"]), (&Value::Null, &2.into()));
         assert!(!status.to_string().contains("\"serving\""), "{status}");
-        d.cluster.node(2).unwrap().kill().unwrap();
         d.cluster.node_mut(2).unwrap().respawn().unwrap();
     }
 }
@@ -100,6 +99,9 @@ async fn long_each_command_of_status_works_as_printed_and_a_block_keeps_its_begi
     at_rest(&d).await;
     checked(&d, 0, "serving  2/2").await;
 
+    let mut east = d.group.member("east-a").unwrap().connection().await.unwrap();
+    let (_, dir): (String, String) =
+        redis::cmd("CONFIG").arg(&["GET", "dir"]).query_async(&mut east).await.unwrap();
     let primary = d.primary().await.unwrap().member.unwrap();
     let standbys = ["east-a", "north-a", "west-a"].into_iter().filter(|member| *member != primary);
     for member in standbys.chain([primary.as_str()]) {
@@ -109,9 +111,8 @@ async fn long_each_command_of_status_works_as_printed_and_a_block_keeps_its_begi
     let before = status(&d).await["groups"][0]["blocked"].clone();
     let_lead(&d, wait_leader(&d, None).await % 3 + 1).await;
     // Without its snapshot the server has nothing of the lineage.
-    let east = d.group.member_mut("east-a").unwrap();
-    std::fs::remove_file(east.dir().join("dump.rdb")).ok();
-    east.restart().await.unwrap();
+    std::fs::remove_file(format!("{dir}/dump.rdb")).ok();
+    d.group.member_mut("east-a").unwrap().restart().await.unwrap();
     let command = remedy::command(&d, "no_writes").await;
     assert_eq!(command, format!("primacy failover {GROUP} --to east-a --allow-data-loss"));
     let after = status(&d).await["groups"][0]["blocked"].clone();

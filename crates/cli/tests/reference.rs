@@ -5,6 +5,7 @@
 //! The idea: compare each page with the code itself. The parser names the keys that it knows, clap its
 //! arguments, and the source the fields and metrics. There is no second list here.
 
+use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, Command};
 use primacy_config::{GroupsFile, NodeConfig, Problems};
 use primacy_core::{Profile, Timings};
@@ -320,6 +321,57 @@ fn the_page_has_every_metric() {
         recorded.extend(literals.map(|(at, _)| source[at + 1..].split('"').next().unwrap().to_owned()));
     }
     compare("telemetry/mod.rs", &described.into_iter().map(|(name, _)| name).collect(), &recorded);
+}
+
+#[test]
+fn the_page_has_every_finding() {
+    let rows = &tables(&read("deploy/manual/status.md"))["Findings"];
+    let in_page = rows.iter().map(|row| format!("{} {}", bare(&row[0]), row[1])).collect();
+    let kinds = primacy_core::assess::FindingKind::ALL.iter();
+    compare(
+        "status.md",
+        &in_page,
+        &kinds.map(|kind| format!("{} {}", kind.word(), kind.severity().word())).collect(),
+    );
+}
+
+/// A command that follows a colon in a message is meant to be typed. Each value that the message fills in becomes `1`.
+#[test]
+fn no_command_in_a_message_lacks_an_argument_or_has_an_unknown_one() {
+    let crates = [
+        "cli",
+        "config",
+        "core",
+        "kafka/mirror",
+        "node/api",
+        "node/engine",
+        "raft/consensus",
+        "redis/control",
+        "redis/sentinel",
+        "ui/show",
+    ];
+    let sources = crates.map(|name| sources(&format!("crates/{name}/src"))).concat().concat();
+    let code: Vec<&str> =
+        sources.lines().map(str::trim_start).filter(|line| !line.starts_with(['/', '#'])).collect();
+    let code = code.join("\n").replace("\\\n", "");
+    let lines = code
+        .split(": primacy ")
+        .skip(1)
+        .filter_map(|rest| rest.split(['"', '\\', ';', ',', ')', '\n']).next());
+    let lines: Vec<&str> = lines.filter(|line| !line.is_empty()).collect();
+    assert!(lines.contains(&"cluster rejoin"), "{lines:?}");
+    for line in lines {
+        let words = line.split_whitespace().map(|word| match word.split_once('{') {
+            Some((flag, _)) if flag.starts_with('-') => flag,
+            Some(_) => "1",
+            None => word,
+        });
+        if let Err(error) = primacy_cli::command().try_get_matches_from(["primacy"].into_iter().chain(words))
+        {
+            let harmless = [ErrorKind::DisplayHelp, ErrorKind::InvalidValue, ErrorKind::ValueValidation];
+            assert!(harmless.contains(&error.kind()), "primacy {line}: {error}");
+        }
+    }
 }
 
 #[test]

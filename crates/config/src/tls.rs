@@ -130,7 +130,11 @@ pub(super) fn read(
         warn_if_open(&section, "key_file", &key?, warned);
         if present.ends_at().since(wall()) < RENEW_BEFORE {
             let reason = format!("it ends on {}, or its authority does", present.ends_at());
-            warned.add(section.key("cert_file"), reason, "renew it: primacy cert create-node -c node.toml");
+            warned.add(
+                section.key("cert_file"),
+                reason,
+                "renew it at your authority, as `primacy cert --help` shows",
+            );
         }
         Some(TlsSection { mode, node, files, names, client_name, present })
     })();

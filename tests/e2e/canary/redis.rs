@@ -73,7 +73,9 @@ async fn the_canary_judges_drills_records_faults_and_losses_and_ends_with_its_no
 
     set_rights(&d, "on >secret ~primacy:canary +hincrby +hget +role").await;
     rehearsal_says("nothing was changed").await;
-    assert_measured(&serde_json::from_str(&harness::ok(&d, "drill features -o json").await).unwrap(), 9);
+    let drill = crate::remedy::command(&d, "drill_failed").await + " -o json";
+    assert_measured(&crate::remedy::run_as_printed(&d, &drill).await.success().unwrap().json().unwrap(), 9);
+    crate::remedy::gone(&d, "drill_failed").await;
     let keys: Vec<String> = ::redis::from_redis_value(run_at(&d, "east-a", "KEYS *").await).unwrap();
     assert_eq!(keys, ["primacy:canary"]);
 

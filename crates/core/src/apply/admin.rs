@@ -87,7 +87,7 @@ pub(super) fn apply(state: &mut State, index: u64, command: &AdminCommand) -> Re
             if own.count() >= AdminState::APPROVALS_MAX {
                 return Err(refused(
                     "too_many_requests",
-                    "ten requests of yours wait; end one: primacy approve ID --reject",
+                    "ten requests of yours wait; `primacy approve` lists them, and its --reject ends one",
                 ));
             }
             admin.approvals.retain(|_, waiting| waiting.ends_at > *at);

@@ -4,7 +4,7 @@ use super::group::{self, GroupAssessment};
 use super::{
     CLUSTER_RULES, Finding, FindingKind, NodeFacts, Remedy, Source, Surroundings, finding, site_loss,
 };
-use crate::record::{Outlook, PresentOutage, Trends};
+use crate::record::{Outlook, Trends};
 use crate::view::Facts;
 use crate::{CollectOrdered, GroupName, NodeId};
 use std::collections::BTreeMap;
@@ -35,8 +35,7 @@ pub fn assess(
             Source::Leader => Outlook::of(facts, group, &around.times, trends, recorded),
             Source::OwnView => None,
         };
-        let outage = PresentOutage::of(facts, group, recorded);
-        (name.clone(), group::assemble(facts, around, group, outage.as_ref(), outlook))
+        (name.clone(), group::assemble(facts, around, group, recorded, outlook))
     });
     Assessment {
         source: around.source,
@@ -48,10 +47,11 @@ pub fn assess(
 /// All groups in the order of their names, without forecasts and the findings that follow from them.
 pub fn without_forecasts(facts: &Facts<'_>, around: &Surroundings) -> Vec<GroupAssessment> {
     let outages = facts.state.admin.journal.progress.outages();
-    let groups = facts.state.groups.iter().map(|(name, group)| {
-        let outage = PresentOutage::of(facts, group, outages.get(name).copied());
-        group::assemble(facts, around, group, outage.as_ref(), None)
-    });
+    let groups = facts
+        .state
+        .groups
+        .iter()
+        .map(|(name, group)| group::assemble(facts, around, group, outages.get(name).copied(), None));
     groups.collect()
 }
 

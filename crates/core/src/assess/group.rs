@@ -7,7 +7,7 @@ use super::{
 };
 use crate::record::{Outlook, PresentOutage};
 use crate::view::Facts;
-use crate::{Group, GroupState, MemberSpec};
+use crate::{Group, GroupState, MemberSpec, Period};
 
 /// Whether one group is well.
 #[derive(Clone, Debug)]
@@ -42,27 +42,17 @@ impl GroupAssessment {
     }
 }
 
-/// One group's part of [`assess`](super::assess), for a caller that has its outlook already.
-pub fn of_group(
-    facts: &Facts<'_>,
-    around: &Surroundings,
-    group: &Group,
-    outlook: Option<Outlook>,
-) -> GroupAssessment {
-    let outage = outlook.as_ref().and_then(|outlook| outlook.outage.clone());
-    assemble(facts, around, group, outage.as_ref(), outlook)
-}
-
+/// `recorded` is the group's open outage in the record.
 pub(super) fn assemble(
     facts: &Facts<'_>,
     around: &Surroundings,
     group: &Group,
-    recorded: Option<&PresentOutage>,
+    recorded: Option<&Period>,
     outlook: Option<Outlook>,
 ) -> GroupAssessment {
     let Service { writes, state, reason, remedies, mut findings } = match around.source {
-        Source::Leader => writes::service(facts, group, recorded),
-        Source::OwnView => own_view::service(facts, around, group),
+        Source::Leader => writes::service(facts, group, PresentOutage::of(facts, group, recorded).as_ref()),
+        Source::OwnView => own_view::service(facts, around, group, recorded),
     };
     let following = standbys::following(facts, around, group);
     findings.extend(GROUP_RULES.iter().flat_map(|rule| rule(facts, group)));

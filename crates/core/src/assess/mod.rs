@@ -32,7 +32,7 @@ pub use blocked::block_remedies;
 pub(crate) use blocked::failovers;
 pub use cluster::{Assessment, assess, of_cluster, without_forecasts};
 pub use finding::{Finding, Severity};
-pub use group::{GroupAssessment, of_group};
+pub use group::GroupAssessment;
 pub use kind::FindingKind;
 pub use orphans::{OrphanFile, OrphanFileState};
 pub use remedy::{ConfigFile, Remedy, shell_word};

@@ -6,9 +6,14 @@ use super::writes::Service;
 use super::{Finding, FindingKind, Surroundings, WriteAccess, cluster};
 use crate::record::{self, OutageCause};
 use crate::view::{Facts, GateReport, Reach};
-use crate::{Group, GroupState, Primary, hindered};
+use crate::{Group, GroupState, Period, Primary, hindered};
 
-pub(super) fn service(facts: &Facts<'_>, around: &Surroundings, group: &Group) -> Service {
+pub(super) fn service(
+    facts: &Facts<'_>,
+    around: &Surroundings,
+    group: &Group,
+    recorded: Option<&Period>,
+) -> Service {
     let found = match (group.outage_block(), group.open_primary()) {
         _ if group.primary.is_none() && !group.has_served() => Ok(WriteAccess::Unknown),
         (Some(block), _) => Err(for_all(block.reason.to_string())),
@@ -17,7 +22,10 @@ pub(super) fn service(facts: &Facts<'_>, around: &Surroundings, group: &Group) -
         (None, None) => Err(for_all("no primary is open".to_owned())),
     };
     let Some(no_leader) = cluster::without_leader(facts, around) else {
-        return match found {
+        // The leader has recorded what all nodes see.
+        let recorded = recorded
+            .map(|outage| OutageCause { gates_only: outage.gates_only, ..for_all(outage.detail.clone()) });
+        return match found.and_then(|writes| recorded.map_or(Ok(writes), Err)) {
             Ok(writes) => Service::new(facts, group, writes),
             Err(cause) => {
                 let remedies = Service::new(facts, group, WriteAccess::Fail).remedies;

@@ -173,7 +173,7 @@ impl<C: Cluster, L: Login> Client<'_, C, L> {
             ("client", [subcommand, words @ ..]) => self.settings.answer(&subcommand.to_lowercase(), words),
             ("config", [get, _, ..]) if get.eq_ignore_ascii_case("get") => Value::map([]),
             ("acl", [word]) if word.eq_ignore_ascii_case("whoami") => Value::text(&self.settings.user),
-            ("acl" | "config", _) => instead("edit [sentinel] in node.toml, or run: primacy access grant"),
+            ("acl" | "config", _) => instead("edit [sentinel] in node.toml, or see: primacy access --help"),
             ("publish", _) => Value::error("ERR only the node publishes on this port"),
             ("shutdown", _) => instead("stop the node on its host: systemctl stop primacy"),
             _ => resp::syntax_error(),

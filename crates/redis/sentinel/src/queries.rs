@@ -45,7 +45,7 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
             ("reset" | "flushconfig", _) => {
                 instead("nothing needs it, because Raft stores every change; see: primacy status")
             }
-            ("debug" | "simulate-failure", _) => instead("to try a failover, run: primacy drill GROUP"),
+            ("debug" | "simulate-failure", _) => instead("to try a failover, see: primacy drill --help"),
             ("failover", [name]) => self.switch_over(name).await,
             // Every switchover is coordinated.
             ("failover", [name, option]) if option.eq_ignore_ascii_case("coordinated") => {

@@ -129,7 +129,7 @@ fn changed(
                 return Err(invalid(
                     "identity",
                     format!("there is no token {name}"),
-                    "create it first: primacy access token",
+                    "create it first; see: primacy access token --help",
                 ));
             }
             Identity::Token(_) | Identity::Client(_) => next.grants.insert(grant),
@@ -176,7 +176,7 @@ fn add_token(settings: &mut Settings, token: &v1::Token, created_by: String) -> 
         return Err(invalid(
             "token",
             "it has no SHA-256, or has ended".to_owned(),
-            "create it with primacy access token",
+            "see how to create it: primacy access token --help",
         ));
     }
     // The same hash is a repeated request.
