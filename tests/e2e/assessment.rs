@@ -119,3 +119,28 @@ async fn long_each_command_of_status_works_as_printed_and_a_block_keeps_its_begi
     assert!(after["reason"] != before["reason"] && after["since"] == before["since"], "{before} {after}");
     remedy::follow(&d, "no_writes").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_the_commands_for_a_token_and_for_the_file_of_a_server_work_as_printed() {
+    let mut options = options();
+    options.cluster.tls = true;
+    let mut d = Deployment::start_serving(options).await.unwrap();
+    let mut west = d.group.member("west-a").unwrap().connection().await.unwrap();
+    let info: redis::InfoDict = redis::cmd("INFO").query_async(&mut west).await.unwrap();
+    let file: String = info.get("config_file").unwrap();
+    let is_ours =
+        |line: &&str| ["include ", "user ", "master", "min-replicas"].iter().any(|key| line.starts_with(key));
+    let before = std::fs::read_to_string(&file).unwrap();
+    let bare = before.lines().filter(|line| !is_ours(line)).collect::<Vec<_>>().join("\n") + "\n";
+    std::fs::write(&file, &bare).unwrap();
+
+    ok(&d, "access token spare viewer --valid 9d").await;
+    remedy::follow(&d, "token_ends").await;
+
+    let lines =
+        remedy::run_as_printed(&d, &remedy::command(&d, "wrong_restart").await).await.success().unwrap();
+    std::fs::write(&file, bare + &lines.stdout).unwrap();
+    d.group.member_mut("west-a").unwrap().restart().await.unwrap();
+    remedy::gone(&d, "wrong_restart").await;
+    checked(&d, 0, "serving  2/2").await;
+}

@@ -52,7 +52,6 @@ const GROUP_RULES: &[fn(&Facts<'_>, &Group) -> Vec<Finding>] = &[
     differences::findings,
     fence::findings,
     refusals::findings,
-    restarts::findings,
     unstable::of_members,
 ];
 

@@ -3,7 +3,7 @@
 //! A node can read the configuration of servers only on its own host. So a verdict from a node that has read
 //! the file outranks the others. If there is none, the verdict from the member's own site gives the reason.
 
-use super::{Finding, FindingKind, Remedy};
+use super::{Finding, FindingKind, Remedy, Surroundings};
 use crate::view::{BootFault, BootFence, Facts, View};
 use crate::{FencePolicy, Group, MemberSpec, Moment};
 
@@ -15,17 +15,17 @@ pub fn boot_fence<'a>(group: &Group, member: &MemberSpec, view: &'a View) -> Opt
     }))
 }
 
-pub(super) fn findings(facts: &Facts<'_>, group: &Group) -> Vec<Finding> {
+pub(super) fn findings(facts: &Facts<'_>, around: &Surroundings, group: &Group) -> Vec<Finding> {
     if !group.spec.is_redis() {
         return Vec::new();
     }
     let members = group.spec.members.iter();
     let members =
-        members.filter_map(|member| Some(of_member(group, member, facts.view)?.about(&member.name)));
+        members.filter_map(|member| Some(of_member(around, group, member, facts.view)?.about(&member.name)));
     members.chain(unseen_processes(group, facts.view)).collect()
 }
 
-fn of_member(group: &Group, member: &MemberSpec, view: &View) -> Option<Finding> {
+fn of_member(around: &Surroundings, group: &Group, member: &MemberSpec, view: &View) -> Option<Finding> {
     let name = &member.name;
     let (kind, detail) = match boot_fence(group, member, view)? {
         BootFence::Fenced => return None,
@@ -39,9 +39,12 @@ fn of_member(group: &Group, member: &MemberSpec, view: &View) -> Option<Finding>
             (FindingKind::Unproven, format!("that {name} restarts fenced is unproven: {why}"))
         }
     };
+    let beside = around.nodes.iter().find(|(_, node)| node.answers && node.site == member.site);
+    let node = beside.map_or(view.me, |(id, _)| *id);
+    // Without node.toml the lines would have no passwords.
     let lines = Remedy::run(
-        "end its configuration with the lines that this prints on the host of a node",
-        format!("redis-conf --group {} --member {name}", group.spec.name),
+        format!("end its configuration with the lines that this prints on the host of n{node}"),
+        format!("redis-conf --group {} --member {name} -c {}", group.spec.name, around.config_file(node)),
     );
     (group.spec.fence() != FencePolicy::None).then(|| Finding::new(kind, detail).remedy(lines))
 }
