@@ -7,7 +7,7 @@ use crate::{EvacuatedGroup, Progress, State};
 use std::collections::BTreeSet;
 
 /// The sites that get no work.
-pub(crate) fn sites(state: &State) -> BTreeSet<String> {
+pub fn sites(state: &State) -> BTreeSet<String> {
     let progress = &state.admin.journal.progress;
     let mut sites = BTreeSet::new();
     for one in &progress.evacuated {
@@ -24,7 +24,7 @@ pub(crate) fn sites(state: &State) -> BTreeSet<String> {
 }
 
 /// Says that a site is evacuated, with the remedy.
-pub fn evacuated_words(site: &str) -> String {
+pub(crate) fn evacuated_words(site: &str) -> String {
     format!("{site} is evacuated; end that with `primacy return {site}`")
 }
 

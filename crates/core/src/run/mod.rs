@@ -11,7 +11,8 @@ mod runner;
 pub(crate) mod schedule;
 mod window;
 
-pub use evacuated::evacuated_words;
+pub(crate) use evacuated::evacuated_words;
+pub use evacuated::sites as evacuated_sites;
 pub use planning::plan;
 pub use runner::{Effect, Runner, Trial};
 pub use window::Window;

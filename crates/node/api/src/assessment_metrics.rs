@@ -3,10 +3,8 @@
 use super::Api;
 use parking_lot::Mutex;
 use primacy_core::assess::{Assessment, Finding, FindingKind, GroupAssessment, Source, Surroundings, assess};
-use primacy_core::view::Facts;
 use primacy_core::{GroupName, GroupState};
 use primacy_node::telemetry::Gauges;
-use primacy_runtime::{now, wall};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
@@ -20,11 +18,9 @@ type Labels = Vec<(&'static str, String)>;
 struct Counts(BTreeMap<(&'static str, Labels), u32>);
 
 pub(super) fn record(api: &Api) {
-    let (around, trends) = (api.neighbours.surroundings(&api.consensus), api.recovery.trends());
-    let (now, wall) = (now(), wall());
-    let assessment = api.with_view(now, |view| {
-        api.consensus.read(|state| assess(&Facts { state, view, now, wall }, &around, &trends, None))
-    });
+    let trends = api.recovery.trends();
+    let (assessment, around) =
+        api.with_facts(|facts, around| (assess(facts, around, &trends, None), around.clone()));
     let is_kafka = |name: &GroupName| {
         api.consensus.read(|state| state.groups.get(name).is_some_and(|g| g.spec.is_kafka()))
     };

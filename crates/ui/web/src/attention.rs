@@ -1,4 +1,4 @@
-//! What needs a person: picks from the status what the leader has found, the worst first.
+//! What needs a person: the findings of the assessment, the worst first.
 
 use crate::action::{self, Verb};
 use crate::params::link;
@@ -7,93 +7,14 @@ use crate::snapshot::GroupView;
 use crate::visit::Visit;
 use maud::{Markup, html};
 use primacy_core::Scope;
-use primacy_show::hook::HookReport;
-use primacy_show::member::MemberReport;
+use primacy_core::assess::FindingKind;
+use primacy_show::assessment::{Condition, FindingReport, RemedyReport, Severity};
 use primacy_show::screen::table::Tone;
 use primacy_show::screen::units::plural;
-use primacy_show::status::GroupStatusReport;
-use primacy_show::vocabulary::{GroupState, Health, Role};
+use primacy_show::vocabulary::{GroupState, Writes};
 
 /// The overview names so many groups, and counts the others.
 const GROUPS_MAX: usize = 4;
-
-pub(crate) struct Concern {
-    /// Whether clients may be unable to write now.
-    pub(crate) is_urgent: bool,
-    /// Follows the name of the group.
-    pub(crate) summary: String,
-    findings: Vec<String>,
-    remedy: Option<String>,
-    actions: Vec<Verb>,
-}
-
-pub(crate) fn of_group(
-    status: &GroupStatusReport,
-    gates: &[primacy_wire::v1::GateStatus],
-) -> Option<Concern> {
-    let (group, outlook) = (&status.group, status.outlook.as_ref());
-    let outage = outlook.and_then(|outlook| outlook.outage.as_ref());
-    let is_primary_lost = status.primary().is_some_and(MemberReport::is_lost);
-    // Only a leader reports an outage.
-    let are_closed = outlook.is_none()
-        && status.primary().is_some()
-        && !gates.is_empty()
-        && gates.iter().all(|gate| !gate.open);
-    let members = status.members.iter().filter_map(|member| match &member.why_not {
-        _ if member.health != Health::Up => {
-            Some(format!("{} at {} is {}", member.member, member.address, member.health))
-        }
-        Some(why) if member.priority > 0 && status.transition.is_none() => {
-            Some(format!("{} cannot take over: {why}", member.member))
-        }
-        _ => None,
-    });
-    let risks = outlook.filter(|_| outage.is_none()).into_iter().flat_map(|outlook| {
-        let overdue = outlook.drill_overdue.then(|| "a drill is overdue".to_owned());
-        outlook
-            .would_block
-            .iter()
-            .chain(&outlook.degraded)
-            .chain(&outlook.problems)
-            .chain(&outlook.canary_failure)
-            .chain(&outlook.drill_waits_because)
-            .cloned()
-            .chain(overdue)
-            .chain(outlook.drill_failed_at.map(|_| "the last drill has failed; Recovery says why".to_owned()))
-    });
-    let findings: Vec<String> = (outage.map(|outage| outage.words(group.reason.as_deref())).into_iter())
-        .chain(group.reason.clone())
-        .chain(
-            are_closed
-                .then(|| "no writes through gates: every gate that this node hears of is closed".to_owned()),
-        )
-        .chain(members)
-        .chain(status.mirror_words())
-        .chain(status.hooks.iter().filter_map(HookReport::notice))
-        .chain(risks)
-        .collect();
-    let is_urgent = outage.is_some() || are_closed || is_primary_lost || group.state == GroupState::Blocked;
-    let summary = match &group.state {
-        GroupState::Serving if findings.is_empty() => return None,
-        GroupState::Serving if is_urgent => "has an outage".to_owned(),
-        GroupState::Serving => "is at risk".to_owned(),
-        GroupState::Paused if is_urgent => "is paused, and has an outage".to_owned(),
-        state => format!("is {state}"),
-    };
-    let lost = status.members.iter().find(|member| member.is_lost() && member.role == Role::Standby);
-    let restart = lost.map(|member| format!("start {}, or mend the network to it", member.member));
-    let remedy = group.remedy.clone().or_else(|| outage?.remedy.clone()).or(restart);
-    let is_stuck = is_primary_lost && (status.blocked.is_some() || status.paused.is_some());
-    let actions =
-        status.paused.iter().map(|_| Verb::Resume).chain(is_stuck.then_some(Verb::Failover)).collect();
-    Some(Concern { is_urgent, summary, findings, remedy, actions })
-}
-
-impl Concern {
-    pub(crate) fn tone(&self) -> Tone {
-        if self.is_urgent { Tone::Bad } else { Tone::Busy }
-    }
-}
 
 /// The page of a group has its buttons elsewhere.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -104,45 +25,52 @@ pub(crate) enum Buttons {
 
 /// Empty for a group that needs nothing.
 pub(crate) fn group_notice(visit: &Visit, group: &GroupView, buttons: Buttons) -> Markup {
-    let Some(concern) = &group.concern else { return html! {} };
-    let name = group.name().as_str();
+    let Some(severity) = group.concern() else { return html! {} };
+    let (name, status) = (group.name().as_str(), &group.status);
+    let waits = severity == Severity::Outage && (status.blocked.is_some() || status.paused.is_some());
+    let actions = status.paused.iter().map(|_| Verb::Resume).chain(waits.then_some(Verb::Failover));
+    let above = lack_of_leader(visit).map(|finding| &finding.remedies[..]);
     let body = html! {
-        ul.evidence { @for finding in &concern.findings { li { (prose(finding)) } } }
-        @if let Some(remedy) = &concern.remedy { p { strong { "What to do: " } (prose(remedy)) } }
+        (findings(status.assessment.concerns(), above))
         @if buttons == Buttons::Shown {
             div.buttons {
-                @for verb in &concern.actions {
-                    (action::button(visit, *verb, name, Scope::Group(group.name())))
-                }
+                @for verb in actions { (action::button(visit, verb, name, Scope::Group(group.name()))) }
                 a.button href=(link("group", &[("name", name)])) { "Open the group" }
             }
         }
     };
-    html! {
-        div id={ "concern-" (name) } { (notice(concern.tone(), &format!("{name} {}", concern.summary), &body)) }
-    }
+    let tone = if severity == Severity::Outage { Tone::Bad } else { Tone::Busy };
+    html! { div id={ "concern-" (name) } { (notice(tone, &format!("{name} {}", summary(group)), &body)) } }
 }
 
-/// The headline of the overview, its tone, and the notices below it.
-pub(crate) fn of_cluster(visit: &Visit) -> (String, Tone, Markup) {
-    let (cluster, approvals) = (&visit.snapshot.cluster, visit.committed.access.approvals.len());
-    let groups: Vec<_> = visit.groups().filter(|group| group.concern.is_some()).collect();
-    // Only a leader hears all nodes.
-    let nodes: Vec<_> = cluster.nodes.iter().filter(|node| !node.reachable && visit.has_leader()).collect();
-    let counts = [(groups.len(), "group"), (nodes.len(), "node"), (approvals, "request")];
-    let counts: Vec<_> =
-        counts.iter().filter(|(n, _)| *n > 0).map(|(n, word)| plural(*n as u64, word)).collect();
-    let worst = groups.iter().flat_map(|group| &group.concern).map(Concern::tone).next();
-    let (headline, tone) = match visit.groups().count() {
-        _ if !visit.has_leader() => ("No leader answers".to_owned(), Tone::Bad),
-        _ if !counts.is_empty() => {
-            (format!("Needs attention: {}", counts.join(", ")), worst.unwrap_or(Tone::Busy))
-        }
+/// The headline of the overview, and its tone.
+pub(crate) fn headline(visit: &Visit) -> (String, Tone) {
+    let count = |is: fn(&GroupView) -> bool| visit.groups().filter(|group| is(group)).count() as u64;
+    let some = |count: u64, word: &str| (count > 0).then(|| plural(count, word));
+    let needs = [
+        some(count(|group| group.status.assessment.condition == Condition::AtRisk), "group"),
+        (Condition::of(&visit.snapshot.cluster.findings) > Condition::Ok).then(|| "the cluster".to_owned()),
+        some(visit.committed.access.approvals.len() as u64, "request"),
+    ];
+    let needs: Vec<_> = needs.into_iter().flatten().collect();
+    let outages = count(|group| group.status.assessment.condition == Condition::Outage);
+    let switching = count(|group| group.status.group.state == GroupState::Switching);
+    match visit.groups().count() {
+        _ if outages > 0 => (format!("Outage of {}", plural(outages, "group")), Tone::Bad),
+        _ if !visit.has_leader() => ("No leader answers".to_owned(), Tone::Busy),
+        _ if !needs.is_empty() => (format!("Needs attention: {}", needs.join(", ")), Tone::Busy),
+        _ if switching > 0 => (format!("Switching: {}", plural(switching, "group")), Tone::Plain),
         0 if !visit.sees_all => ("You may see no group".to_owned(), Tone::Plain),
         0 => ("No groups yet".to_owned(), Tone::Plain),
         _ => ("Every group is serving".to_owned(), Tone::Good),
-    };
-    let notices = html! {
+    }
+}
+
+/// The notices below that headline.
+pub(crate) fn notices(visit: &Visit) -> Markup {
+    let groups: Vec<_> = visit.groups().filter(|group| group.concern().is_some()).collect();
+    let approvals = visit.committed.access.approvals.len();
+    html! {
         @for group in groups.iter().take(GROUPS_MAX) { (group_notice(visit, group, Buttons::Shown)) }
         @if groups.len() > GROUPS_MAX {
             p {
@@ -151,29 +79,90 @@ pub(crate) fn of_cluster(visit: &Visit) -> (String, Tone, Markup) {
                 }
             }
         }
-        @for node in nodes {
-            (notice(Tone::Busy, &format!("Node n{} at {} does not answer", node.id, node.site), &html! {
-                strong { "What to do: " } "start it, or mend the network to " (node.address)
-            }))
-        }
         @if approvals > 0 {
             (notice(Tone::Busy, "A second person is needed", &html! {
                 a href="approvals" { "Review " (plural(approvals as u64, "request")) }
             }))
         }
         (crate::pages::run::under_way(visit))
-        (warnings(visit))
-    };
-    (headline, tone, notices)
+        (of_cluster(visit))
+    }
 }
 
-pub(crate) fn warnings(visit: &Visit) -> Markup {
-    let warnings = &visit.snapshot.cluster.warnings;
+/// The findings about the cluster, except the one that each page has at its top.
+pub(crate) fn of_cluster(visit: &Visit) -> Markup {
+    let others =
+        visit.snapshot.cluster.findings.iter().filter(|finding| Some(*finding) != lack_of_leader(visit));
+    let (risks, warnings): (Vec<_>, Vec<_>) =
+        others.partition(|finding| finding.severity > Severity::Warning);
+    let titles = ["The cluster is at risk".to_owned(), plural(warnings.len() as u64, "warning")];
     html! {
-        @if !warnings.is_empty() {
-            (notice(Tone::Busy, &plural(warnings.len() as u64, "warning"), &html! {
-                @for warning in warnings { p { (prose(warning)) } }
-            }))
+        @for (title, found) in titles.iter().zip([risks, warnings]).filter(|(_, found)| !found.is_empty()) {
+            (notice(Tone::Busy, title, &findings(found, None)))
+        }
+    }
+}
+
+/// The top of each page while no leader answers.
+pub(crate) fn without_leader(visit: &Visit) -> Markup {
+    let body = html! {
+        p { "This is what one node knows and sees by itself, and it may be out of date. The page of another node may know more." }
+        (findings(lack_of_leader(visit), None))
+    };
+    notice(Tone::Bad, "No leader: read-only", &body)
+}
+
+fn lack_of_leader(visit: &Visit) -> Option<&FindingReport> {
+    let mut findings = visit.snapshot.cluster.findings.iter().filter(|_| !visit.has_leader());
+    findings.find(|finding| matches!(finding.kind(), Some(FindingKind::NoMajority | FindingKind::NoLeader)))
+}
+
+/// Follows the name of the group.
+fn summary(GroupView { status, .. }: &GroupView) -> String {
+    match (status.assessment.condition, &status.group.state) {
+        (Condition::Outage, state) => {
+            let clients = if status.assessment.writes == Writes::DirectOnly { " at its gates" } else { "" };
+            let length =
+                status.outlook.as_ref().and_then(|outlook| Some(outlook.outage.as_ref()?.length_words()));
+            let state =
+                if *state == GroupState::Serving { String::new() } else { format!(", and is {state}") };
+            format!("has an outage{clients}{}{state}", length.unwrap_or_default())
+        }
+        (Condition::AtRisk, GroupState::Serving) => "is at risk".to_owned(),
+        (Condition::AtRisk, state) => format!("is {state}, and at risk"),
+        (Condition::Ok, _) => "has a warning".to_owned(),
+    }
+}
+
+/// Leaves out remedies that the page has `above`, or that an earlier finding has.
+fn findings<'a>(
+    all: impl IntoIterator<Item = &'a FindingReport>,
+    above: Option<&'a [RemedyReport]>,
+) -> Markup {
+    let mut shown = Vec::from_iter(above);
+    let items = all.into_iter().map(|finding| {
+        let remedies = &finding.remedies[..];
+        let new = if shown.contains(&remedies) { &[] } else { remedies };
+        shown.push(remedies);
+        (finding, new)
+    });
+    html! {
+        ul.evidence {
+            @for (finding, remedies) in items {
+                li data-finding=(finding.code) {
+                    (prose(&finding.detail))
+                    @for (n, remedy) in remedies.iter().enumerate() {
+                        p {
+                            strong { @if n == 0 { "What to do: " } @else { "Or: " } }
+                            @if let Some(command) = &remedy.command {
+                                (prose(&remedy.text)) " " code.command { (command) }
+                            } @else {
+                                (prose(&remedy.words()))
+                            }
+                        }
+                    }
+                }
+            }
         }
     }
 }

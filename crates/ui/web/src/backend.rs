@@ -6,6 +6,7 @@ use primacy_core::{
     AccessRole, AuditEntry, Epoch, EventBatch, GroupName, Identity, NodeId, Revision, Scope, Transition,
 };
 use primacy_wire::{Refusal, v1};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -76,6 +77,8 @@ pub struct Committed {
     pub access: v1::GetSettingsResponse,
     /// The run under way.
     pub run: Option<v1::Run>,
+    /// The sites that are evacuated.
+    pub evacuated: BTreeSet<String>,
     /// The number of the last entry of the audit trail.
     pub audit_last: u64,
 }

@@ -1,7 +1,7 @@
 //! What is around each page.
 
+use crate::attention;
 use crate::pages::Screen;
-use crate::parts::notice;
 use crate::visit::Visit;
 use axum::response::Html;
 use maud::{DOCTYPE, Markup, html};
@@ -9,7 +9,6 @@ use primacy_core::{AccessRole, Scope};
 use primacy_runtime::now;
 use primacy_show::Stamp;
 use primacy_show::recovery::date;
-use primacy_show::screen::table::Tone;
 
 pub(crate) struct Page {
     pub(crate) title: String,
@@ -60,13 +59,7 @@ pub(crate) fn document(visit: &Visit, page: &Page, screen: Option<Screen>) -> Ht
         }
         main #main data-age-ms=(age.as_millis())
             data-live[screen.is_some()] data-leaderless[!visit.has_leader()] {
-            @if !visit.has_leader() {
-                (notice(Tone::Bad, "No leader: read-only", &html! {
-                    "This is what n" (me) " knows and sees by itself, and it may be out of date. "
-                    "Without a majority of the nodes nothing is promoted, and gates to Kafka and to endpoints close. "
-                    "Start the other nodes, or open the page of one."
-                }))
-            }
+            @if !visit.has_leader() { (attention::without_leader(visit)) }
             div #content { (page.body) }
         }
         footer.soft { "Served by n" (me) " · revision " (cluster.revision) " · times in UTC" }

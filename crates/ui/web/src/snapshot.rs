@@ -4,10 +4,10 @@
 //! often the more groups there are. Without an open page it does not ask at all.
 
 use crate::Backend;
-use crate::attention::{self, Concern};
 use crate::problem::Problem;
 use primacy_core::{GroupName, GroupSpec, Moment, Revision};
 use primacy_runtime::now;
+use primacy_show::assessment::Severity;
 use primacy_show::cluster::ClusterReport;
 use primacy_show::status::GroupStatusReport;
 use primacy_wire::{WireError, v1};
@@ -31,7 +31,6 @@ pub(crate) struct GroupView {
     pub(crate) spec: GroupSpec,
     pub(crate) status: GroupStatusReport,
     pub(crate) gates: Vec<v1::GateStatus>,
-    pub(crate) concern: Option<Concern>,
 }
 
 impl Snapshots {
@@ -59,16 +58,15 @@ impl Snapshot {
             .flat_map(|facts| facts.delays.clone())
             .collect();
         let cluster = ClusterReport::from(cluster);
-        // A leader that has lost its majority still makes forecasts, and can record no outage.
+        // A leader before version 0.5.0 still makes forecasts when it has lost its majority.
         let view = |group: v1::GroupStatus| {
             GroupView::new(v1::GroupStatus {
-                outlook: group.outlook.filter(|_| cluster.has_majority()),
+                outlook: group.outlook.filter(|_| cluster.leader.is_some()),
                 ..group
             })
         };
         let mut groups = status.groups.into_iter().map(view).collect::<Result<Vec<_>, _>>()?;
-        groups
-            .sort_by_key(|group| std::cmp::Reverse(group.concern.as_ref().map(|concern| concern.is_urgent)));
+        groups.sort_by_key(|group| std::cmp::Reverse(group.concern()));
         Ok(Snapshot { revision, at, cluster, delays, groups })
     }
 
@@ -86,9 +84,12 @@ impl Snapshot {
 impl GroupView {
     pub(crate) fn new(mut status: v1::GroupStatus) -> Result<GroupView, WireError> {
         let spec = status.spec.take().ok_or_else(|| WireError::missing("spec"))?.try_into()?;
-        let gates = std::mem::take(&mut status.gates);
-        let status = status.try_into()?;
-        Ok(GroupView { spec, concern: attention::of_group(&status, &gates), gates, status })
+        Ok(GroupView { spec, gates: status.gates.clone(), status: status.try_into()? })
+    }
+
+    /// The severity of its worst finding, unless that is a note.
+    pub(crate) fn concern(&self) -> Option<Severity> {
+        self.status.assessment.concerns().map(|finding| finding.severity).max()
     }
 
     pub(crate) fn name(&self) -> &GroupName {

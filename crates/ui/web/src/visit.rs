@@ -71,9 +71,9 @@ impl Visit {
         sites.into_iter().collect()
     }
 
-    /// Whether the status is that of a leader with a majority. A follower names a lost leader for some time.
+    /// Whether the status is that of a leader with a majority.
     pub(crate) fn has_leader(&self) -> bool {
-        self.snapshot.cluster.leader.is_some() && self.snapshot.cluster.has_majority()
+        self.snapshot.cluster.leader.is_some()
     }
 
     /// The API lets a caller without an identity do everything. The page does not.

@@ -41,7 +41,7 @@ async fn heavy_persons_watch_a_failover_switch_over_approve_and_lose_their_node(
          press Enter
          see h1 | Every group is serving
          see #group-features | gate open
-         see .site | 1 group would need a new primary
+         see .site | 1 group would fail over
          see #age | Live
          inspect overview-healthy
          fill q | half typed",

@@ -1,5 +1,7 @@
 //! The web page: in headless Chromium, and by single requests.
 
+mod agreement;
+mod five_sites;
 mod incident;
 mod open_cluster;
 mod requests;

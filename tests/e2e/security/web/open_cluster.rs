@@ -61,7 +61,8 @@ async fn long_heavy_the_page_follows_a_cluster_from_empty_through_runs_and_a_blo
     script(
         tab,
         &format!(
-            "see #attention | {name} is blocked
+            "see #attention | {name} has an outage
+         see #concern-{name} | and is blocked
          see #attention | What to do
          inspect overview-blocked
          go site?name=east

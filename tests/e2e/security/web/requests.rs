@@ -70,6 +70,11 @@ async fn foreign_stale_and_unconfirmed_requests_change_nothing() {
     }
     // The member that was shown counts, although others could take over.
     expect(409, admin, "POST /act", OWN, &format!("{PAUSE}&do=switchover&shown=east-a")).await;
+    let host_is_off = "do=failover&confirm=features&host-is-off=on";
+    let answer = expect(409, admin, "POST /act", OWN, &format!("{PAUSE}&{host_is_off}")).await;
+    assert!(answer.contains("the host of east-a is not off"), "{answer}");
+    let page = expect(200, admin, "GET /act?do=switchover&name=features&allow-differences=on", OWN, "").await;
+    assert!(page.contains("<span>--allow-differences</span>"), "{page}");
     let after = d.primary().await.unwrap();
     assert_eq!((after.epoch, &*after.state), (before.epoch, "serving"));
     wait_for("the viewer's refusal to be in the trail", PATIENCE, async || {

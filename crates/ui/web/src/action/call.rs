@@ -76,6 +76,13 @@ async fn check(action: &Action<'_>, dry: &mut DryRun) -> Result<(), Status> {
                 if let Some(News::Checks(found)) = next.news {
                     dry.to = found.to;
                     dry.checks = found.checks.into_iter().map(Into::into).collect();
+                    // An older leader drops the flag, and would not look at the host.
+                    let is_checked = dry.checks.iter().any(|check| check.name == Rule::HostIsOff.word());
+                    if action.flag("host-is-off").is_some() && !is_checked {
+                        return Err(Status::failed_precondition(
+                            "--host-is-off needs version 0.5.0 on the nodes that run",
+                        ));
+                    }
                 }
             }
         }
@@ -199,7 +206,7 @@ async fn transition(action: &Action<'_>, mode: Mode) -> Result<Streaming<v1::Tra
                 group,
                 to,
                 allow_data_loss,
-                host_is_off: false,
+                host_is_off: action.flag("host-is-off").is_some(),
                 dry_run: mode == Mode::DryRun,
                 reason,
                 requested_by,

@@ -12,8 +12,13 @@ use primacy_core::check::Rule;
 use primacy_show::screen::table::Tone;
 
 /// The checks that say what would happen.
-const DECISIVE: [&str; 4] =
-    [Rule::Warning.word(), Rule::Candidate.word(), Rule::LossOverBudget.word(), "approval"];
+const DECISIVE: [&str; 5] = [
+    Rule::HostIsOff.word(),
+    Rule::Warning.word(),
+    Rule::Candidate.word(),
+    Rule::LossOverBudget.word(),
+    "approval",
+];
 
 pub(super) fn page(action: &Action<'_>, dry: &DryRun, refusal: Option<&Problem>) -> Page {
     let title = format!("{} {}", action.verb.label(), action.name);

@@ -156,7 +156,11 @@ impl<'a> Action<'a> {
             Verb::Switchover => [to].into_iter().chain(differences).collect(),
             Verb::Failback => differences.into_iter().collect(),
             Verb::Failover => {
-                vec![to, switch("allow-data-loss", "Accept a loss above the budget, also an unknown one")]
+                let loss = switch("allow-data-loss", "Accept a loss above the budget, also an unknown one");
+                let is_redis = matches!(self.subject, Subject::Group(group) if group.spec.is_redis());
+                let host =
+                    switch("host-is-off", "The primary's host is off for certain, and not only cut off");
+                [to, loss].into_iter().chain(is_redis.then_some(host)).collect()
             }
             Verb::Evacuate => vec![
                 at_once,

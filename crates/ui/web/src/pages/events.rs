@@ -91,7 +91,7 @@ fn of_transition(transition: &Transition) -> String {
             let failure = transition.failure.as_deref().unwrap_or("it was rolled back");
             format!("{why}. {to} could not take over: {failure}.")
         }
-        Some(TransitionOutcome::Settled) if transition.from.is_none() => format!("{to} became the primary."),
+        Some(TransitionOutcome::Settled) if report.is_first_ever() => format!("{to} became the primary."),
         Some(TransitionOutcome::Settled) => {
             format!("{why}. {to} took over: {outage}{}.", report.loss_words())
         }

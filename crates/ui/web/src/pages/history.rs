@@ -73,6 +73,8 @@ fn summary(visit: &Visit, t: &TransitionReport) -> Markup {
             span { (millis(outage)) " without writes, " (t.loss_words()) }
         } @else if t.producers_wait() {
             span { "producers still wait for a standby, " (t.loss_words()) }
+        } @else if t.from.is_none() && !t.is_first_ever() {
+            span { (t.loss_words()) }
         }
         span.soft { (when(visit.now_us, t.started_at)) }
     }

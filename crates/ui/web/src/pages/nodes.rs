@@ -32,7 +32,7 @@ pub(super) fn page(visit: &Visit) -> Page {
                 td { (named("site", &node.site)) }
                 td { (node.address) }
                 td { (or_dash(visit.has_leader().then(|| node.role().to_owned()))) }
-                td { (state(visit, node)) }
+                td { (state(node)) }
                 td { (or_dash(node.last_heard_ms.map(|ms| millis(ms as f64) + " ago"))) }
                 td { (or_dash(node.matched_index.map(count))) }
                 td { (or_dash(node.version.clone())) }
@@ -55,17 +55,12 @@ pub(super) fn page(visit: &Visit) -> Page {
                 span.soft { "n" (leader.id) " leads in term " (leader.term) }
             }
         }
-        (attention::warnings(visit))
+        (attention::of_cluster(visit))
         (table("Nodes", &COLUMNS, "This node knows no cluster yet.", &rows))
     };
     Page { title: "Nodes".to_owned(), body }
 }
 
-/// Only a leader hears all nodes.
-pub(super) fn state(visit: &Visit, node: &NodeReport) -> Markup {
-    if node.reachable || visit.has_leader() {
-        either(node.reachable, "up", "unreachable")
-    } else {
-        badge(Tone::Busy, "unknown")
-    }
+pub(super) fn state(node: &NodeReport) -> Markup {
+    either(node.reachable, "up", "unreachable")
 }

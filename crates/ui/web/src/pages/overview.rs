@@ -12,7 +12,7 @@ use primacy_show::screen::units::plural;
 const STATES: [&str; 6] = ["needs attention", "serving", "switching", "blocked", "paused", "unassigned"];
 
 pub(super) fn page(visit: &Visit) -> Page {
-    let (headline, tone, notices) = attention::of_cluster(visit);
+    let (headline, tone) = attention::headline(visit);
     let (params, sites, count) = (&visit.params, visit.sites(), visit.groups().count());
     let found: Vec<_> = visit.groups().filter(|group| is_wanted(visit, group)).collect();
     let (shown, pager) = paged(&found, params, "groups");
@@ -26,7 +26,7 @@ pub(super) fn page(visit: &Visit) -> Page {
             h1.badge.(class(tone)) aria-live="polite" { (headline) }
             span.soft { (plural(count as u64, "group")) " at " (plural(sites.len() as u64, "site")) }
         }
-        div.stack #attention { (notices) }
+        div.stack #attention { (attention::notices(visit)) }
         section #sites { h2 { "Sites" } div.cards { @for name in &sites { (site::card(visit, name)) } } }
         section #groups {
             div.heading {
@@ -50,6 +50,6 @@ fn is_wanted(visit: &Visit, group: &GroupView) -> bool {
     let mut names = [summary.group.as_str(), summary.kind.word()]
         .into_iter()
         .chain(group.status.members.iter().map(|m| m.member.as_str()));
-    (state.is_empty() || state == summary.state.word() || (state == STATES[0] && group.concern.is_some()))
+    (state.is_empty() || state == summary.state.word() || (state == STATES[0] && group.concern().is_some()))
         && names.any(|name| is_found(&visit.params, name))
 }

@@ -9,31 +9,32 @@ use crate::problem::Problem;
 use crate::snapshot::GroupView;
 use crate::visit::Visit;
 use maud::{Markup, html};
-use primacy_core::{Scope, sync_standby};
-use primacy_show::outlook::{AtRiskReport, ForecastReport};
+use primacy_core::Scope;
+use primacy_show::assessment::{Condition, SiteLossReport};
+use primacy_show::outlook::ForecastReport;
 use primacy_show::screen::table::Tone;
 use primacy_show::screen::units::{millis, plural};
-use primacy_show::vocabulary::Fault;
+use primacy_show::vocabulary::{Fault, SiteEffect};
 use std::cmp::Reverse;
 
 /// A card names so many groups.
 const WORST_MAX: usize = 3;
 
 pub(super) fn card(visit: &Visit, site: &str) -> Markup {
-    let (groups, keeps_majority) = (affected(visit, site), keeps_majority(visit, site));
+    let groups = affected(visit, site);
     html! {
         article.card.site {
             h3 { (named("site", site)) }
             (nodes_at(visit, site))
             h4 { "If it is lost now" }
-            (summary(visit, site, groups.len()))
+            (summary(visit, site))
             @if !groups.is_empty() {
                 table {
                     thead {
                         tr { th scope="col" { "Group" } th scope="col" { "Outage" } th scope="col" { "Loss" } }
                     }
                     tbody {
-                        @for group in groups.iter().take(WORST_MAX) { tr { (cost(group, site, keeps_majority)) } }
+                        @for group in groups.iter().take(WORST_MAX) { tr { (cost(group, site)) } }
                     }
                 }
             }
@@ -49,14 +50,14 @@ pub(super) fn page(visit: &Visit) -> Result<Page, Problem> {
     if !visit.sites().contains(&site) {
         return Err(Problem::missing("site", site));
     }
-    let (all, keeps_majority) = (affected(visit, site), keeps_majority(visit, site));
+    let all = affected(visit, site);
     let found: Vec<_> = all.iter().filter(|group| is_found(params, group.name().as_str())).collect();
     let (shown, pager) = paged(&found, params, "groups");
     let rows = html! {
         @for group in shown {
-            @let remedy = obstacle(group).or(forecast(group).map(|forecast| forecast.remedy.as_str()));
-            @let remedy = if keeps_majority { remedy.unwrap_or_default() } else { "bring up nodes at other sites" };
-            tr { (cost(group, site, keeps_majority)) td.text { (prose(remedy)) } }
+            @let own = forecast(group).filter(|_| group.has_primary_at(site));
+            @let remedy = own.map_or("bring up nodes, gates and standbys at other sites", |own| own.remedy.as_str());
+            tr { (cost(group, site)) td.text { (prose(remedy)) } }
         }
     };
     let body = html! {
@@ -73,7 +74,7 @@ pub(super) fn page(visit: &Visit) -> Result<Page, Problem> {
                     (field(params, "Group", "q", "search")) button { "Search" }
                 }
             }
-            (summary(visit, site, all.len()))
+            (summary(visit, site))
             @if !all.is_empty() {
                 (table("Outage and loss", &["Group", "Outage", "Loss", "What shortens the outage"], "No group matches.", &rows))
             }
@@ -89,8 +90,7 @@ pub(super) fn page(visit: &Visit) -> Result<Page, Problem> {
 
 /// Whether an evacuation keeps primaries away from the site.
 pub(crate) fn is_evacuated(visit: &Visit, site: &str) -> bool {
-    let note = primacy_core::run::evacuated_words(site);
-    visit.groups().any(|group| group.status.notes.contains(&note))
+    visit.committed.evacuated.contains(site)
 }
 
 fn nodes_at(visit: &Visit, site: &str) -> Markup {
@@ -107,7 +107,7 @@ fn nodes_at(visit: &Visit, site: &str) -> Markup {
     html! {
         @for node in visit.snapshot.cluster.nodes.iter().filter(|node| node.site == site) {
             p {
-                (nodes::state(visit, node)) " · node n" (node.id) @if node.leader && visit.has_leader() {
+                (nodes::state(node)) " · node n" (node.id) @if node.leader && visit.has_leader() {
                     " " span.tag { "leader" }
                 }
             }
@@ -117,98 +117,74 @@ fn nodes_at(visit: &Visit, site: &str) -> Markup {
     }
 }
 
-fn summary(visit: &Visit, site: &str, primaries: usize) -> Markup {
-    let has_standby = |group: &&GroupView| group.status.members.iter().any(|m| m.site == site && m.eligible);
-    let standbys = visit.groups().filter(has_standby).count();
-    let has_no_other =
-        |group: &&GroupView| group.status.members.iter().all(|m| m.site == site || !m.eligible);
-    let last = visit.groups().filter(has_standby).filter(has_no_other).count();
-    let stops = |group: &&GroupView| {
-        sync_standby::stops_after_failover(&group.spec).is_some()
-            && group.status.members.iter().any(|m| m.site == site && m.priority > 0)
+fn summary(visit: &Visit, site: &str) -> Markup {
+    let count = |wanted: Option<&SiteEffect>| {
+        let count = visit.groups().filter(|group| effect(group, site) == wanted).count();
+        (count > 0).then(|| plural(count as u64, "group"))
     };
-    let stopped = visit.groups().filter(stops).count();
     html! {
-        @if !visit.has_leader() { p.soft { "Unknown without a leader." } }
-        @else if !keeps_majority(visit, site) {
-            p { (badge(Tone::Bad, "No majority")) " of the nodes would be left, so no group could fail over. "
-                "Gates to Kafka and to endpoints would close at every site." }
+        @if visit.groups().filter_map(|group| loss(group, site)).any(|loss| loss.ends_majority) {
+            p { (badge(Tone::Bad, "No majority")) " of the nodes would be left, so no group could fail over." }
         }
-        @else {
-            p.soft {
-                @if primaries == 0 {
-                    "No primary is here."
-                } @else {
-                    (plural(primaries as u64, "group")) " would need a new primary."
-                }
-                @if standbys > 0 { " " (plural(standbys as u64, "group")) " would lose a standby." }
-                @if last > 0 { " " strong { (plural(last as u64, "group")) " would have none left." } }
-                @if stopped > 0 {
-                    " " strong { (plural(stopped as u64, "group")) " would refuse producers until the site is back." }
-                }
-                @if !visit.sees_all { " Only your groups are counted." }
+        p.soft {
+            @if visit.has_leader() {
+                @if let Some(groups) = count(Some(&SiteEffect::Stops)) { strong { (groups) " would stop. " } }
+                @if let Some(groups) = count(Some(&SiteEffect::FailsOver)) { (groups) " would fail over. " }
+                @if let Some(groups) = count(Some(&SiteEffect::Serves)) { (groups) " would go on. " }
+                @if let Some(groups) = count(None) { "No forecast for " (groups) ". " }
+                @if !visit.sees_all { "Only your groups are counted." }
+                @else if visit.groups().next().is_none() { "No group would notice." }
+            } @else {
+                "Unknown without a leader."
             }
         }
     }
 }
 
-fn keeps_majority(visit: &Visit, site: &str) -> bool {
-    let mut cluster = visit.snapshot.cluster.clone();
-    for node in &mut cluster.nodes {
-        node.reachable &= node.site != site;
-    }
-    cluster.has_majority()
-}
-
-/// The groups that would have an outage, the longest first. Only Redis gates stay open without a majority.
+/// The groups that would have an outage, the longest first.
 fn affected<'a>(visit: &'a Visit, site: &str) -> Vec<&'a GroupView> {
-    let ends_leases = visit.has_leader() && !keeps_majority(visit, site);
-    let stops = |group: &GroupView| ends_leases && !group.spec.is_redis() && !group.gates.is_empty();
-    let mut groups: Vec<_> =
-        visit.groups().filter(|group| group.has_primary_at(site) || stops(group)).collect();
-    groups.sort_by_cached_key(|group| Reverse(outage_ms(group).unwrap_or(u64::MAX)));
+    let is_hit = |group: &&GroupView| {
+        effect(group, site).map_or_else(|| group.has_primary_at(site), |effect| *effect != SiteEffect::Serves)
+    };
+    let mut groups: Vec<_> = visit.groups().filter(is_hit).collect();
+    groups.sort_by_cached_key(|group| Reverse(outage_ms(group, site).unwrap_or(u64::MAX)));
     groups
 }
 
+/// None while the group does not serve, and from a node before version 0.5.0.
+fn loss<'a>(group: &'a GroupView, site: &str) -> Option<&'a SiteLossReport> {
+    group.status.assessment.site_losses.iter().find(|loss| loss.site == site)
+}
+
+fn effect<'a>(group: &'a GroupView, site: &str) -> Option<&'a SiteEffect> {
+    loss(group, site).map(|loss| &loss.effect)
+}
+
+/// For the site of the primary.
 fn forecast(group: &GroupView) -> Option<&ForecastReport> {
     group.status.outlook.as_ref()?.forecasts.iter().find(|forecast| forecast.fault == Fault::SiteLost)
 }
 
-fn outage_ms(group: &GroupView) -> Option<u64> {
-    forecast(group)?.ms.filter(|_| obstacle(group).is_none())
+fn outage_ms(group: &GroupView, site: &str) -> Option<u64> {
+    forecast(group)?.ms.filter(|_| effect(group, site) == Some(&SiteEffect::FailsOver))
 }
 
-/// The remedy for what would keep the group from a failover now, whatever its settings promise.
-fn obstacle(group: &GroupView) -> Option<&str> {
-    let status = &group.status;
-    let has_standby =
-        status.members.iter().any(|member| member.eligible && !group.has_primary_at(&member.site));
-    status
-        .blocked
-        .as_ref()
-        .map(|block| block.remedy.as_str())
-        .or(status.paused.as_ref().map(|_| "resume the group"))
-        .or((!has_standby).then_some("bring up a standby at another site"))
-}
-
-fn cost(group: &GroupView, site: &str, keeps_majority: bool) -> Markup {
-    let at_risk = group.status.outlook.as_ref().and_then(|outlook| outlook.at_risk);
+fn cost(group: &GroupView, site: &str) -> Markup {
     html! {
         td { (named("group", group.name().as_str())) }
         td {
-            @match outage_ms(group).filter(|_| keeps_majority) {
-                Some(ms) => (millis(ms as f64)),
-                None if group.status.outlook.is_none() => "unknown",
-                None => (badge(Tone::Busy, "until you act")),
+            @match outage_ms(group, site) {
+                Some(ms) => { "about " span.more { (millis(ms as f64)) } },
+                None if effect(group, site) == Some(&SiteEffect::Stops) => (badge(Tone::Busy, "until you act")),
+                None if group.status.assessment.condition == Condition::Outage => (badge(Tone::Bad, "already")),
+                None => "unknown",
             }
         }
         td {
-            @if !group.spec.has_data() || !group.has_primary_at(site) {
-                "none"
-            } @else if at_risk.is_none() {
-                "unknown"
-            } @else {
-                (AtRiskReport::words(at_risk))
+            @match group.status.outlook.as_ref().filter(|outlook| outlook.at_risk.is_some()) {
+                _ if !group.spec.has_data() || !group.has_primary_at(site) => "none",
+                Some(outlook) => (outlook.at_risk_words()),
+                None => "unknown",
             }
         }
     }

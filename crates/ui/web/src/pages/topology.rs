@@ -7,6 +7,7 @@ use crate::parts::{badge, class, named, table};
 use crate::snapshot::GroupView;
 use crate::visit::Visit;
 use maud::{Markup, html};
+use primacy_show::assessment::{Condition, Severity};
 use primacy_show::member::{MemberReport, health_tone};
 use primacy_show::primary::state_tone;
 use primacy_show::screen::table::Tone;
@@ -22,12 +23,10 @@ fn row(visit: &Visit, sites: &[&str], group: &GroupView) -> Markup {
     let (summary, members) = (&group.status.group, &group.status.members);
     let has_member = |site: &&str| members.iter().any(|member| member.site == *site);
     let (first, last) = (sites.iter().position(has_member), sites.iter().rposition(has_member));
-    let state = match &summary.state {
-        GroupState::Serving if group.concern.as_ref().is_some_and(|concern| concern.is_urgent) => {
-            badge(Tone::Bad, "outage")
-        }
-        GroupState::Serving if !visit.has_leader() => badge(Tone::Busy, "unknown"),
-        state => badge(state_tone(state), state.word()),
+    let state = match (group.status.assessment.condition, &summary.state) {
+        (Condition::Outage, _) => badge(Tone::Bad, "outage"),
+        (Condition::AtRisk, GroupState::Serving) => badge(Tone::Busy, "serving, at risk"),
+        (Condition::AtRisk | Condition::Ok, state) => badge(state_tone(state), state.word()),
     };
     let replicates = group.spec.has_data() && group.status.primary().is_some() && first != last;
     html! {
@@ -75,6 +74,8 @@ fn member(group: &GroupView, member: &MemberReport) -> Markup {
         .iter()
         .flat_map(|outlook| &outlook.links)
         .find(|link| link.member == member.member);
+    let mut risks = group.status.assessment.concerns().filter(|finding| finding.severity >= Severity::Risk);
+    let has_risk = risks.any(|finding| finding.member.as_ref() == Some(&member.member));
     let tone = health_tone(&member.health);
     html! {
         div.member.(member.role).(class(tone)) {
@@ -86,6 +87,7 @@ fn member(group: &GroupView, member: &MemberReport) -> Markup {
                 @else if member.syncing { (badge(Tone::Busy, "full copy")) }
                 @else if !follows(group, member) { (badge(Tone::Busy, "link down")) }
                 @else { "lag " (member.lag_words().as_deref().unwrap_or("unknown")) }
+                @if has_risk && tone == Tone::Good && follows(group, member) { " · " (badge(Tone::Busy, "at risk")) }
                 @if member.role == Role::Primary { " · epoch " (group.status.group.epoch_words()) }
                 @if let Some(link) = link { " · " span.more { "round trip " (millis(link.round_trip_ms)) } }
             }
