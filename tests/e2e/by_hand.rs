@@ -108,6 +108,8 @@ async fn status_names_a_standby_that_cannot_replicate_and_one_that_cannot_be_mar
     let d = Deployment::start_serving(options).await.unwrap();
     at_rest(&d).await;
     let mut standby = d.group.member("west-a").unwrap().connection().await.unwrap();
+    // Otherwise the leader would repair the password.
+    ok(&d, &format!("pause {GROUP}")).await;
     for command in ["CONFIG SET masterauth wrong", "CLIENT KILL TYPE master", "ACL SETUSER primacy -function"]
     {
         let words: Vec<&str> = command.split(' ').collect();

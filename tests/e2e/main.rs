@@ -46,4 +46,5 @@ mod site_durability;
 mod sites;
 mod switchover;
 mod tls;
+mod users;
 mod watch;

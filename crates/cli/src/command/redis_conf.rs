@@ -30,7 +30,7 @@ use std::path::{Path, PathBuf};
   primacy redis-conf --group features --apply --write /etc/redis/primacy.conf
                                                                          new lines for running servers")]
 pub(crate) struct RedisConfArgs {
-    /// The group; by default the only Redis group of the file
+    /// The group; by default the only Redis group of the file, and with --apply each one of the cluster
     #[arg(long, value_name = "GROUP", required_unless_present_any = ["file", "config", "apply"])]
     group: Option<String>,
 

@@ -2,9 +2,8 @@
 
 use super::rights::{Gap, RightsRule};
 use super::{Difference, Extent, Login, Profile, User};
+use crate::users::{LEDGER_USER, REPLICATION_USER_PREFIX};
 
-const REPLICATION_PREFIX: &str = "primacy-repl-";
-const LEDGER: &str = "primacy-ledger";
 /// Primacy takes these from `default`, wholly or in part, and on each member at another moment.
 const TAKEN_FROM_DEFAULT: [&str; 10] =
     ["psync", "sync", "replconf", "replicaof", "slaveof", "failover", "debug", "config", "acl", "module"];
@@ -31,7 +30,7 @@ pub enum UserDifference {
 /// Whether a user is none of Primacy's own.
 pub fn is_of_applications(name: &str, control_user: Option<&str>) -> bool {
     name == "default"
-        || !(Some(name) == control_user || name == LEDGER || name.starts_with(REPLICATION_PREFIX))
+        || !(Some(name) == control_user || name == LEDGER_USER || name.starts_with(REPLICATION_USER_PREFIX))
 }
 
 /// How `found` differs from `wanted`, whatever the versions of their servers print.
@@ -111,7 +110,7 @@ pub(super) fn refuses_replica(primary: &Profile, standby: &Profile, login: &Logi
             (user.nopass || user.hashes.contains(&login.hash)) && ["psync", "replconf"].iter().all(may_run)
         })
     };
-    login.user.starts_with(REPLICATION_PREFIX)
+    login.user.starts_with(REPLICATION_USER_PREFIX)
         && standby.users.extent >= Extent::Known
         && admits(primary)
         && !admits(standby)

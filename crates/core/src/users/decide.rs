@@ -212,7 +212,7 @@ impl UserCase<'_> {
     }
 
     fn may_be_configured(&self, password: Digest) -> bool {
-        self.round.of.members.iter().any(|member| {
+        self.round.of.members.keys().any(|member| {
             let start = self.round.after.starts.get(*member);
             start.is_none_or(|start| start.configured.is_empty() || start.configured.contains(&password))
         })

@@ -41,6 +41,8 @@ pub(super) struct UserHistory {
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct ServerStart {
     pub(super) run_id: Digest,
+    /// The nodes at its site.
+    pub(super) nodes: Digest,
     /// The passwords and rights of its files; empty if it was not seen as it started.
     pub(super) configured: BTreeSet<Digest>,
 }
@@ -133,7 +135,7 @@ impl Ledger {
             })),
         ];
         for (member, start) in starts {
-            let digests = [&start.run_id].into_iter().chain(&start.configured);
+            let digests = [&start.run_id, &start.nodes].into_iter().chain(&start.configured);
             parts.push(format!("{member}={}", text(digests.map(|digest| digest.0))));
         }
         parts.join(";")
@@ -160,7 +162,11 @@ impl Ledger {
         for start in starts {
             let (member, digests) = start.split_once('=')?;
             let mut digests = numbers(digests)?.into_iter().map(Digest);
-            let start = ServerStart { run_id: digests.next()?, configured: digests.collect() };
+            let start = ServerStart {
+                run_id: digests.next()?,
+                nodes: digests.next()?,
+                configured: digests.collect(),
+            };
             ledger.history.starts.insert(member.parse().ok()?, start);
         }
         (ledger.run_id == profile.run_id).then_some(ledger)

@@ -20,8 +20,9 @@ pub use own::{OwnPassword, OwnUsers, REPLICATION_USER_PREFIX, Repair, Sweep, UPK
 pub use round::copy;
 
 use crate::compare::{Extent, Profile, Profiles, User, is_of_applications, user_differences};
-use crate::{Epoch, Group, MemberName, WallTime};
-use ledger::Version;
+use crate::{CollectOrdered, Epoch, Group, MemberName, NodeId, SiteName, WallTime};
+use ledger::{Digest, Version};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A primary that is first read later than this after its promotion may have been changed meanwhile.
@@ -58,12 +59,12 @@ pub struct GroupMemory {
 }
 
 /// What [`copy`] must know of a group.
-#[derive(Clone, Debug)]
 pub struct Circumstances<'a> {
     primary: &'a MemberName,
     run_id: &'a str,
     epoch: Epoch,
-    members: Vec<&'a MemberName>,
+    /// Each with the digest of the nodes at its site.
+    members: BTreeMap<&'a MemberName, Digest>,
     control_user: &'a str,
     takeover: Takeover,
     origin: Origin,
@@ -107,6 +108,7 @@ impl GroupMemory {
     pub fn circumstances<'a>(
         &self,
         group: &'a Group,
+        nodes: &[(NodeId, SiteName)],
         control_user: &'a str,
         wall: WallTime,
     ) -> Option<Circumstances<'a>> {
@@ -129,7 +131,13 @@ impl GroupMemory {
             } else {
                 Origin::Restart
             };
-        let members = group.spec.members.iter().map(|member| &member.name).collect();
+        let nodes_at = |site: &SiteName| {
+            let ids: Vec<_> =
+                nodes.iter().filter(|(_, at)| at == site).map(|(id, _)| id.to_string()).collect();
+            Digest::of(&[&ids.join(" ")])
+        };
+        let members =
+            group.spec.members.iter().map(|member| (&member.name, nodes_at(&member.site))).collect_ordered();
         Some(Circumstances {
             primary: &primary.member,
             run_id: &primary.lineage.run_id,

@@ -53,7 +53,7 @@ impl<'a> Round<'a> {
     fn begin(of: &'a Circumstances<'a>, profiles: &'a Profiles) -> Option<Round<'a>> {
         participant(profiles, of.primary).ok().filter(|primary| primary.run_id == of.run_id)?;
         let mut servers = Vec::new();
-        for member in of.members.iter().copied() {
+        for member in of.members.keys().copied() {
             let Ok(profile) = participant(profiles, member) else { continue };
             // A later epoch is one of another cluster.
             let ledger = Ledger::of(profile).filter(|ledger| ledger.stamp.epoch <= of.epoch.0);
@@ -66,7 +66,10 @@ impl<'a> Round<'a> {
             .filter_map(|server| server.ledger.as_ref())
             .max_by_key(|ledger| ledger.stamp);
         let (last, before) = newest.map(|ledger| (ledger.stamp, ledger.history.clone())).unzip();
-        let before = before.unwrap_or_else(|| UserHistory { since: of.epoch.0, ..UserHistory::default() });
+        let mut before =
+            before.unwrap_or_else(|| UserHistory { since: of.epoch.0, ..UserHistory::default() });
+        // The files of a host that is set up again may be older than this history.
+        before.starts.retain(|member, start| of.members.get(member) == Some(&start.nodes));
         for server in &mut servers {
             server.ledger.take_if(|ledger| ledger.history.since != before.since);
         }
@@ -92,7 +95,6 @@ impl<'a> Round<'a> {
 
     fn history(&self) -> UserHistory {
         let mut history = UserHistory { primary: Digest::of(&[self.of.run_id]), ..self.before.clone() };
-        history.starts.retain(|member, _| self.of.members.contains(&member));
         let are_fresh = self.last.is_none()
             && self.of.origin != Origin::ServersInUse
             && self.of.takeover != Takeover::Unwatched;
@@ -108,7 +110,10 @@ impl<'a> Round<'a> {
             if history.starts.get(server.member).is_none_or(|start| start.run_id != run_id) {
                 let configured =
                     if are_fresh || self.former_start(server).is_some() { digests } else { BTreeSet::new() };
-                history.starts.insert(server.member.clone(), ServerStart { run_id, configured });
+                history.starts.insert(
+                    server.member.clone(),
+                    ServerStart { run_id, nodes: self.of.members[server.member], configured },
+                );
             }
         }
         if history.known.len() > present.len() + WITHDRAWN_MAX {

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::compare::{Login, PasswordHash, Users};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,6 +16,7 @@ enum Defect {
 #[derive(Clone, Default)]
 struct ModelServer {
     starts: u32,
+    node: &'static str,
     files: BTreeMap<String, User>,
     users: BTreeMap<String, User>,
     is_away: bool,
@@ -102,7 +103,12 @@ impl Model {
             primary,
             run_id: &profiles[primary].run_id,
             epoch: Epoch(if self.defect == Some(Defect::TrustsEveryPrimary) { 1 } else { self.epoch }),
-            members: self.names.iter().collect(),
+            members: self
+                .names
+                .iter()
+                .zip(&self.servers)
+                .map(|(name, server)| (name, Digest::of(&[server.node])))
+                .collect(),
             control_user: "primacy",
             takeover: self.takeover,
             origin: self.origin,
@@ -122,7 +128,7 @@ impl Model {
             }
             match self.defect {
                 Some(Defect::ForgetsWithdrawnPasswords) => ledger.history.known.clear(),
-                Some(Defect::ForgetsTheFormerPrimary) => ledger.history.primary = ledger::Digest::default(),
+                Some(Defect::ForgetsTheFormerPrimary) => ledger.history.primary = Digest::default(),
                 Some(Defect::TrustsEveryPrimary) | None => {}
             }
             users.insert(
@@ -219,6 +225,13 @@ fn the_beginning_deletes_no_user_and_trusts_no_file() {
 }
 
 #[test]
+fn the_files_of_a_replaced_host_configure_no_password() {
+    let mut model = Model::in_use();
+    model.servers[2].node = "next";
+    model.restart_with(2, "app", user("forgotten")).has("app", ["new"; 3]);
+}
+
+#[test]
 fn the_ledger_stays_small_while_users_come_and_go() {
     let mut model = Model::in_use();
     for batch in 0..12 {
@@ -258,7 +271,7 @@ fn users_survive(seed: u64, defect: Option<Defect>) -> bool {
         let mut keepers = BTreeSet::from([first]);
         keepers.extend(model.plan().is_empty().then_some((first + 2) % 3));
         let restarting = below(3);
-        if keepers != [restarting].into() {
+        if keepers != BTreeSet::from([restarting]) {
             model.restart(restarting);
         }
         if restarting == first || below(2) == 0 {

@@ -20,7 +20,7 @@ const WITHIN: Duration = Duration::from_secs(1);
 /// The time for a new connection, and for a long answer.
 const LONG_WITHIN: Duration = Duration::from_secs(3);
 /// A list of more users is a long answer.
-const FEW_USERS_MAX: usize = 200;
+pub(crate) const FEW_USERS_MAX: usize = 200;
 
 type Modules = BTreeMap<String, u64>;
 /// The version and the modules of a server.
@@ -117,9 +117,7 @@ impl Reader {
             ask(&self.session, &question, WITHIN).await?
         };
         let Some(lines) = reply::items(answers.first()?) else { return self.known_users(group).await };
-        let named = lines.iter().filter_map(|line| reply::text(line)?.strip_prefix("user ")?.split_once(' '));
-        let by_name: BTreeMap<_, _> =
-            named.map(|(name, words)| (name.to_owned(), User::parse(words))).collect_ordered();
+        let by_name = read_list(lines);
         // A name or a pattern may be no UTF-8.
         let extent = if by_name.len() == lines.len() { Extent::All } else { Extent::Known };
         Some(Users { by_name, extent })
@@ -192,6 +190,12 @@ fn add_commands(table: &mut CommandTable, commands: &[Value]) {
             _ => add_commands(table, subcommands),
         }
     }
+}
+
+/// Reads an answer to `ACL LIST`.
+pub(crate) fn read_list(lines: &[Value]) -> BTreeMap<String, User> {
+    let named = lines.iter().filter_map(|line| reply::text(line)?.strip_prefix("user ")?.split_once(' '));
+    named.map(|(name, words)| (name.to_owned(), User::parse(words))).collect_ordered()
 }
 
 /// Reads an answer to `ACL GETUSER`; none if there is no such user.

@@ -76,7 +76,10 @@ impl SiteServices {
                 .map(|(member, all)| (member.clone(), writer.repair(member, all)))
                 .collect();
             primary_first(&primary.member, writes, &mut report).await;
-            if let Some(circumstances) = upkeep.memory.circumstances(group, &own.control_user, wall()) {
+            let nodes: Vec<_> =
+                self.consensus.membership().nodes.into_iter().map(|(id, node)| (id, node.site)).collect();
+            if let Some(circumstances) = upkeep.memory.circumstances(group, &nodes, &own.control_user, wall())
+            {
                 primary_first(
                     &primary.member,
                     copies(&writer, users::copy(&circumstances, profiles)),

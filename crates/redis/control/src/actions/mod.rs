@@ -311,7 +311,7 @@ fn accepted<'a>(command: &str, value: &'a Value) -> Result<&'a Value, Fault> {
     Err(match refused.code.as_str() {
         "NOPERM" | "NOAUTH" | "WRONGPASS" => Fault::permanent(
             format!("our user may not run {command}: {}", refused.line),
-            "give it the rights that `primacy redis-conf` prints",
+            "run `primacy redis-conf --apply` on the host of a node",
         ),
         "BUSY" => Fault::passing(
             format!("a script blocks it: {}", refused.line),

@@ -159,7 +159,7 @@ fn unsettled(answer: &str) -> Fault {
     match answer.split(' ').next() {
         Some("-NOPERM" | "-NOAUTH") => Fault::permanent(
             format!("our user may not run PSYNC: {answer}"),
-            "give it the rights that `primacy redis-conf` prints",
+            "run `primacy redis-conf --apply` on the host of a node",
         ),
         _ => Fault::passing(
             format!("its history has no lasting id yet: PSYNC is answered by {answer:?}"),

@@ -5,11 +5,11 @@
 //! fence the server, or are the leader's to set.
 
 use super::lines::{ConfLines, MASTER_AUTH};
-use super::server::{DEFAULT, LOG_IN, Survey, config_set};
+use super::server::{DEFAULT, LOG_IN, NAME, Survey, config_set, send};
 use super::{Plan, Servers, Step, Work, problem, words};
 use crate::conf::REPLICATION_USER_PREFIX;
 use crate::users::{User, hash};
-use crate::{InspectError, backup_user};
+use crate::{InspectError, backup_user, link};
 use futures::future::{BoxFuture, join_all};
 
 /// What the lines have besides Primacy's own users. It holds passwords, so it has no `Debug`.
@@ -20,7 +20,22 @@ pub struct Renewal<'a> {
     pub app_password: Option<&'a str>,
 }
 
+/// The rights that a plan needs, besides `ACL SETUSER`.
+const PLAN_RIGHTS: [&str; 5] = ["+info", "+config|get", "+config|set", "+client|list", "+acl|getuser"];
+
 impl Servers {
+    /// Lets the control user give itself the rights that a plan needs. The next plan names where that has failed.
+    pub fn restore_rights(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let grant = [words(["ACL", "SETUSER", self.control_user()].into_iter().chain(PLAN_RIGHTS))];
+            for member in &self.spec.members {
+                if let Ok(session) = link::log_in(&member.address, &self.control, NAME, self.within).await {
+                    let _ = send(&session, &grant, self.within).await;
+                }
+            }
+        })
+    }
+
     /// Plans and changes no server. Unlike other plans, its steps may be performed in spite of its problems: those
     /// are the standbys that are left out.
     pub fn plan_renewal<'a>(&'a self, renewal: &'a Renewal<'_>) -> BoxFuture<'a, Plan> {

@@ -270,7 +270,11 @@ pub(super) fn is_own(user: &str, control: &str) -> bool {
 }
 
 /// The error names the first command that is refused, without its values.
-async fn send(session: &Session, commands: &[Words], within: Duration) -> Result<Vec<Value>, String> {
+pub(super) async fn send(
+    session: &Session,
+    commands: &[Words],
+    within: Duration,
+) -> Result<Vec<Value>, String> {
     let mut pipeline = redis::pipe();
     for (name, arguments) in commands.iter().filter_map(|command| command.split_first()) {
         pipeline.cmd(name).arg(arguments);

@@ -64,7 +64,7 @@ pub(super) async fn look(
     }
     let refusal = |i: usize| replies.get(greetings + i).and_then(reply::refusal).map(|r| r.line);
     if let Some(line) = [0, 1, 3, 4, 5].into_iter().find_map(refusal) {
-        return Err(format!("it refuses: {line}; give our user the rights that `primacy redis-conf` prints"));
+        return Err(format!("it refuses: {line}; run `primacy redis-conf --apply` on the host of a node"));
     }
     let text = |i: usize| replies.get(greetings + i).and_then(reply::text).unwrap_or_default();
     let replication = Replication::parse(text(1)).ok_or("its INFO says no role")?;
