@@ -1,7 +1,8 @@
 //! The users of Redis servers: copies, repairs, and the two commands.
 
 use crate::harness::{
-    GROUP, PATIENCE, at_rest, can_go_to, load, ok, options, reckon, refused, wait_other, writes_go_on,
+    GROUP, PATIENCE, at_rest, can_go_to, load, loss_is_known, ok, options, reckon, refused, wait_other,
+    writes_go_on,
 };
 use crate::remedy;
 use primacy_testbed::{
@@ -101,11 +102,12 @@ async fn users_outlive_restarts_and_a_doubt_is_left_to_the_operator() {
     }
 
     // A member with the users of its files is promoted. The copy of a later user shows that the leader has looked.
+    at_rest(&d).await;
+    can_go_to(&d, "east-a").await;
     ok(&d, &format!("pause {GROUP}")).await;
     for command in ["ACL DELUSER orders primacy-ledger", "ACL SETUSER default resetpass >first"] {
         send(&d, "east-a", command).await;
     }
-    can_go_to(&d, "east-a --allow-differences").await;
     ok(&d, &format!("switchover {GROUP} --to east-a --allow-differences")).await;
     refused(&d, &format!("switchover {GROUP} --to west-a --dry-run"), 3).await;
     ok(&d, &format!("resume {GROUP}")).await;
@@ -177,7 +179,7 @@ async fn users_are_copied_between_versions_and_from_a_primary_that_was_frozen() 
     assert!(said.contains("does not know the rule -delifeq"), "{said}");
 
     // No node can copy this before the primary freezes.
-    crate::harness::loss_is_known(&d).await;
+    loss_is_known(&d).await;
     ok(&d, &format!("pause {GROUP}")).await;
     send(&d, "east-a", "ACL DELUSER orders").await;
     send(&d, "east-a", "CONFIG SET requirepass second").await;
