@@ -132,6 +132,9 @@ async fn lower_settings_of_a_standby_are_findings_whose_lines_end_them() {
     let checks = ok(&d, &format!("switchover {GROUP} --to west-a --dry-run")).await;
     says(&checks, "unknown: Primacy cannot list the users of west-a");
     assert!(!checks.contains("warning"), "{checks}");
+    status_says(&d, &command).await;
+    remedy::run_as_printed(&d, &on_host).await.success().unwrap();
+    status_says(&d, "west-a lacks the user orders").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

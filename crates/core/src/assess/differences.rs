@@ -20,8 +20,7 @@ pub(super) fn findings(facts: &Facts<'_>, group: &Group) -> Vec<Finding> {
     for member in comparison.unlisted.iter().filter(|member| answers(member)) {
         let detail =
             format!("Primacy cannot list all users of {member}, so it is unknown whether they differ");
-        let remedy = Remedy::repair(format!("grant Primacy's user +acl|list on {member}"));
-        all.push(Finding::new(FindingKind::Unproven, detail).about(member).remedy(remedy));
+        all.push(Finding::new(FindingKind::Unproven, detail).about(member).remedy(apply_lines(name)));
     }
     all
 }
@@ -38,6 +37,10 @@ fn locked_out(group: &GroupName, primary: &MemberName, users: &LockedOut, answer
         None => Remedy::repair(format!("run ACL SETUSER for that user on {primary}")),
     };
     Finding::new(FindingKind::UserLockedOut, detail).about(primary).remedy(remedy)
+}
+
+fn apply_lines(group: &GroupName) -> Remedy {
+    Remedy::run("on the host of a node", format!("redis-conf --group {group} --apply"))
 }
 
 fn copy_users(group: &GroupName, source: &MemberName, flags: &str) -> Remedy {
@@ -91,9 +94,7 @@ impl Standby<'_> {
             }
         }
         all.extend(self.finding(&users, || self.remedies_for_users(&users)));
-        all.extend(self.finding(&replicas, || {
-            vec![Remedy::run("on the host of a node", format!("redis-conf --group {} --apply", self.group))]
-        }));
+        all.extend(self.finding(&replicas, || vec![apply_lines(self.group)]));
         all
     }
 
