@@ -4,6 +4,7 @@
 //! a second at most. So with many groups each waits longer, except those in which something has happened.
 
 use super::SiteServices;
+use super::users::UserUpkeep;
 use crate::changes::Changes;
 use crate::credentials::access_for;
 use futures::future::{BoxFuture, join_all};
@@ -29,11 +30,13 @@ const PAUSE_PER_USER: Duration = Duration::from_millis(3);
 /// A request waits so long for a reading. After that the last one counts.
 const REQUEST_WITHIN: Duration = Duration::from_secs(3);
 
+type GroupReadings = Arc<tokio::sync::Mutex<(Readings, UserUpkeep)>>;
+
 /// What this node has read.
 #[derive(Default)]
 pub(super) struct Comparisons {
     /// A group is locked while it is read.
-    groups: Mutex<BTreeMap<GroupName, Arc<tokio::sync::Mutex<Readings>>>>,
+    pub(super) groups: Mutex<BTreeMap<GroupName, GroupReadings>>,
     tables: CommandTables,
 }
 
@@ -86,13 +89,13 @@ impl SiteServices {
                 self.cluster_view.note_comparison(&name, None);
                 return (name, None);
             };
-            let mut readings = readings.lock().await;
+            let (readings, upkeep) = &mut *readings.lock().await;
             let group = self.consensus.read(|state| state.groups.get(&name).cloned());
             // The control connections belong to the transition while clients wait.
             if let Some(group) =
                 group.filter(|g| g.transition.as_ref().is_none_or(|t| !t.phase.refuses_writes()))
             {
-                self.renew_comparison(&group, &mut readings).await;
+                self.renew_comparison(&group, readings, upkeep).await;
             }
             let users: usize = readings.last().values().map(|profile| profile.users.by_name.len()).sum();
             let pause = if self.consensus.has_authority() { LEADER_PAUSE } else { FOLLOWER_PAUSE };
@@ -100,9 +103,9 @@ impl SiteServices {
         })
     }
 
-    async fn renew_comparison(&self, group: &Group, readings: &mut Readings) {
+    async fn renew_comparison(&self, group: &Group, readings: &mut Readings, upkeep: &mut UserUpkeep) {
         let mut fresh = self.read_profiles(group, readings.last()).await;
-        if self.users.keep(self, group, &fresh).await {
+        if self.keep_users(group, &fresh, upkeep).await {
             let repaired = self.read_profiles(group, &fresh).await;
             fresh.extend(repaired);
         }
@@ -115,7 +118,7 @@ impl SiteServices {
         }
     }
 
-    async fn read_profiles(&self, group: &Group, before: &Profiles) -> Profiles {
+    pub(super) async fn read_profiles(&self, group: &Group, before: &Profiles) -> Profiles {
         let (spec, mut reads) = (&group.spec, Vec::new());
         for member in spec.members.iter().filter(|m| self.cluster_view.reaches(&spec.name, &m.name)) {
             let read = self.links.profile(
