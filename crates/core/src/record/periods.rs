@@ -50,12 +50,13 @@ pub(super) fn record_leaderless(
     found: Vec<Period>,
     draft: &mut Draft,
 ) {
+    let lasting: Vec<GroupName> = draft.progress.outages().into_keys().cloned().collect();
     for period in super::leaderless::outages(gap, found) {
         let group = period.group.as_ref().and_then(|name| facts.state.groups.get(name));
         let Some((group, to)) = group.filter(|group| group.spec.is_redis()).zip(period.to) else { continue };
         let period = Period { rto_ms: group.spec.policy.rto_ms, ..period };
         // The alert of an outage that lasts must not be resolved.
-        if draft.progress.outage_of(&group.spec.name).is_some() {
+        if lasting.binary_search(&group.spec.name).is_ok() {
             close(period, to, draft);
         } else {
             alert(&period, AlertStatus::Firing, period.detail.clone(), draft);
