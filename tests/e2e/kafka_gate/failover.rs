@@ -70,6 +70,10 @@ async fn what_a_failover_lost_is_counted_exported_and_replayed() {
     let notes = d.status().await.unwrap()["notes"].to_string();
     assert!(notes.contains(&format!("east had {lost} records")) && notes.contains("host of n1"), "{notes}");
     let config = d.nodes.node(1).unwrap().dir().join("node.toml").display().to_string();
+    let printed = notes.split_once("run: primacy kafka export ").unwrap().1.split('"').next().unwrap();
+    let listed =
+        cli.run(["kafka", "export"].into_iter().chain(printed.split(' '))).await.unwrap().success().unwrap();
+    assert!(listed.stdout.contains(TOPIC), "{listed:?}");
     // The second replay finds nothing to do.
     for _ in 0..2 {
         let words = ["kafka", "export", GROUP, "-c", &config, "--replay", "-o", "json"];
