@@ -57,7 +57,7 @@ fn says(text: &str, words: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_missing_user_refuses_a_switchover_and_a_drill_but_no_stop_or_evacuation() {
+async fn long_a_missing_user_refuses_a_switchover_and_a_drill_but_no_stop_or_evacuation() {
     let d = Deployment::start_serving(options()).await.unwrap();
     at_rest(&d).await;
     run_at(&d, "east-a", CREATE_ORDERS).await;
@@ -82,6 +82,11 @@ async fn a_missing_user_refuses_a_switchover_and_a_drill_but_no_stop_or_evacuati
 
     run_at(&d, "north-a", "ACL SETUSER left on >s +ping").await;
     status_says(&d, "north-a has the user left").await;
+    // A user that only the standby has must not keep the group from coming back.
+    run_at(&d, "east-a", "ACL SETUSER left on >s +ping").await;
+    at_rest(&d).await;
+    ok(&d, &format!("drill {GROUP}")).await;
+    remedy::gone(&d, "user_locked_out").await;
     let prune = remedy::finding(&d, "minor_difference").await["remedies"][1]["command"].clone();
     remedy::run_as_printed(&d, prune.as_str().unwrap()).await.success().unwrap();
     remedy::gone(&d, "minor_difference").await;

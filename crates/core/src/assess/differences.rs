@@ -67,7 +67,7 @@ impl Standby<'_> {
                 |work: String| all.extend(self.finding(&[difference], || vec![Remedy::repair(work)]));
             match difference {
                 Difference::MissingUser(_) | Difference::ExtraUser(_) | Difference::User { .. } => {
-                    users.push(difference)
+                    users.push(difference);
                 }
                 Difference::RefusesReplica(_) => replicas.push(difference),
                 Difference::MissingModule(_) | Difference::OlderModule(_) => {
@@ -89,7 +89,7 @@ impl Standby<'_> {
                 }
                 Difference::HostMemory { .. } => repair(format!("give the host of {member} more memory")),
                 Difference::Clock { .. } => {
-                    repair(format!("synchronise the clocks of {member} and {primary}"))
+                    repair(format!("synchronise the clocks of {member} and {primary}"));
                 }
             }
         }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 /// For how long the users are named that a change of the primary has locked out. They may no longer be needed.
 const LOCKED_OUT_SHOWN: Duration = Duration::from_hours(1);
+const SHORT_STAY: Duration = Duration::from_mins(5);
 
 /// The standbys of a group, compared with its primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +55,8 @@ pub struct Readings {
     /// The last profile of a promoted process. It outlasts that process, because a failover needs it.
     primary: Option<(MemberName, Arc<Profile>)>,
     former: Option<FormerPrimary>,
+    /// The primary that the present one has replaced, what the present one admitted beyond it then, and that moment.
+    surplus: Option<(MemberName, Vec<Difference>, Moment)>,
 }
 
 #[derive(Debug)]
@@ -120,7 +123,15 @@ impl Readings {
         self.former.take_if(|former| former.lockouts.is_empty() || former.until <= now);
         let before = self.primary.replace((name.clone(), present.clone()));
         if let Some((member, profile)) = before.filter(|(_, before)| before.run_id != present.run_id) {
-            let lockouts = lockouts(&profile, present, control_user);
+            let surplus = (member.clone(), lockouts(present, &profile, control_user), now);
+            let mut lockouts = lockouts(&profile, present, control_user);
+            // After a short stay, such as a drill, no application needs a user that only the standby has had.
+            if let Some((home, unused, since)) = self.surplus.replace(surplus)
+                && home == *name
+                && now.since(since) < SHORT_STAY
+            {
+                lockouts.retain(|lockout| !unused.contains(lockout));
+            }
             if !lockouts.is_empty() {
                 self.former =
                     Some(FormerPrimary { member, profile, lockouts, until: now.after(LOCKED_OUT_SHOWN) });

@@ -265,7 +265,8 @@ fn next(facts: &Facts<'_>, request: &RunRequest, step: &mut RunStep, reason: Str
                 None => step.to.as_ref().and_then(|to| group.spec.member(to)),
             };
             let start = to.ok_or_else(|| "no standby can take over".to_owned());
-            let direction = if step.undoes { StepDirection::Back } else { StepDirection::Forward };
+            let goes_back = step.undoes || (request.kind == RunKind::Drill && !step.after.is_empty());
+            let direction = if goes_back { StepDirection::Back } else { StepDirection::Forward };
             match start.and_then(|to| transition(facts, group, &to.name, (request, direction), reason)) {
                 Ok(start) => Next::Start(Box::new(start)),
                 // The plan has known that already.

@@ -185,7 +185,7 @@ fn add_commands(table: &mut CommandTable, commands: &[Value]) {
             [6, 9].map(|at| command.get(at).and_then(reply::items).unwrap_or_default());
         match command.first().and_then(reply::text) {
             Some(name) if subcommands.is_empty() => {
-                table.add(name, categories.iter().filter_map(reply::text))
+                table.add(name, categories.iter().filter_map(reply::text));
             }
             _ => add_commands(table, subcommands),
         }
