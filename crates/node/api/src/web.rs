@@ -155,7 +155,12 @@ impl Visitor for WebVisitor {
     fn transition(&self, group: &GroupName, epoch: Epoch) -> Option<Transition> {
         self.backend.api.consensus.read(|state| {
             let group = state.groups.get(group).filter(|_| self.caller.sees(state, group.as_str()))?;
-            group.newest_first().find(|transition| transition.epoch == epoch).cloned()
+            group
+                .transition
+                .iter()
+                .chain(&group.history)
+                .find(|transition| transition.epoch == epoch)
+                .cloned()
         })
     }
 

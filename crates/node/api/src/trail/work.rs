@@ -20,8 +20,10 @@ impl Work {
         let journal = &state.admin.journal;
         match self {
             Work::Transition(group, epoch) => {
-                let found =
-                    state.groups.get(group).and_then(|g| g.newest_first().find(|t| t.epoch == *epoch));
+                let found = state
+                    .groups
+                    .get(group)
+                    .and_then(|g| g.transition.iter().chain(&g.history).find(|t| t.epoch == *epoch));
                 found.map_or(WorkState::Ended, |transition| match transition.outcome {
                     None => WorkState::UnderWay,
                     Some(TransitionOutcome::Settled) => WorkState::Ended,
