@@ -50,6 +50,7 @@ pub(crate) async fn run(args: AdoptArgs, ask: &Ask) -> Result<(), Failure> {
         ))
         .remedy("set username = \"primacy\" and password_file under [redis.default], on every node"));
     }
+    super::users::check_key(std::slice::from_ref(&servers.spec), &ask.client).await?;
     let checked =
         adoption::apply(ask, vec![(&servers.spec).into()], ApplyOptions { prune: false, dry_run: true })
             .await?;

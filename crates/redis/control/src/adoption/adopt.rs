@@ -196,7 +196,7 @@ impl Servers {
                     restore.extend(user.hashes.iter().map(|hash| format!("#{hash}")));
                     restore
                 }
-                // The control user may not delete a user.
+                // A control user with the lines of version 0.4.0 may not delete a user.
                 None if server.access.username == self.control.username => {
                     words(["ACL", "SETUSER", name, "reset"])
                 }
