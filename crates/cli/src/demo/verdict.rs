@@ -58,7 +58,7 @@ impl DemoEvent {
         match self.reported.map(LostReport::any_bytes) {
             _ if self.lost == 0 => {}
             _ if self.planned => {
-                problems.push(format!("{event}: {lost} acknowledged writes are missing ({lost_bytes})"))
+                problems.push(format!("{event}: {lost} acknowledged writes are missing ({lost_bytes})"));
             }
             None => problems
                 .push(format!("{event}: {lost} acknowledged writes are missing, and no loss was reported")),
