@@ -104,7 +104,7 @@ impl Api {
                         .filter(|group| state.groups.contains_key(group))
                     {
                         Some(group) if gate.lost => {
-                            lost_gates.entry(group).or_default().push((*id, gate.listen))
+                            lost_gates.entry(group).or_default().push((*id, gate.listen));
                         }
                         // A new cluster has its gates before its groups.
                         None if !state.groups.is_empty() => node.gates_without_group.push(gate.listen),
