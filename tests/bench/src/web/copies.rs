@@ -3,7 +3,9 @@
 //! So many real groups would leave the browser no CPU. The figures lack the time in which a leader computes the status.
 
 use axum::http::{Extensions, Request, Response};
-use primacy_core::{AccessRole, AuditEntry, EventBatch, GroupName, Identity, NodeId, Revision, Scope};
+use primacy_core::{
+    AccessRole, AuditEntry, Epoch, EventBatch, GroupName, Identity, NodeId, Revision, Scope, Transition,
+};
 use primacy_web::{Backend, Committed, Options, Visitor};
 use primacy_wire::{Refusal, v1};
 use std::sync::Arc;
@@ -96,6 +98,10 @@ impl Visitor for AnonymousVisitor {
 
     fn events(&self, _: usize) -> Vec<EventBatch> {
         Vec::new()
+    }
+
+    fn transition(&self, _: &GroupName, _: Epoch) -> Option<Transition> {
+        None
     }
 
     fn history(&self, _: &GroupName) -> Option<v1::HistoryResponse> {
