@@ -152,7 +152,7 @@ fn member(spec: &GroupSpec, member: &MemberSpec) -> String {
     match probe {
         Probe::Native | Probe::Tcp => keys.push(word("address", address)),
         Probe::Http { path } => {
-            keys.extend([word("address", address), word("probe", format!("http:{path}"))])
+            keys.extend([word("address", address), word("probe", format!("http:{path}"))]);
         }
         Probe::Cluster { bootstrap } => keys.push(("bootstrap", list(bootstrap))),
     }

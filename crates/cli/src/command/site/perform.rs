@@ -125,7 +125,7 @@ impl SiteChange<'_> {
         loop {
             match ClusterSnapshot::read(&self.ask).await {
                 Err(failure) if failure.exit == Exit::NoLeader && began.elapsed() < RETRY_FOR => {
-                    sleep(LOOK_EVERY).await
+                    sleep(LOOK_EVERY).await;
                 }
                 read => return read,
             }
@@ -172,7 +172,7 @@ impl SiteChange<'_> {
                 self.apply(changes.filter(|(before, next)| *before != next)).await?;
             }
             SiteStep::MoveLeader(id) => {
-                drop(admin.transfer_leadership(v1::TransferLeadershipRequest { to: Some(*id) }).await?)
+                drop(admin.transfer_leadership(v1::TransferLeadershipRequest { to: Some(*id) }).await?);
             }
             SiteStep::RemoveNode(id) => {
                 // The client so far may know that node as a leader, and would go on asking it.
@@ -311,7 +311,7 @@ impl SiteChange<'_> {
             ..3 => lines
                 .push("note: the loss of one node ends the majority; add or replace another site".to_owned()),
             voters if voters.is_multiple_of(2) => {
-                lines.push(format!("note: {voters} voters survive no more losses than {}", voters - 1))
+                lines.push(format!("note: {voters} voters survive no more losses than {}", voters - 1));
             }
             _ => {}
         }
