@@ -29,6 +29,16 @@ pub(super) fn setup(seed: u64) -> Setup {
     let left_by = BEGINS_AT_US + (5 * period_us).max(60_000_000);
     let cuts = (BEGINS_AT_US..left_by + 5_000_000).step_by(period_us as usize);
     setup.faults = cuts.map(|at| Fault::new(at, down_ms * 1_000, Act::CutSite { site })).collect();
+    // In some runs the link is also too slow for a switchover, and for an estimate of the loss.
+    if let Some(redis) = setup.spec.redis_mut()
+        && seed.is_multiple_of(KINDS.len() as u64)
+        && site == 0
+        && up_ms < 1_000
+    {
+        redis.max_loss = primacy_core::MaxLoss::Any;
+        let slow = |b| Fault::new(BEGINS_AT_US, left_by - BEGINS_AT_US, Act::Slow { a: 0, b, by: 150_000 });
+        setup.faults.extend([slow(1), slow(2)]);
+    }
     // The next leader sees no failure itself.
     setup.faults.push(Fault::new(left_by + 15_000_000, 1_000_000, Act::CrashLeader));
     (setup.calm_at, setup.end_at) = (left_by + 17_000_000, left_by + 40_000_000);
