@@ -6,11 +6,11 @@ use rdkafka::consumer::CommitMode;
 use std::path::Path;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deleted_topics_and_groups_do_not_come_back_and_a_mistake_can_be_undone() {
+async fn deleted_topics_and_groups_do_not_come_back_and_a_accident_can_be_undone() {
     let mut d = deployment(|_| {}).await;
     let gates = d.gates(&[2]).unwrap();
     let producer: FutureProducer = client(&gates).create().unwrap();
-    for topic in [TOPIC, "gone", "mistake", "__own"] {
+    for topic in [TOPIC, "gone", "accident", "__own"] {
         create(&gates, topic).await;
         send_all(&producer, topic, "old", 30).await;
     }
@@ -34,27 +34,30 @@ async fn deleted_topics_and_groups_do_not_come_back_and_a_mistake_can_be_undone(
     d.nodes.node_mut(3).unwrap().restart(PATIENCE).await.unwrap();
     d.wait_checks("west").await.unwrap();
 
-    admin.delete_topics(&["mistake"], &AdminOptions::new()).await.unwrap().remove(0).unwrap();
+    admin.delete_topics(&["accident"], &AdminOptions::new()).await.unwrap().remove(0).unwrap();
+    let remedy = format!("primacy kafka restore {GROUP} accident");
     let is_named = |group: &serde_json::Value| {
-        ensure!(group.to_string().contains("gone, mistake; to undo that"), "not yet");
+        ensure!(group.to_string().contains("accident, gone; to undo that"), "not yet");
+        ensure!(group.to_string().contains(&remedy), "another remedy");
         Ok(())
     };
     d.wait_status("the deleted topics to be named", is_named).await.unwrap();
-    assert_eq!(records(&d.west, "mistake").await.len(), 30, "the standby does not wait for delete_after");
-    create(&gates, "mistake").await;
+    assert_eq!(records(&d.west, "accident").await.len(), 30, "the standby does not wait for delete_after");
+    create(&gates, "accident").await;
     let mut restored = Vec::new();
     for node in d.nodes.nodes() {
-        let config = node.dir().join("node.toml").display().to_string();
-        let told = d.nodes.cli().run(["kafka", "restore", GROUP, "mistake", "-c", &config]).await.unwrap();
-        restored.extend(told.success().ok().map(|told| told.stdout));
+        let mut on_host = tokio::process::Command::new(BINARY);
+        on_host.args(remedy.split(' ').skip(1)).env("PRIMACY_AS_NODE", node.dir().join("node.toml"));
+        let told = on_host.output().await.unwrap();
+        restored.extend(told.status.success().then(|| String::from_utf8(told.stdout).unwrap()));
     }
-    assert_eq!(restored, ["records written to mistake now: 30\n"]);
+    assert_eq!(restored, ["records written to accident now: 30\n"]);
 
     for to in ["west", "east"] {
         d.switch_to(to).await.unwrap();
         let found = read_all(&gates, TOPIC).await;
         assert_eq!((found.len(), missing(&new, &found)), (9, vec![]), "at {to}");
-        assert_eq!((read_all(&gates, "mistake").await.len(), &read_all(&gates, "__own").await), (30, &own));
+        assert_eq!((read_all(&gates, "accident").await.len(), &read_all(&gates, "__own").await), (30, &own));
         let topics = topics_of(&gates);
         assert!(!topics.contains("gone") && !has_offsets(&gates), "{topics:?} at {to}");
     }

@@ -203,12 +203,13 @@ fn report_waiting(context: &Context, source: &Topology, pairings: &Pairings) {
     let (saved, unsaved): (Vec<_>, Vec<_>) = deleted
         .filter_map(|(name, pairing)| Some((name, pairing.deleted?)))
         .partition(|(_, deleted)| deleted.saved_ends.is_some());
+    let first = saved.first().map(|(name, _)| *name);
     let [saved, unsaved] = [saved, unsaved].map(|topics| list(topics.into_iter().map(|(name, _)| name)));
-    let saved = saved.map(|names| {
+    let saved = saved.zip(first).map(|(names, first)| {
         format!(
             "these topics were deleted, and the standby keeps them until delete_after is over or it becomes active: \
              {names}; to undo that, create the topic again, and run on the host of the mirror's node: primacy kafka \
-             restore {} TOPIC -c node.toml",
+             restore {} {first}",
             context.plan.group
         )
     });
