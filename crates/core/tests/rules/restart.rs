@@ -92,6 +92,18 @@ fn any_other_primary_waits_until_every_member_has_loaded_its_data() {
     }
 }
 
+#[test]
+fn a_member_that_did_not_replicate_is_awaited_only_if_the_primary_has_no_append_only_file() {
+    for persistence in [Persistence::Log, Persistence::Snapshots] {
+        let mut scene = after_a_power_cut();
+        scene.primary().fence.replicas.remove(&member("west"));
+        for name in ["east", "north"] {
+            scene.answers(name, NOW, restarted(EPOCH, persistence));
+        }
+        assert_eq!(scene.steps() == GOES_ON, persistence == Persistence::Log);
+    }
+}
+
 /// The order in which the members come back makes no difference.
 #[test]
 fn the_newest_data_replaces_a_primary_that_lost_its_disk() {

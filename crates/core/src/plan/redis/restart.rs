@@ -10,7 +10,7 @@
 //! 3. The old primary stays with what its disk has, or the member with the newest data of the same lineage
 //!    replaces it.
 //!
-//! Step 3 waits until every member has answered and loaded its data. Data that no member holds is then lost
+//! Step 3 waits until every member that may hold newer data has loaded it. Data that no member holds is then lost
 //! in any case. That loss is reported, and it blocks only a group that may lose nothing. An empty server
 //! never replaces one that has data.
 //!
@@ -230,7 +230,14 @@ fn newest<'m, 'a>(
     primary: &Primary,
     members: &'m [Option<MemberData<'a>>],
 ) -> Result<&'m MemberData<'a>, String> {
-    let is_awaited = |spec: &MemberSpec| !lost_sites::is_lost(c.group, &spec.name, c.view, c.now);
+    // A member that the primary had refused is behind that primary's append-only file.
+    let has_own_log = members.iter().flatten().any(|m| {
+        m.is_primary && m.has_logged_keys() && m.status.condition.mark == Some(DataMark::of(primary))
+    });
+    let is_awaited = |spec: &MemberSpec| {
+        (!has_own_log || fence_quorum::admitted(c.group, &spec.name))
+            && !lost_sites::is_lost(c.group, &spec.name, c.view, c.now)
+    };
     let missing =
         c.group.spec.members.iter().zip(members).find(|(spec, data)| data.is_none() && is_awaited(spec));
     if let Some((spec, _)) = missing {
