@@ -163,7 +163,7 @@ fn a_failover_is_advised_with_the_flags_that_it_needs() {
     scene.dead("east", ago(1_500));
     scene.dead("north", ago(1_500));
     scene.answers("west", NOW, |status| {
-        (status.replid, status.role) = ("other".into(), replica_of("10.0.0.1", 6379, false, 0))
+        (status.replid, status.role) = ("other".into(), replica_of("10.0.0.1", 6379, false, 0));
     });
     assert_eq!(scene.printed_commands(), ["primacy failover features --to west --allow-data-loss"]);
     scene.dead("west", ago(1_500));
