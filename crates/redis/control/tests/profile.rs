@@ -45,7 +45,7 @@ async fn users_are_compared_by_their_rights_whatever_a_version_prints() {
     if newest.contains(&None) {
         report_missing("Redis 8 or Valkey", "run scripts/setup");
     }
-    for program in newest.into_iter().filter(Option::is_some).chain([None]) {
+    for program in newest.into_iter().flatten().map(Some).chain([None]) {
         let mut options = RedisOptions::new("a", dir.subdir(&profiles.len().to_string()).unwrap());
         options.program = program;
         options.config.push("user primacy-repl-a on >s %R~a &c +@read (~b +@hash)".to_owned());
