@@ -42,11 +42,15 @@ async fn a_reload_changes_gates_and_hooks_and_a_wrong_file_changes_nothing() {
     wait_at_least(&d.cluster, 2, &series, sent + 1.0).await;
 
     let reads = "reads = \"session\"\nstandby_commands = [\"eval_ro\", \"evalsha_r0\"]\n";
-    reload(node, |text| text.replace("connections_max = 7\n", reads));
+    let copy = node.dir().join("copy.toml");
+    std::fs::copy(node.dir().join("node.toml"), &copy).unwrap();
+    edit(node, |text| text.replace("connections_max = 7\n", reads));
+    assert!(harness::ok(&d, &command).await.contains("node.toml is reloaded"));
+    assert!(harness::refused(&d, &format!("reload -c {}", copy.display()), 1).await.contains("differs"));
     status_says(&d, "no standby answers evalsha_r0 for the gate", true).await;
 
     edit(node, |text| text.replace(&gate, "").replace(reads, "").replace("\"lan\"", "\"wan\""));
-    assert!(harness::ok(&d, &command).await.contains("is reloaded\nthe change of [cluster]"));
+    assert!(harness::refused(&d, &command, 1).await.contains("needs a restart"));
     status_says(&d, "no standby answers", false).await;
     status_says(&d, "the change of [cluster] in node.toml needs a restart", true).await;
     assert!(TcpStream::connect(&second).await.is_err());

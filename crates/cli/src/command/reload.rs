@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 /// The pause after a connection could not be accepted, as when the node has too many open files.
 const ACCEPT_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-/// Makes the node on this host reload its node.toml, and fails if the node refuses that
+/// Makes the node on this host reload its node.toml, and fails unless all of it is in force
 ///
 /// This does what SIGHUP does, and waits for the result. Run it as root, or as the node's user.
 #[derive(Debug, Args)]
@@ -32,8 +32,8 @@ pub(crate) struct ReloadArgs {
     config: PathBuf,
 }
 
-/// What a reload has done, or why it has changed nothing.
-pub(super) type Answer = Result<Vec<String>, String>;
+/// The file that is in force now, or why it is not, or not in all parts.
+pub(super) type Answer = Result<PathBuf, String>;
 
 pub(crate) async fn run(args: &ReloadArgs, within: Duration, screen: Screen) -> Result<(), Failure> {
     let config = NodeConfig::load(&args.config).map_err(|problems| invalid_file(&args.config, &problems))?;
@@ -47,7 +47,14 @@ pub(crate) async fn run(args: &ReloadArgs, within: Duration, screen: Screen) -> 
     let mut bytes = Vec::new();
     let read = timeout(within, node.read_to_end(&mut bytes)).await;
     match read.ok().and_then(|_| serde_json::from_slice::<Answer>(&bytes).ok()) {
-        Some(Ok(changes)) => ChangedReport { changes, token: None }.show(screen),
+        Some(Ok(file)) if std::fs::read(&file).ok() == std::fs::read(&args.config).ok() => {
+            ChangedReport { changes: vec![format!("{} is reloaded", file.display())], token: None }
+                .show(screen)
+        }
+        Some(Ok(file)) => {
+            let message = format!("the node has reloaded {}, which differs from this file", file.display());
+            Err(Failure::failed(message).remedy("make your change in that one"))
+        }
         Some(Err(why)) => Err(Failure::failed(why)),
         None => Err(Failure::new(Exit::Unknown, "the node has not answered")
             .remedy("its log says whether it has reloaded")),
@@ -87,7 +94,7 @@ impl Requests {
 impl Request {
     pub(super) async fn answer(mut self, answer: &Answer) {
         // Fails only if the command is gone.
-        let _ = self.0.write_all(serde_json::json!(answer).to_string().as_bytes()).await;
+        let _ = self.0.write_all(&serde_json::to_vec(answer).unwrap_or_default()).await;
     }
 }
 

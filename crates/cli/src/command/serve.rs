@@ -176,27 +176,25 @@ async fn reload(args: &ServeArgs, mut reloader: Reloader, mut hang_up: Signal, r
             }
             Err(failure) => Err(in_one_line(&failure)),
         };
-        let (answer, problem) = match outcome {
+        let problem = match outcome {
             Ok(sections) => {
                 tracing::info!("node.toml is reloaded");
                 let sections = sections.join(" and ");
-                let left = (!sections.is_empty())
-                    .then(|| format!("the change of {sections} in node.toml needs a restart"));
-                let done = format!("{} is reloaded", args.config.display());
-                (Ok([done].into_iter().chain(left.clone()).collect()), left)
+                (!sections.is_empty()).then(|| {
+                    format!("the change of {sections} in node.toml needs a restart; all else is reloaded")
+                })
             }
             Err(why) => {
-                let why =
-                    format!("the reload is refused, and the node.toml from before stays in force: {why}");
-                (Err(why.clone()), Some(why))
+                Some(format!("the reload is refused, and the node.toml from before stays in force: {why}"))
             }
         };
         if let Some(problem) = &problem {
             tracing::warn!("{problem}");
         }
-        note_problem("node.toml", problem);
+        note_problem("node.toml", problem.clone());
         if let Some(request) = request {
-            request.answer(&answer).await;
+            let file = std::path::absolute(&args.config).unwrap_or_else(|_| args.config.clone());
+            request.answer(&problem.map_or(Ok(file), Err)).await;
         }
     }
 }
