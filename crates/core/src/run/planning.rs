@@ -172,6 +172,9 @@ impl Planner<'_> {
         let way_back = |evacuated: &EvacuatedGroup| {
             let group = state.groups.get(&evacuated.group)?;
             let to = evacuated.member.as_ref().and_then(|member| group.spec.member(member));
+            // The member may have been replaced meanwhile.
+            let there = group.spec.members.iter().filter(|member| member.site.as_str() == site);
+            let to = to.or_else(|| there.min_by_key(|member| Reverse(member.priority)));
             (group.primary_member()?.site.as_str() != evacuated.site)
                 .then_some((group, to.map(|to| &to.name)))
         };

@@ -30,6 +30,16 @@ fn a_site_is_evacuated_only_while_its_group_is_away() {
 }
 
 #[test]
+fn a_return_goes_to_the_successor_of_a_replaced_member() {
+    let mut scene = scene::redis();
+    let mut state = evacuated_from(&mut scene, "north");
+    Arc::make_mut(&mut state.admin.journal.progress).evacuated[0].member = Some(member("former"));
+    let plan =
+        run::plan(&facts(&state, &scene), RunRequest::new(RunKind::Return, "north", "ann"), Duration::ZERO);
+    assert_eq!(plan.unwrap().steps[0].to, Some(member("north")));
+}
+
+#[test]
 fn an_evacuated_site_gets_a_primary_only_to_save_data() {
     let mut scene = scene::redis();
     let best = |scene: &Scene| detect::candidates(&scene.group, &scene.view, NOW)[0].member.name.clone();
