@@ -6,7 +6,7 @@
 
 use crate::detect::{self, Health, host};
 use crate::view::View;
-use crate::{Durability, Epoch, Group, GroupSpec, MemberName, Moment, State, SyncStage};
+use crate::{Durability, Epoch, Group, GroupSpec, MemberName, MemberSpec, Moment, State, SyncStage};
 use std::collections::BTreeSet;
 
 /// What it means to serve alone.
@@ -60,7 +60,11 @@ impl Group {
 /// Whether a group has a primary, and depends on one site since the cluster was founded anew.
 pub fn serves_alone(state: &State, group: &Group, view: &View) -> bool {
     let Some(primary) = group.primary_member().filter(|_| state.refounding.is_some()) else { return false };
-    let mut elsewhere = group.spec.members.iter().filter(|m| m.site != primary.site);
+    let mut elsewhere = group
+        .spec
+        .members
+        .iter()
+        .filter(|m| m.site != primary.site && !group.lost_sites.members.contains(&m.name));
     let has_lost = view.sites().len() == 1 || !group.lost_sites.members.is_empty();
     group.lost_sites.waiver == SiteWaiver::InForce
         || (has_lost && elsewhere.all(|m| view.freshest(&group.spec.name, &m.name).is_none()))
@@ -71,6 +75,16 @@ pub(crate) fn is_lost(group: &Group, member: &MemberName, view: &View, now: Mome
     group.lost_sites.members.contains(member)
         && matches!(detect::verdict(group, member, view, now).health, Health::Silent | Health::Dead)
         && !host::server_runs(group, member, view, now)
+}
+
+/// Whether a lost member is back with data, which may have acknowledged writes that the primary lacks. It is fenced,
+/// but gets no copy before an operator has given its site a node again.
+pub(crate) fn keeps_its_data(group: &Group, member: &MemberSpec, view: &View) -> bool {
+    group.lost_sites.members.contains(&member.name)
+        && !view.sites().contains(&member.site)
+        && view
+            .freshest(&group.spec.name, &member.name)
+            .is_some_and(|(_, status)| status.keys > 0 || status.loading)
 }
 
 /// Brings the exceptions up to date after a command has changed the group.

@@ -71,11 +71,16 @@ async fn long_a_primary_serves_alone_until_another_site_has_its_writes() {
     let mut d = survives(1, "east").await;
     ok(&d, &format!("apply -f {} --prune", d.groups_toml().unwrap().display())).await;
     d.group.member_mut("north-a").unwrap().restart().await.unwrap();
+    remedy::finding(&d, "lost_member_back").await;
+    assert_eq!(count(&d, 1).await, ":3\r\n");
+    let mut kept = TcpStream::connect(d.group.member("north-a").unwrap().address()).await.unwrap();
+    assert_eq!(ask(&mut kept, "GET n").await.unwrap(), "$1\r\n1\r\n");
     edit(d.cluster.node(2).unwrap(), |text| text.replace("[node]\n", "[node]\nrejoin = \"automatic\"\n"));
     rejoin::lose_data(&mut d, 2);
     refound::admit(&d, 2).await;
     remedy::gone(&d, "serves_alone").await;
-    assert_eq!(count(&d, 1).await, ":3\r\n");
+    remedy::gone(&d, "lost_member_back").await;
+    assert_eq!(count(&d, 1).await, ":4\r\n");
 
     d.group.member("north-a").unwrap().kill().unwrap();
     let finding = remedy::finding(&d, "no_writes").await;

@@ -79,7 +79,7 @@ const RISKS: [&str; 4] = [
     "writes that only the lost sites had are gone, acknowledged ones too, and their amount is unknown",
     lost_sites::RISK,
     "a lost server that is only cut off goes on accepting writes, which are lost",
-    "a lost server that answers again gets the data of this site; copy its files first if you need them",
+    "a lost server gets the data of this site when its own is brought back; save what you need before",
 ];
 
 impl RefoundReport {

@@ -46,6 +46,7 @@ kinds! {
     UserLockedOut = "user_locked_out", Risk, "A change of the primary has locked out a user in the last hour.";
     KafkaProblem = "kafka_problem", Risk, "Some partitions take no writes, or a switchover would be refused.";
     ServesAlone = "serves_alone", Risk, "The group serves from the one site that was left.";
+    LostMemberBack = "lost_member_back", Risk, "A server of a lost site is back, and keeps its data until its site has a node.";
     Degraded = "degraded", Risk, "Kafka gates acknowledge records that only one site has.";
     NoRemoteCopy = "no_remote_copy", Risk, "No other site holds the stream of a Redis group that asks for that.";
     StandbyDown = "standby_down", Risk, "A standby does not answer.";

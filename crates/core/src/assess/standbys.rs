@@ -50,7 +50,7 @@ pub(super) fn findings(
     let Some(primary) = group.primary_member() else { return Vec::new() };
     let can_be_followed = group.open_primary().is_some() && health(facts, group, primary) == Health::Up;
     let standbys = group.spec.members.iter().filter(|member| member.name != primary.name);
-    let causes = [FindingKind::CannotAttach, FindingKind::RefusesNodes];
+    let causes = [FindingKind::LostMemberBack, FindingKind::CannotAttach, FindingKind::RefusesNodes];
     let finding = |standby: &MemberSpec| {
         let MemberSpec { name, address, .. } = standby;
         let down = |state: &str, remedy: String| {

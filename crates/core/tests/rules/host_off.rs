@@ -114,7 +114,7 @@ fn a_promoted_primary_opens_without_a_former_one_that_was_open_and_is_off() {
     );
     let is_open = |scene: &mut Scene| {
         scene.answers("east", NOW, |s| {
-            (s.role, s.min_replicas) = (MemberRole::Primary { replicas: vec![] }, 0)
+            (s.role, s.min_replicas) = (MemberRole::Primary { replicas: vec![] }, 0);
         });
     };
     is_open(&mut scene);

@@ -66,6 +66,19 @@ fn a_survivor_serves_alone_only_by_the_word_of_an_operator_and_until_another_sit
 }
 
 #[test]
+fn a_lost_server_that_returns_with_data_is_admitted_only_when_its_site_has_a_node() {
+    let mut scene = redis();
+    scene.primary().fence.replicas.remove(&member("west"));
+    scene.group.lost_sites.members.insert(member("west"));
+    let is_admitted = |scene: &Scene| matches!(scene.proposed(), Command::ChangeFence { fence, .. } if fence.replicas.contains(&member("west")));
+    assert!(is_admitted(&scene));
+    scene.view.nodes.remove(&NodeId(3));
+    assert!(!is_admitted(&scene));
+    scene.answers("west", NOW, |s| s.keys = 0);
+    assert!(is_admitted(&scene));
+}
+
+#[test]
 fn the_last_kafka_cluster_acknowledges_until_a_standby_was_complete() {
     let mut kind = common::kafka();
     let GroupKind::Kafka(keys) = &mut kind else { panic!("the kind differs") };

@@ -8,6 +8,7 @@
 use super::remote_copy;
 use crate::ActionVerb;
 use crate::detect::{self, Health};
+use crate::lost_sites::keeps_its_data;
 use crate::plan::{Context, Step, StepKind};
 use crate::view::{FENCED_MIN_REPLICAS, MemberStatus, Reach};
 use crate::{
@@ -179,7 +180,8 @@ fn quorum(c: &Context<'_>, primary: &Primary, member: &MemberSpec, status: &Memb
     // A removed member no longer counts. If it attaches again, it is a replica that is not a member.
     let gone: Vec<MemberName> =
         fence.replicas.iter().filter(|name| c.group.spec.member(name).is_none()).cloned().collect();
-    let joining = others().find(|m| !fence.replicas.contains(&m.name) && answers(c, m));
+    let joining = others()
+        .find(|m| !fence.replicas.contains(&m.name) && answers(c, m) && !keeps_its_data(c.group, m, c.view));
     if let Some(joining) = joining {
         let mut wider = fence.clone();
         wider.replicas.insert(joining.name.clone());

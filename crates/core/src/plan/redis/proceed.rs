@@ -13,6 +13,7 @@ use super::maintain::followers;
 use super::write_access::{answers, may_open, may_reopen};
 use crate::ActionVerb;
 use crate::detect::{self, Health, Tail, Until, Verdict};
+use crate::lost_sites::keeps_its_data;
 use crate::plan::block::block;
 use crate::plan::{Context, Step, repeated};
 use crate::view::{MemberRole, MemberStatus};
@@ -329,7 +330,9 @@ fn promote(c: &Context<'_>, t: &Transition) -> Vec<Step> {
 fn promotion(c: &Context<'_>, t: &Transition, to: &MemberSpec) -> Promotion {
     let others: Vec<&MemberSpec> = c.group.spec.members.iter().filter(|m| m.name != to.name).collect();
     // Without a fence no replica counts. So none is refused, and none has to be admitted again later.
-    let admitted = |m: &&MemberSpec| c.group.spec.fence() == FencePolicy::None || answers(c, m);
+    let admitted = |m: &&MemberSpec| {
+        c.group.spec.fence() == FencePolicy::None || (answers(c, m) && !keeps_its_data(c.group, m, c.view))
+    };
     let names =
         |admit: bool| others.iter().filter(|m| admitted(m) == admit).map(|m| m.name.clone()).collect();
     Promotion {
