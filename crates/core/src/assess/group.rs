@@ -59,7 +59,7 @@ pub(super) fn assemble(
     findings.extend(restarts::findings(facts, around, group));
     findings.extend(kafka::findings(facts, around, group));
     findings.extend(standbys::findings(facts, group, &following, &findings));
-    findings.extend(orphans::findings(&around.orphan_files, group));
+    findings.extend(orphans::findings(facts, &around.orphan_files, group));
     findings.extend(hooks(around, group));
     findings.extend(outlook.iter().flat_map(|outlook| objectives::findings(group, outlook, writes)));
     if findings.iter().any(|finding| finding.kind == FindingKind::ServesAlone) {

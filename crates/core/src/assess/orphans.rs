@@ -1,7 +1,13 @@
 //! The writes that only a former Redis primary had: the files in which witnesses have saved them, or that there is none.
 
 use super::{Finding, FindingKind, Remedy, shell_word};
+use crate::view::Facts;
 use crate::{Epoch, Group, GroupName, MemberName, NodeId, Transition};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// For so long after a failover, the lack of a file is reported.
+const LACK_SHOWN_FOR: Duration = Duration::from_hours(7 * 24);
 
 /// A file of such writes in the data directory of a node.
 #[derive(Clone, Debug)]
@@ -38,42 +44,57 @@ impl OrphanFile {
         format!("{group}-{member}-before-epoch-{epoch}")
     }
 
+    /// One file for each [stem](Self::stem). A former witness has an earlier part of the same writes.
+    pub fn by_stem(mut files: Vec<OrphanFile>) -> BTreeMap<String, OrphanFile> {
+        files.sort_by_key(|file| (file.state == OrphanFileState::Replayed, file.bytes));
+        let mut all = BTreeMap::new();
+        for file in files {
+            all.insert(file.without_extension().rsplit('/').next().unwrap_or_default().to_owned(), file);
+        }
+        all
+    }
+
     fn without_extension(&self) -> &str {
         self.path.rsplit_once('.').map_or("", |(rest, _)| rest)
     }
 }
 
-pub(super) fn findings(files: &[OrphanFile], group: &Group) -> Vec<Finding> {
-    let mut found = Vec::new();
-    let lossy = group.newest_first().filter(|t| group.spec.is_redis() && !t.lost.is_nothing());
-    for (age, t) in lossy.enumerate().take(if files.is_empty() { 1 } else { usize::MAX }) {
-        let Some(from) = &t.from else { continue };
-        let name = format!("/{}", OrphanFile::stem(&t.group, from, t.epoch));
-        // A former witness has an earlier part of the same writes.
-        let of_it = files.iter().filter(|file| file.without_extension().ends_with(&name));
-        match (
-            of_it.max_by_key(|file| (file.state == OrphanFileState::Replayed, file.bytes)),
-            t.orphaned_bytes,
-        ) {
-            (Some(file), _) => found.extend(saved(group, t, from, file)),
-            (None, Some(bytes)) if age == 0 => {
-                let detail = format!(
-                    "no node has a file of the {bytes} bytes that only {from} had before epoch {}",
-                    t.epoch
-                );
-                found.push(Finding::new(FindingKind::WritesNotSaved, detail));
-            }
-            (None, _) => {}
+pub(super) fn findings(
+    facts: &Facts<'_>,
+    files: &BTreeMap<String, OrphanFile>,
+    group: &Group,
+) -> Vec<Finding> {
+    let finding = |t: &Transition| {
+        let from = t.from.as_ref().filter(|_| !files.is_empty() || t.orphaned_bytes.is_some())?;
+        if let Some(file) = files.get(&OrphanFile::stem(&t.group, from, t.epoch)) {
+            return saved(facts, group, t, from, file);
         }
-    }
-    found
+        let bytes = t.orphaned_bytes.filter(|_| facts.wall.since(t.started_at) < LACK_SHOWN_FOR)?;
+        let detail = format!(
+            "no node reports a file of the {bytes} bytes that only {from} had before epoch {}",
+            t.epoch
+        );
+        Some(Finding::new(FindingKind::WritesNotSaved, detail))
+    };
+    group
+        .newest_first()
+        .filter(|t| group.spec.is_redis() && !t.lost.is_nothing())
+        .filter_map(finding)
+        .collect()
 }
 
-fn saved(group: &Group, t: &Transition, from: &MemberName, file: &OrphanFile) -> Option<Finding> {
+fn saved(
+    facts: &Facts<'_>,
+    group: &Group,
+    t: &Transition,
+    from: &MemberName,
+    file: &OrphanFile,
+) -> Option<Finding> {
     let OrphanFile { node, path, bytes, state } = file;
     let (flaw, replay) = match state {
         OrphanFileState::Replayed => return None,
-        OrphanFileState::Ready => ("", replay(group, file)),
+        OrphanFileState::Ready if facts.view.serves(group, facts.now) => ("", replay(group, file)),
+        OrphanFileState::Ready => ("", Some(Remedy::repair("replay it when the group serves again"))),
         OrphanFileState::NoDatabase => (
             "; it does not name the database of its first writes",
             Some(Remedy::repair("find that database by the keys, and give it to `redis-cli --pipe` with -n")),
@@ -106,10 +127,14 @@ fn replay(group: &Group, file: &OrphanFile) -> Option<Remedy> {
     }
     let replayed = format!("{}.{}", file.without_extension(), OrphanFile::REPLAYED);
     let [host, path, replayed] = [&address.host, &file.path, &replayed].map(|word| shell_word(word));
+    let cli = format!("redis-cli -h {host} -p {}", address.port);
     Some(Remedy::Run {
         purpose: format!(
             "{CAUTION}, on the host of n{node} with the applications' password in REDISCLI_AUTH"
         ),
-        command: format!("redis-cli -h {host} -p {} --pipe < {path} && mv {path} {replayed}", address.port),
+        // The key never exists: its deletion tries the login. The file is renamed first, so that no write runs twice.
+        command: format!(
+            "{cli} -e del primacy:fence-probe && mv {path} {replayed} && {cli} --pipe < {replayed}"
+        ),
     })
 }

@@ -26,7 +26,7 @@ pub struct Surroundings {
     /// Voters and learners, the assessing node included.
     pub nodes: BTreeMap<NodeId, NodeFacts>,
     /// The files in which nodes have saved lost writes.
-    pub orphan_files: Vec<super::OrphanFile>,
+    pub orphan_files: BTreeMap<String, super::OrphanFile>,
     /// The hooks whose last attempt failed.
     pub failed_hooks: BTreeMap<GroupName, Vec<HookFailure>>,
     /// The Kafka gates that leave their clients to other gates: each node, and the address.

@@ -41,7 +41,7 @@ impl Scene {
                 delays: vec![],
             },
             nodes: nodes.collect(),
-            orphan_files: vec![],
+            orphan_files: BTreeMap::new(),
             failed_hooks: BTreeMap::new(),
             lost_gates: BTreeMap::new(),
         };

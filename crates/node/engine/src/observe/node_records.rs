@@ -49,8 +49,8 @@ impl NodeRecords {
             .collect()
     }
 
-    /// The files of all nodes.
-    pub fn orphan_files(&self) -> Vec<OrphanFile> {
+    /// The files of all nodes, by their stems.
+    pub fn orphan_files(&self) -> BTreeMap<String, OrphanFile> {
         let file = |node, file: &v1::OrphanFile| {
             let state = match file.state() {
                 v1::OrphanFileState::Ready => OrphanFileState::Ready,
@@ -63,7 +63,11 @@ impl NodeRecords {
             OrphanFile { node, path: file.path.clone(), bytes: file.bytes, state }
         };
         let all = self.0.lock();
-        all.iter().flat_map(|(node, one)| one.orphan_files.iter().map(move |one| file(*node, one))).collect()
+        OrphanFile::by_stem(
+            all.iter()
+                .flat_map(|(node, one)| one.orphan_files.iter().map(move |one| file(*node, one)))
+                .collect(),
+        )
     }
 
     /// Lists the files of this node, until it is dropped.
