@@ -137,7 +137,11 @@ fn chosen_before_restart<'a>(
     let has_restarted = given_up.to_run_id.as_ref().is_some_and(|chosen| *chosen != status.run_id);
     let is_newest = status.condition.persistence >= crate::view::Persistence::Log
         || seen.iter().all(|(_, other)| other.reach_bytes() <= status.reach_bytes());
-    (has_restarted && is_newest && seen.iter().all(|(_, s)| s.condition.from_disk)).then_some(*member)
+    let marked = |s: &MemberStatus| s.condition.mark.as_ref().map(|mark| mark.epoch);
+    (has_restarted
+        && is_newest
+        && seen.iter().all(|(_, s)| s.condition.from_disk && marked(s) <= marked(status)))
+    .then_some(*member)
 }
 
 /// A survivor that founds the cluster anew may have missed that a member was added and promoted.
