@@ -94,6 +94,9 @@ async fn long_a_missing_user_refuses_a_switchover_and_a_drill_but_no_stop_or_eva
     at_rest(&d).await;
     run_at(&d, "west-a", "ACL SETUSER billing on >s +ping").await;
     says(&ok(&d, &format!("switchover {GROUP} --from west-a")).await, "lacks the user billing");
+    let settle = remedy::finding(&d, "user_locked_out").await["remedies"][1]["command"].clone();
+    remedy::run_as_printed(&d, settle.as_str().unwrap()).await.success().unwrap();
+    remedy::gone(&d, "user_locked_out").await;
 
     shown += &ok(&d, "audit -o json").await;
     says(&shown, "to west-a, with --allow-differences");
@@ -135,7 +138,7 @@ async fn lower_settings_of_a_standby_are_findings_whose_lines_end_them() {
     run_at(&d, "west-a", "ACL SETUSER primacy -acl|list").await;
     run_at(&d, "east-a", CREATE_ORDERS).await;
     let checks = ok(&d, &format!("switchover {GROUP} --to west-a --dry-run")).await;
-    says(&checks, "unknown: Primacy cannot list the users of west-a");
+    says(&checks, "unknown: Primacy cannot read all users and rights of west-a");
     assert!(!checks.contains("warning"), "{checks}");
     status_says(&d, &command).await;
     remedy::run_as_printed(&d, &on_host).await.success().unwrap();

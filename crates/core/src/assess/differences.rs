@@ -18,8 +18,9 @@ pub(super) fn findings(facts: &Facts<'_>, group: &Group) -> Vec<Finding> {
         comparison.locked_out.iter().map(|users| locked_out(name, &comparison.primary, users, &answers)),
     );
     for member in comparison.unlisted.iter().filter(|member| answers(member)) {
-        let detail =
-            format!("Primacy cannot list all users of {member}, so it is unknown whether they differ");
+        let detail = format!(
+            "Primacy cannot read all users and rights of {member}, so it is unknown whether they differ"
+        );
         all.push(Finding::new(FindingKind::Unproven, detail).about(member).remedy(apply_lines(name)));
     }
     all
@@ -36,7 +37,9 @@ fn locked_out(group: &GroupName, primary: &MemberName, users: &LockedOut, answer
         Some(source) => copy_users(group, source, ""),
         None => Remedy::repair(format!("run ACL SETUSER for that user on {primary}")),
     };
-    Finding::new(FindingKind::UserLockedOut, detail).about(primary).remedy(remedy)
+    Finding::new(FindingKind::UserLockedOut, detail)
+        .about(primary)
+        .remedies([remedy, copy_users(group, primary, "")])
 }
 
 fn apply_lines(group: &GroupName) -> Remedy {
@@ -124,13 +127,7 @@ impl Standby<'_> {
         let prunes = has_extra && !lacks;
         let from_primary = copy_users(self.group, primary, if prunes { " --prune" } else { "" });
         let from_standby = copy_users(self.group, self.member, "");
-        if prunes
-            || self
-                .comparison
-                .locked_out
-                .as_ref()
-                .is_some_and(|users| users.admitted_by.contains(self.member))
-        {
+        if prunes || self.comparison.locked_out.iter().any(|users| users.admitted_by.contains(self.member)) {
             vec![from_standby, from_primary]
         } else if differences.iter().all(|found| matches!(found, Difference::User { .. })) {
             vec![from_primary, from_standby]

@@ -18,10 +18,10 @@ pub struct Comparison {
     pub primary: MemberName,
     /// Those that were read.
     pub standbys: BTreeMap<MemberName, StandbyComparison>,
-    /// The members that do not show all their users.
+    /// The members that do not show all their users and commands.
     pub unlisted: Vec<MemberName>,
     /// The users that a former primary admitted, and this one does not.
-    pub locked_out: Option<LockedOut>,
+    pub locked_out: Vec<LockedOut>,
 }
 
 /// One standby, compared with its primary.
@@ -54,7 +54,7 @@ pub struct Readings {
     compared_at: BTreeMap<MemberName, Moment>,
     /// The last profile of a promoted process. It outlasts that process, because a failover needs it.
     primary: Option<(MemberName, Arc<Profile>)>,
-    former: Option<FormerPrimary>,
+    formers: Vec<FormerPrimary>,
     /// The primary that the present one has replaced, what the present one admitted beyond it then, and that moment.
     surplus: Option<(MemberName, Vec<Difference>, Moment)>,
 }
@@ -74,6 +74,11 @@ impl Readings {
         &self.last
     }
 
+    /// An operator has decided which users are right, so those of former primaries no longer count.
+    pub fn forget_former_primaries(&mut self) {
+        self.formers.clear();
+    }
+
     /// Takes in the profiles of the members that have answered. None while the present primary was never read.
     pub fn take_in(
         &mut self,
@@ -82,7 +87,9 @@ impl Readings {
         control_user: Option<&str>,
         now: Moment,
     ) -> Option<Comparison> {
-        if group.primary.as_ref().is_some_and(|primary| fresh.contains_key(&primary.member)) {
+        if group.primary.as_ref().is_some_and(|primary| {
+            fresh.get(&primary.member).is_some_and(|read| read.run_id == primary.lineage.run_id)
+        }) {
             self.compared_at.extend(fresh.keys().map(|member| (member.clone(), now)));
         }
         self.compared_at.retain(|member, _| group.spec.member(member).is_some());
@@ -96,7 +103,8 @@ impl Readings {
         }
         let (name, primary) = self.primary.as_ref().filter(|(name, _)| *name == committed.member)?;
         let standbys = self.last.iter().filter(|(member, _)| *member != name);
-        let unlisted = self.last.iter().filter(|(_, read)| read.users.extent != Extent::All);
+        let unlisted =
+            self.last.iter().filter(|(_, read)| read.users.extent != Extent::All || read.commands.is_none());
         Some(Comparison {
             primary: name.clone(),
             standbys: standbys
@@ -105,7 +113,7 @@ impl Readings {
                 })
                 .collect_ordered(),
             unlisted: unlisted.map(|(member, _)| member.clone()).collect(),
-            locked_out: self.locked_out(control_user),
+            locked_out: self.formers.iter().map(|former| self.locked_out(former, control_user)).collect(),
         })
     }
 
@@ -116,27 +124,36 @@ impl Readings {
         control_user: Option<&str>,
         now: Moment,
     ) {
-        if let Some(former) = &mut self.former {
-            let still = lockouts(&former.profile, present, control_user);
-            former.lockouts.retain(|lockout| still.contains(lockout));
-        }
-        self.former.take_if(|former| former.lockouts.is_empty() || former.until <= now);
         let before = self.primary.replace((name.clone(), present.clone()));
         if let Some((member, profile)) = before.filter(|(_, before)| before.run_id != present.run_id) {
-            let surplus = (member.clone(), lockouts(present, &profile, control_user), now);
+            let mut surplus = lockouts(present, &profile, control_user);
+            surplus.retain(|user| !self.formers.iter().any(|former| former.lockouts.contains(user)));
             let mut lockouts = lockouts(&profile, present, control_user);
             // After a short stay, such as a drill, no application needs a user that only the standby has had.
-            if let Some((home, unused, since)) = self.surplus.replace(surplus)
+            if let Some((home, unused, since)) = self.surplus.replace((member.clone(), surplus, now))
                 && home == *name
                 && now.since(since) < SHORT_STAY
             {
                 lockouts.retain(|lockout| !unused.contains(lockout));
             }
-            if !lockouts.is_empty() {
-                self.former =
-                    Some(FormerPrimary { member, profile, lockouts, until: now.after(LOCKED_OUT_SHOWN) });
-            }
+            self.formers.push(FormerPrimary {
+                member,
+                profile,
+                lockouts,
+                until: now.after(LOCKED_OUT_SHOWN),
+            });
         }
+        self.formers.retain_mut(|former| {
+            // What that process itself no longer admits was withdrawn on purpose.
+            if let Some(read) =
+                self.last.get(&former.member).filter(|read| read.run_id == former.profile.run_id)
+            {
+                former.profile = read.clone();
+            }
+            let still = lockouts(&former.profile, present, control_user);
+            former.lockouts.retain(|lockout| still.contains(lockout));
+            !former.lockouts.is_empty() && now < former.until
+        });
     }
 
     fn compare(
@@ -165,16 +182,15 @@ impl Readings {
         }
     }
 
-    fn locked_out(&self, control_user: Option<&str>) -> Option<LockedOut> {
-        let former = self.former.as_ref()?;
+    fn locked_out(&self, former: &FormerPrimary, control_user: Option<&str>) -> LockedOut {
         let admitting = self.last.iter().filter(|(_, read)| {
             read.users.extent == Extent::All && lockouts(&former.profile, read, control_user).is_empty()
         });
-        Some(LockedOut {
+        LockedOut {
             former: former.member.clone(),
             differences: former.lockouts.clone(),
             admitted_by: admitting.map(|(member, _)| member.clone()).collect(),
-        })
+        }
     }
 }
 

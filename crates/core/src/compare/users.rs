@@ -4,7 +4,7 @@ use super::rights::{Gap, RightsRule};
 use super::{Difference, Extent, Login, Profile, User};
 use crate::users::{LEDGER_USER, REPLICATION_USER_PREFIX};
 
-/// Primacy takes these from `default`, wholly or in part, and on each member at another moment.
+/// Primacy takes these from a `default` with all commands, wholly or in part, and on each member at another moment.
 const TAKEN_FROM_DEFAULT: [&str; 10] =
     ["psync", "sync", "replconf", "replicaof", "slaveof", "failover", "debug", "config", "acl", "module"];
 
@@ -40,9 +40,12 @@ pub fn user_differences(
     (found, of_found): (&User, &Profile),
 ) -> Vec<UserDifference> {
     let is_default = name == "default";
+    let is_unlimited =
+        |user: &User| user.rules.iter().filter(|rule| rule.starts_with(['+', '-'])).eq(["+@all"]);
+    let awaits_limit = is_default && (is_unlimited(wanted) || is_unlimited(found));
     let rights = RightsRule {
         tables: of_wanted.commands.as_deref().zip(of_found.commands.as_deref()),
-        ignored: if is_default { &TAKEN_FROM_DEFAULT } else { &[] },
+        ignored: if awaits_limit { &TAKEN_FROM_DEFAULT } else { &[] },
     };
     let admits =
         |user: &User, like: &User| user.nopass || (!like.nopass && like.hashes.is_subset(&user.hashes));

@@ -31,7 +31,7 @@ fn profile(name: &str, change: Change) -> Profile {
         run_id: format!("run-{name}"),
         users: Users { extent: Extent::All, ..Users::default() },
         replicates_as: Some(Login { user: format!("primacy-repl-{name}"), hash: PasswordHash::new("aa") }),
-        commands: None,
+        commands: Some(Arc::default()),
         modules: Some([("json".to_owned(), 2), ("lua".to_owned(), 1)].into()),
         settings: Setting::ALL.into_iter().zip(values).collect(),
         used_bytes: 6 << 20,
@@ -182,15 +182,19 @@ fn a_move_that_cannot_wait_goes_on_despite_differences() {
 
 #[test]
 fn a_difference_from_the_lost_primary_is_named_until_it_ends_or_an_hour_is_over() {
-    for (change, at) in [(EQUAL, NOW), (NO_USER, NOW.after(Duration::from_hours(1)))] {
+    for (name, change, at) in [
+        ("north", EQUAL, NOW),
+        ("east", NO_USER, NOW),
+        ("north", NO_USER, NOW.after(Duration::from_hours(1))),
+    ] {
         let (mut scene, mut readings) = compared(NO_USER, NO_USER);
         let primary = scene.primary();
         (primary.member, primary.lineage.run_id) = (member("north"), "run-north".to_owned());
-        let users = read(&mut scene, &mut readings, &[], NOW).locked_out.clone().unwrap();
+        let users = read(&mut scene, &mut readings, &[], NOW).locked_out[0].clone();
         assert_eq!(
             describe(&users.differences, &member("north"), &users.former),
             "unlike east, north lacks the user app"
         );
-        assert_eq!(read(&mut scene, &mut readings, &[("north", change)], at).locked_out, None);
+        assert_eq!(read(&mut scene, &mut readings, &[(name, change)], at).locked_out, []);
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn of_switchover(list: &mut Checklist, c: &Context<'_>, to: &MemberNa
     } else if !lockouts.is_empty() {
         format!("it is accepted that {to} locks a user out")
     } else if let Some(member) = all.unlisted.iter().find(|member| [from, to].contains(member)) {
-        format!("unknown: Primacy cannot list the users of {member}")
+        format!("unknown: Primacy cannot read all users and rights of {member}")
     } else {
         match compare::of(group, view, to).and_then(|compared| compared.at).map(|at| c.now.since(at)) {
             Some(age) if age <= CURRENT_WITHIN => format!("{to} admits every user of {from}"),

@@ -41,9 +41,15 @@ impl SiteServices {
     ) -> BoxFuture<'a, Result<v1::CopyUsersResponse, Refusal>> {
         Box::pin(async move {
             let readings = self.comparisons.groups.lock().entry(group.spec.name.clone()).or_default().clone();
-            let locked = readings.lock().await;
+            let mut locked = readings.lock().await;
             let profiles = self.read_profiles(group, locked.0.last()).await;
             let answer = copy_from(&self.user_writer(group, &profiles), group, from, request).await;
+            if !request.dry_run
+                && answer.is_ok()
+                && group.primary.as_ref().is_some_and(|primary| primary.member == *from)
+            {
+                locked.0.forget_former_primaries();
+            }
             drop(locked);
             self.compare_now(vec![group.spec.name.clone()]).await;
             answer.map_err(|why| Refusal::rule("users", format!("{why}; nothing was changed")))
