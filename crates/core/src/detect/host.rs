@@ -12,7 +12,7 @@ pub enum SignOfLife {
     #[error("its server accepts connections")]
     Server,
     /// This standby receives the server's stream.
-    #[error("{0} has a replication link to it")]
+    #[error("{0} has a replication link to it; if it has only just gone off, try again in 20 s")]
     Link(MemberName),
     /// The host, or a firewall before it, refuses a connection.
     #[error("it refuses connections, as only a running host or a firewall does")]
