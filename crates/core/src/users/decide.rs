@@ -2,8 +2,8 @@
 
 use super::ledger::{Digest, Entry, Ledger, Stamp, Version};
 use super::round::{Participant, Round};
-use super::{Origin, Takeover, is_equal, is_same};
-use crate::compare::{PasswordHash, User};
+use super::{Origin, Takeover, UserChange, fitted, is_equal, is_same};
+use crate::compare::{PasswordHash, Profile, User};
 
 /// What a user is to be on all members.
 pub(super) struct Decision<'a> {
@@ -11,12 +11,21 @@ pub(super) struct Decision<'a> {
     pub(super) name: Option<&'a str>,
     pub(super) version: Version,
     /// None if it is not to exist. It means nothing unless the version is decided.
-    pub(super) user: Option<User>,
+    user: Option<User>,
+    /// The server that has printed its rights.
+    source: &'a Profile,
 }
 
 impl Decision<'_> {
-    pub(super) fn replaces(&self, holding: &Holding<'_>) -> bool {
-        self.version.is_decided && holding.version() != self.version && holding.user != self.user.as_ref()
+    /// None if the server keeps what it has.
+    pub(super) fn change(&self, holding: &Holding<'_>) -> Option<UserChange> {
+        let name = self.name.filter(|_| self.version.is_decided && holding.version() != self.version)?;
+        let user = self.user.as_ref().map(|user| fitted(name, (user, self.source), holding.server.profile));
+        (holding.user != user.as_ref()).then(|| UserChange {
+            name: name.to_owned(),
+            user,
+            version: self.version,
+        })
     }
 }
 
@@ -79,19 +88,21 @@ struct UserCase<'a> {
 }
 
 impl Round<'_> {
-    pub(super) fn decide<'a>(&self, key: Digest, name: Option<&'a str>) -> Decision<'a> {
+    pub(super) fn decide<'a>(&'a self, key: Digest, name: Option<&'a str>) -> Decision<'a> {
         let all: Vec<_> = self.servers.iter().map(|server| Holding::of(server, key, name)).collect();
         let primary = &all[0];
         let newest = all.iter().rev().max_by_key(|holding| holding.version()).unwrap_or(primary);
         let case = UserCase { round: self, name: name.unwrap_or_default(), all: &all, primary, newest };
         let next = Version { stamp: self.next, is_decided: true };
-        let (version, user) = match case.rule() {
+        let ruling = case.rule();
+        let source = if matches!(ruling, Ruling::Primary) { primary } else { newest }.server.profile;
+        let (version, user) = match ruling {
             Ruling::Newest => (newest.version(), newest.user.cloned()),
             Ruling::Primary => (next, primary.user.cloned()),
             Ruling::Configured(user) => (next, Some(user)),
             Ruling::Undecided => (Version { is_decided: false, ..next }, None),
         };
-        Decision { key, name, version, user }
+        Decision { key, name, version, user, source }
     }
 }
 

@@ -181,10 +181,18 @@ pub fn copy_from(source: &Profile, target: &Profile, control_user: &str) -> Vec<
         .filter(|name| is_of_applications(name, Some(control_user)) && !is_equal(name, source, target))
         .map(|name| UserChange {
             name: name.clone(),
-            user: wanted.get(name).cloned(),
+            user: wanted.get(name).map(|user| fitted(name, (user, source), target)),
             version: Version::default(),
         })
         .collect()
+}
+
+/// The user as `target` gets it. Another version keeps its own rules for the same rights: Redis 7.0 prints rules that
+/// it has derived, and those mean something else for commands that it does not have.
+fn fitted(name: &str, (user, source): (&User, &Profile), target: &Profile) -> User {
+    let present = target.users.by_name.get(name).filter(|_| source.commands != target.commands);
+    let kept = present.map(|present| User { rules: present.rules.clone(), ..user.clone() });
+    kept.filter(|kept| is_same(name, (user, source), (kept, target))).unwrap_or_else(|| user.clone())
 }
 
 /// Whether two servers are known to agree on a user.

@@ -2,7 +2,7 @@
 
 use super::decide::{Decision, Holding};
 use super::ledger::{Digest, Entry, Ledger, ServerStart, Stamp, UserHistory, Version};
-use super::{Circumstances, MemberChanges, Origin, Takeover, UserChange, participant};
+use super::{Circumstances, MemberChanges, Origin, Takeover, participant};
 use crate::compare::{Profile, Profiles, User, is_of_applications};
 use crate::{CollectOrdered, MemberName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -152,11 +152,9 @@ impl<'a> Round<'a> {
         let (mut changes, mut entries) = (Vec::new(), BTreeMap::new());
         for decision in decisions {
             let holding = Holding::of(server, decision.key, decision.name);
-            let mut version = decision.version;
-            if let Some(name) = decision.name.filter(|_| decision.replaces(&holding)) {
-                changes.push(UserChange { name: name.to_owned(), user: decision.user.clone(), version });
-                version = Version::default();
-            }
+            let change = decision.change(&holding);
+            let version = if change.is_some() { Version::default() } else { decision.version };
+            changes.extend(change);
             entries.insert(decision.key, Entry { version, content: Digest::of_user(holding.user) });
         }
         let ledger = Some(Ledger {

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
-use crate::compare::{Login, PasswordHash, Users};
+use crate::compare::{CommandTable, Login, PasswordHash, Users};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -229,6 +229,23 @@ fn the_files_of_a_replaced_host_configure_no_password() {
     let mut model = Model::in_use();
     model.servers[2].node = "next";
     model.restart_with(2, "app", user("forgotten")).has("app", ["new"; 3]);
+}
+
+#[test]
+fn another_version_keeps_its_own_rules_for_the_same_rights() {
+    let server = |rules: &str, writes: &[&str]| {
+        let mut commands = CommandTable::default();
+        commands.add("hget", ["@hash", "@read"]);
+        for command in writes {
+            commands.add(command, ["@hash", "@write"]);
+        }
+        let users = Users { by_name: [("app".to_owned(), User::parse(rules))].into(), extent: Extent::All };
+        Profile { users, commands: Some(Arc::new(commands)), ..Profile::default() }
+    };
+    let newer = server("on #old ~* +@read", &["hset", "hsetex"]);
+    let copied = |rules| copy_from(&server(rules, &["hset"]), &newer, "primacy").remove(0).user;
+    assert_eq!(copied("on #new ~* +@hash -hset"), Some(User::parse("on #new ~* +@read")));
+    assert_eq!(copied("on #new ~* +@hash"), Some(User::parse("on #new ~* +@hash")));
 }
 
 #[test]

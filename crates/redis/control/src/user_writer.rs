@@ -193,7 +193,7 @@ impl UserWriter<'_> {
                 }
                 report.problems.push(match rule {
                     Some(rule) => {
-                        format!("{what}: the server does not know the rule {}", rule.escape_debug())
+                        format!("{what}: the server does not know the rule {}; upgrade it, or define the user without that rule", rule.escape_debug())
                     }
                     None => format!("{what}: the server answers {}", refused.code),
                 });
