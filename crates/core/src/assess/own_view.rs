@@ -65,6 +65,7 @@ fn at_primary(
 ) -> Result<WriteAccess, OutageCause> {
     let (Facts { view, now, .. }, member) = (*facts, &primary.member);
     let own = view.of(&group.spec.name, member).find(|(node, _, _)| *node == view.me);
+    let own = own.filter(|(node, _, seen)| seen.status().is_none() || view.is_current(*node, seen, now));
     let failure = match own.map(|(_, _, seen)| &seen.reach) {
         None | Some(Reach::Down { access: Some(_), .. }) => return Ok(WriteAccess::Unknown),
         Some(Reach::Down { .. }) => Some(format!("{member} does not answer n{}", view.me)),

@@ -78,11 +78,13 @@ pub(super) fn all(
         // Without a leader there is no lease and no witness, and the fence quorum stays as it is.
         let lacks_replicas =
             ends_majority && group.spec.is_redis() && (left.len() as u64) < primary.fence.min_replicas;
-        let lacks_lease = ends_majority
-            && group.spec.gates_need_lease()
-            && confirmation::standbys(group).is_none_or(|all| all.len() > left.len());
-        let lacks_copy = needs_second_site(group)
-            && !left.iter().any(|standby| standby.site != home.site && standby.priority > 0);
+        let all_confirm = confirmation::standbys(group).is_some_and(|all| all.len() == left.len());
+        let lacks_lease = ends_majority && group.spec.gates_need_lease() && !all_confirm;
+        let holds_copy = |standby: &&MemberSpec| {
+            let has_node = view.nodes.iter().any(|(node, at)| *at == standby.site && stays(node));
+            standby.site != home.site && standby.priority > 0 && (has_node || !group.spec.is_redis())
+        };
+        let lacks_copy = needs_second_site(group) && !all_confirm && !left.iter().any(holds_copy);
         let effect = if gates.is_some_and(|nodes| !nodes.iter().any(stays)) {
             SiteEffect::Stops
         } else if *site == home.site {

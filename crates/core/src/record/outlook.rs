@@ -142,6 +142,7 @@ impl Outlook {
         let remote = links.iter().filter(|link| link.site != primary.site).filter_map(|link| link.at_risk);
         let is_held = spec.holds_every_write() && !group.primary.as_ref()?.degraded;
         let is_proven = links.iter().any(|link| sync_standby::proof(group, &link.member, view).is_some());
+        let is_covered = view.copy_node(group).is_some_and(|(_, copy)| copy.covers);
         let at_risk = remote
             .min_by_key(|risk| (risk.records, risk.bytes, risk.ms))
             .map(|risk| if is_held { AtRisk::default() } else { risk })
@@ -168,7 +169,7 @@ impl Outlook {
             problems: late.chain(lossy).collect(),
             at_risk_precision: match at_risk {
                 None => Precision::Unknown,
-                Some(_) if is_held => Precision::Exact,
+                Some(_) if is_held && (is_proven || is_covered) => Precision::Exact,
                 Some(_) => Precision::Estimate,
             },
             degraded: sync_standby::why_degraded(group, view, now),

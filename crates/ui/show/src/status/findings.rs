@@ -19,11 +19,13 @@ impl<'a> FindingLines<'a> {
     }
 
     pub(super) fn outages(&mut self, report: &'a StatusReport) -> String {
+        let view =
+            report.cluster.own_view_of.map(|node| format!(", as far as n{node} can see")).unwrap_or_default();
         let mut text = String::new();
         for status in &report.groups {
             for finding in status.assessment.concerns().filter(|finding| finding.severity == Severity::Outage)
             {
-                text += &self.one(finding, Some(&status.outage_words()));
+                text += &self.one(finding, Some(&(status.outage_words() + &view)));
             }
         }
         text
