@@ -179,7 +179,15 @@ fn lost_hosts_come_back_under_approvals() {
         hosts.says(OPERATOR, "primacy site replace east --dry-run", "quorum_would_be_lost").await;
         hosts.ok("west", "systemctl start primacy").await;
         hosts.whole("east", 3).await;
-        set_up(&hosts, "primacy site replace east", "east").await;
+        hosts.ok(OPERATOR, "primacy site replace east --no-wait").await;
+        hosts.whole("east", 3).await;
+        hosts.ok("east", "primacy failback orders").await;
+        hosts.whole("east", 3).await;
+        hosts.ok(OPERATOR, "primacy site replace east --no-wait").await;
+        assert!(!hosts.ok("west", "primacy primary orders").await.contains(&hosts.address("east")));
+        hosts.power_off("east");
+        hosts.reinstall("east").await;
+        hosts.ok("east", "east/setup").await;
         let said = hosts.ok(OPERATOR, "primacy site replace east").await;
         hosts.whole("east", 3).await;
         hosts.ok("east", printed(&said, "primacy failback")).await;
@@ -199,7 +207,7 @@ fn a_lone_survivor_gets_its_sites_back() {
         writer.has_lost_nothing("west").await;
         fails(&hosts, "primacy site remove west", 3, "last_copy").await;
 
-        hosts.reinstall("east").await;
+        hosts.boot("east").await;
         hosts.boot("spare").await;
         for (command, host) in
             [("primacy site replace east", "east"), ("primacy site replace north=$spare", "spare")]

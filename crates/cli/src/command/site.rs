@@ -120,6 +120,7 @@ pub(crate) async fn run(command: SiteCommand, global: &Global, screen: Screen) -
     let cluster = ClusterSnapshot::read(&ask).await?;
     let goal = Goal::of(&command, site, &directory, &cluster)?;
     plan::check(&goal, &cluster)?;
+    goal.skipped(&cluster).try_for_each(|warning| say(screen, [warning]))?;
     if options.dry_run {
         let steps = plan::steps(&goal, &cluster);
         let lines = steps.iter().map(|step| format!("would {step}"));

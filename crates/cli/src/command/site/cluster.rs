@@ -87,7 +87,8 @@ impl GroupSnapshot {
     pub(super) fn has_copy(&self, member: &MemberSpec) -> bool {
         let up = |member| self.seen(member).filter(|seen| Health::from(seen.health.as_str()) == Health::Up);
         let follows = |seen: &v1::MemberStatus| match self.spec.kind {
-            GroupKind::Redis(_) => seen.link_up == Some(true) && !seen.syncing,
+            // Only a standby with the history of the primary has a lag.
+            GroupKind::Redis(_) => seen.link_up == Some(true) && seen.lag_bytes.is_some() && !seen.syncing,
             GroupKind::Kafka(_) | GroupKind::Endpoint => seen.eligible,
         };
         self.primary().and_then(up).is_some()

@@ -1,6 +1,6 @@
 //! What a site shall have: by the command line, or by the directory if an earlier command has begun the change.
 
-use super::cluster::ClusterSnapshot;
+use super::cluster::{ClusterSnapshot, GroupSnapshot};
 use super::directory::{ADMIN, FORMER, HostDirectory, HostStage, InitDirectory};
 use super::{ReplaceArgs, SiteCommand, host_of, new_host};
 use crate::command::init::hosts::File;
@@ -68,6 +68,23 @@ impl Goal {
     pub(super) fn removes(&self, member: &MemberSpec) -> bool {
         let is_on_former_host = self.former.iter().any(|node| host_of(&node.address) == member.address.host);
         member.site == self.site && (self.node.is_none() || is_on_former_host && !self.is_on_host(member))
+    }
+
+    /// A group without a primary has nothing to copy to a new host. It keeps its members, and must not hold up the others.
+    pub(super) fn skips(&self, group: &GroupSnapshot) -> bool {
+        self.node.is_some() && group.spec.has_data() && group.primary().is_none()
+    }
+
+    /// A warning for each skipped group that would get a member.
+    pub(super) fn skipped(&self, cluster: &ClusterSnapshot) -> impl Iterator<Item = String> {
+        let names = cluster.groups.iter().filter(|group| self.skips(group)).map(|group| &group.spec.name);
+        names.filter(|name| self.members.contains_key(*name)).map(|name| {
+            format!(
+                "warning: {name} has no primary, and keeps its members. Keep the former disks of {}: they may have its last \
+                 copy. Run this command again when {name} serves",
+                self.site
+            )
+        })
     }
 
     /// The group with its new member. That stands behind the one that it replaces, because the order chooses the home

@@ -165,10 +165,13 @@ impl SiteChange<'_> {
                     why.unwrap_or("does not follow the primary")
                 )));
             }
-            SiteStep::MovePrimary(name, to) => self.switch_over(name, to).await?,
+            SiteStep::MovePrimary(name, to) => self.switch_over(name, to.as_ref()).await?,
             SiteStep::RemoveMembers(_) => {
-                let changes =
-                    cluster.groups.iter().map(|group| (&group.spec, self.goal.final_spec(&group.spec)));
+                let changes = cluster
+                    .groups
+                    .iter()
+                    .filter(|group| !self.goal.skips(group))
+                    .map(|group| (&group.spec, self.goal.final_spec(&group.spec)));
                 self.apply(changes.filter(|(before, next)| *before != next)).await?;
             }
             SiteStep::MoveLeader(id) => {
@@ -238,10 +241,10 @@ impl SiteChange<'_> {
         Ok(())
     }
 
-    async fn switch_over(&self, group: &GroupName, to: &MemberName) -> Result<(), Setback> {
+    async fn switch_over(&self, group: &GroupName, to: Option<&MemberName>) -> Result<(), Setback> {
         let request = v1::SwitchoverRequest {
             group: group.to_string(),
-            to: Some(to.to_string()),
+            to: to.map(ToString::to_string),
             reason: Some(format!("the host of {} leaves", self.goal.site)),
             requested_by: requested_by(),
             ..Default::default()
@@ -269,6 +272,10 @@ impl SiteChange<'_> {
             );
         }
         match &self.goal.node {
+            // The next run gives the skipped groups their members.
+            Some(_) if self.goal.skipped(cluster).next().is_some() => {
+                lines.extend(self.goal.skipped(cluster))
+            }
             Some(_) => directory.of(&self.goal.site).map_or(Ok(()), HostDirectory::note_joined)?,
             None => directory.set_aside(&self.goal.site)?,
         }
@@ -297,7 +304,9 @@ impl SiteChange<'_> {
             {
                 lines.push(format!("to move {name} to its home {}: primacy failback {name}", home.name));
             }
-            if let Some(member) = self.goal.members.get(name).filter(|member| !group.has_copy(member)) {
+            if let Some(member) =
+                self.goal.members.get(name).filter(|member| !group.spec.has_data() && !group.has_copy(member))
+            {
                 lines.push(format!("note: start the server of {name} at {}", member.address));
             }
         }

@@ -18,7 +18,8 @@ pub(super) enum SiteStep {
     PromoteNode(u64),
     AddMember(GroupName, MemberSpec),
     AwaitCopy(GroupName, MemberSpec),
-    MovePrimary(GroupName, MemberName),
+    /// Without a member, the leader chooses the best standby.
+    MovePrimary(GroupName, Option<MemberName>),
     /// All in one request, so that one approval suffices.
     RemoveMembers(Vec<(GroupName, MemberName)>),
     MoveLeader(u64),
@@ -32,7 +33,10 @@ pub(super) fn steps(goal: &Goal, cluster: &ClusterSnapshot) -> Vec<SiteStep> {
     let mut former: Vec<&v1::NodeStatus> =
         cluster.nodes.iter().filter(|node| is_former(goal, node)).collect();
     if let Some(new) = &goal.node {
-        steps.extend(cluster.groups.iter().filter_map(|group| move_primary(goal, group, is_reinstalled)));
+        // A failback may bring a primary back while the host waits to be installed anew.
+        let still_runs = former.iter().any(|node| node.reachable && node.address == new.address);
+        let goes = if still_runs { Goal::is_on_host } else { is_reinstalled };
+        steps.extend(cluster.groups.iter().filter_map(|group| move_primary(goal, group, goes)));
         steps.extend(reinstalled_node(goal, cluster).and_then(|node| move_leader(goal, cluster, node)));
         steps.extend(goal.directory.as_ref().map(|_| SiteStep::WriteDirectory(goal.site.clone())));
         let joined = cluster.node(new.id);
@@ -46,7 +50,7 @@ pub(super) fn steps(goal: &Goal, cluster: &ClusterSnapshot) -> Vec<SiteStep> {
         steps.extend(join_members(goal, cluster));
     }
     steps.extend(cluster.groups.iter().filter_map(|group| move_primary(goal, group, Goal::removes)));
-    let members = cluster.groups.iter().flat_map(|group| {
+    let members = cluster.groups.iter().filter(|group| !goal.skips(group)).flat_map(|group| {
         let removed = group.spec.members.iter().filter(|member| goal.removes(member));
         removed.map(|member| (group.spec.name.clone(), member.name.clone()))
     });
@@ -98,7 +102,7 @@ fn check_copies(goal: &Goal, group: &GroupSnapshot) -> Result<(), Failure> {
     let copies = |members: &[&MemberSpec]| members.iter().filter(|member| group.has_copy(member)).count();
     let is_copied_first = goal.members.get(name).is_some_and(|new| !is_reinstalled(goal, new));
     let (rule, message) = match (copies(&going), copies(&staying)) {
-        _ if going.is_empty() || !group.spec.has_data() => return Ok(()),
+        _ if going.is_empty() || !group.spec.has_data() || goal.skips(group) => return Ok(()),
         (1.., _) if is_copied_first => return Ok(()),
         (_, 0) => ("last_copy", format!("no member outside {site} is known to have the data of {name}")),
         (1.., 1) if staying.len() > 1 => {
@@ -148,6 +152,7 @@ fn join_members(goal: &Goal, cluster: &ClusterSnapshot) -> Vec<SiteStep> {
         .iter()
         .filter_map(|group| Some((group, goal.members.get(&group.spec.name)?)))
         .collect();
+    new.retain(|(group, _)| !goal.skips(group));
     // The operator starts the other servers, perhaps much later.
     new.sort_by_key(|(group, _)| !group.spec.is_redis());
     // No new member becomes a candidate while a node is silent.
@@ -179,7 +184,12 @@ fn move_primary(
     let others = spec.members.iter().filter(|member| !goes(goal, member));
     let to =
         others.min_by_key(|member| Reverse((is_fit(member), member.site == goal.site, member.priority)))?;
-    Some(SiteStep::MovePrimary(spec.name.clone(), to.name.clone()))
+    // The leader knows more of the standbys, but not which of them go.
+    let several_go = group.spec.members.iter().filter(|member| goes(goal, member)).count() > 1;
+    Some(SiteStep::MovePrimary(
+        spec.name.clone(),
+        (several_go || to.site == goal.site).then(|| to.name.clone()),
+    ))
 }
 
 fn move_leader(goal: &Goal, cluster: &ClusterSnapshot, from: &v1::NodeStatus) -> Option<SiteStep> {
@@ -203,7 +213,8 @@ impl fmt::Display for SiteStep {
             SiteStep::AwaitCopy(group, member) => {
                 write!(f, "wait until {} has the data of {group}", member.name)
             }
-            SiteStep::MovePrimary(group, to) => write!(f, "switch {group} over to {to}"),
+            SiteStep::MovePrimary(group, None) => write!(f, "switch {group} over to its best standby"),
+            SiteStep::MovePrimary(group, Some(to)) => write!(f, "switch {group} over to {to}"),
             SiteStep::RemoveMembers(members) => {
                 let each: Vec<String> =
                     members.iter().map(|(group, member)| format!("{member} from {group}")).collect();
