@@ -71,7 +71,10 @@ impl MemberReport {
             plain(self.lag_words()),
             plain(self.shut.map(|shut| if shut { "shut" } else { "open" }.to_owned())),
             plain(self.rtt_ms.map(millis)),
-            (self.remark(), Tone::Plain),
+            (
+                self.remarks().iter().map(|remark| wrapped(remark, 50)).collect::<Vec<_>>().join("\n"),
+                Tone::Plain,
+            ),
         ]
     }
 
@@ -87,7 +90,7 @@ impl MemberReport {
     }
 
     /// Its problems. Empty if there are none.
-    fn remark(&self) -> String {
+    pub fn remarks(&self) -> Vec<String> {
         let mut remarks: Vec<String> = Vec::new();
         if self.syncing {
             remarks.push("takes a full copy".to_owned());
@@ -101,7 +104,7 @@ impl MemberReport {
             remarks.extend(gathered(&self.evidence));
         }
         remarks.dedup();
-        remarks.iter().map(|remark| wrapped(remark, 50)).collect::<Vec<_>>().join("\n")
+        remarks
     }
 }
 

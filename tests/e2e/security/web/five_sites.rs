@@ -20,6 +20,7 @@ async fn long_heavy_five_sites_fit_into_1280_pixels() {
     let d = Deployment::start_serving(options).await.unwrap();
     let browser = Browser::start().unwrap();
     let tab = browser.open(&format!("http://{}/", d.cluster.node(1).unwrap().http()), &[]).unwrap();
+    script(tab, "see h1 | Every group is serving");
     harness::loss_is_known(&d).await;
     d.group.member("us-east-1-a").unwrap().kill().unwrap();
     script(tab, "see #events | took over\nsee .site | would fail over\ninspect five-sites");

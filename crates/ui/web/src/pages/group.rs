@@ -24,8 +24,10 @@ use std::time::Duration;
 /// The value in the URL, the label, and the hours.
 const RANGES: [(&str, &str, u64); 3] =
     [("1h", "1 hour", 1), ("1d", "1 day", 24), ("90d", "90 days", 90 * 24)];
-const MEMBER_COLUMNS: [&str; 11] =
-    ["Member", "Site", "Address", "Role", "Health", "Seen from", "Offset", "Lag", "Fence", "Probe", "Remark"];
+const SEEN_FROM: &str = "Seen from";
+/// The remarks of a member have a row of their own.
+const MEMBER_COLUMNS: [&str; 10] =
+    ["Member", "Site", "Address", "Role", "Health", SEEN_FROM, "Offset", "Lag", "Fence", "Probe"];
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let (params, name) = (&visit.params, visit.params.text("name"));
@@ -45,7 +47,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         (attention::group_notice(visit, group, attention::Buttons::Omitted))
         (history::in_focus(visit, group)?)
         section #members {
-            h2 { "Members" } (topology::picture(visit, &visit.sites(), &[group], "")) (members(group))
+            h2 { "Members" } (topology::picture(visit, &visit.sites(), &[group], "")) (members(visit, group))
         }
         div.columns #fence {
             section { h2 { "Fence, lease and outlook" } (remarks(visit, group)) }
@@ -73,14 +75,25 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     Ok(Page { title: name.to_owned(), body })
 }
 
-fn members(group: &GroupView) -> Markup {
+fn members(visit: &Visit, group: &GroupView) -> Markup {
+    let sites = visit.sites().len();
     let rows = html! {
         @for member in &group.status.members {
             tr { @for ((text, tone), column) in member.cells().into_iter().zip(MEMBER_COLUMNS) {
-                td.text[column == "Remark"] {
-                    @if tone == Tone::Plain { span.lines.seen[column == "Seen from"] { (text) } } @else { (badge(tone, &text)) }
+                td.words[column == SEEN_FROM] {
+                    @if column != SEEN_FROM {
+                        @if tone == Tone::Plain { span.lines { (text) } } @else { (badge(tone, &text)) }
+                    } @else if member.reachable_from.len() == sites {
+                        "all sites"
+                    } @else {
+                        @for site in text.split(' ') { span.phrase { (site) } " " }
+                    }
                 }
             } }
+            @let remarks = member.remarks();
+            @if !remarks.is_empty() {
+                tr.advice { td.soft colspan=(MEMBER_COLUMNS.len()) { (remarks.join("; ")) } }
+            }
         }
     };
     table("Members", &MEMBER_COLUMNS, "", &rows)

@@ -28,14 +28,11 @@ pub(super) fn card(visit: &Visit, site: &str) -> Markup {
             (nodes_at(visit, site))
             h4 { "If it is lost now" }
             (summary(visit, site))
-            @if !groups.is_empty() {
-                table {
-                    thead {
-                        tr { th scope="col" { "Group" } th scope="col" { "Outage" } th scope="col" { "Loss" } }
-                    }
-                    tbody {
-                        @for group in groups.iter().take(WORST_MAX) { tr { (cost(group, site)) } }
-                    }
+            @for group in groups.iter().take(WORST_MAX) {
+                p.cost {
+                    (named("group", group.name().as_str())) br;
+                    span.phrase { span.soft { "outage " } (outage(group, site)) } " "
+                    span.phrase { span.soft { "loss " } (lost(group, site)) }
                 }
             }
             @if groups.len() > WORST_MAX {
@@ -57,7 +54,10 @@ pub(super) fn page(visit: &Visit) -> Result<Page, Problem> {
         @for group in shown {
             @let own = forecast(group).filter(|_| group.has_primary_at(site));
             @let remedy = own.map_or("bring up nodes, gates and standbys at other sites", |own| own.remedy.as_str());
-            tr { (cost(group, site)) td.text { (prose(remedy)) } }
+            tr {
+                td { (named("group", group.name().as_str())) }
+                td { (outage(group, site)) } td { (lost(group, site)) } td.text { (prose(remedy)) }
+            }
         }
     };
     let body = html! {
@@ -113,7 +113,12 @@ fn nodes_at(visit: &Visit, site: &str) -> Markup {
             }
         }
         @if is_evacuated(visit, site) { p { (badge(Tone::Busy, "evacuated")) } }
-        @if !delays.is_empty() { p.small { "Round trip to " (delays.join(", ")) } }
+        @if !delays.is_empty() {
+            p.small {
+                "Round trip to"
+                @for (n, delay) in delays.iter().enumerate() { " " span.phrase { (delay) @if n + 1 < delays.len() { "," } } }
+            }
+        }
     }
 }
 
@@ -169,23 +174,19 @@ fn outage_ms(group: &GroupView, site: &str) -> Option<u64> {
     forecast(group)?.ms.filter(|_| effect(group, site) == Some(&SiteEffect::FailsOver))
 }
 
-fn cost(group: &GroupView, site: &str) -> Markup {
-    html! {
-        td { (named("group", group.name().as_str())) }
-        td {
-            @match outage_ms(group, site) {
-                Some(ms) => { "about " span.more { (millis(ms as f64)) } },
-                None if effect(group, site) == Some(&SiteEffect::Stops) => (badge(Tone::Busy, "until you act")),
-                None if group.status.assessment.condition == Condition::Outage => (badge(Tone::Bad, "already")),
-                None => "unknown",
-            }
-        }
-        td {
-            @match group.status.outlook.as_ref().filter(|outlook| outlook.at_risk.is_some()) {
-                _ if !group.spec.has_data() || !group.has_primary_at(site) => "none",
-                Some(outlook) => (outlook.at_risk_words()),
-                None => "unknown",
-            }
-        }
+fn outage(group: &GroupView, site: &str) -> Markup {
+    match outage_ms(group, site) {
+        Some(ms) => html! { "about " (millis(ms as f64)) },
+        None if effect(group, site) == Some(&SiteEffect::Stops) => badge(Tone::Busy, "until you act"),
+        None if group.status.assessment.condition == Condition::Outage => badge(Tone::Bad, "already"),
+        None => html! { "unknown" },
+    }
+}
+
+fn lost(group: &GroupView, site: &str) -> String {
+    match group.status.outlook.as_ref().filter(|outlook| outlook.at_risk.is_some()) {
+        _ if !group.spec.has_data() || !group.has_primary_at(site) => "none".to_owned(),
+        Some(outlook) => outlook.at_risk_words(),
+        None => "unknown".to_owned(),
     }
 }

@@ -25,7 +25,7 @@ fn row(visit: &Visit, sites: &[&str], group: &GroupView) -> Markup {
     let (first, last) = (sites.iter().position(has_member), sites.iter().rposition(has_member));
     let state = match (group.status.assessment.condition, &summary.state) {
         (Condition::Outage, _) => badge(Tone::Bad, "outage"),
-        (Condition::AtRisk, GroupState::Serving) => badge(Tone::Busy, "serving, at risk"),
+        (Condition::AtRisk, GroupState::Serving) => badge(Tone::Busy, "at risk"),
         (Condition::AtRisk | Condition::Ok, state) => badge(state_tone(state), state.word()),
     };
     let replicates = group.spec.has_data() && group.status.primary().is_some() && first != last;
@@ -89,7 +89,7 @@ fn member(group: &GroupView, member: &MemberReport) -> Markup {
                 @else { "lag " (member.lag_words().as_deref().unwrap_or("unknown")) }
                 @if has_risk && tone == Tone::Good && follows(group, member) { " · " (badge(Tone::Busy, "at risk")) }
                 @if member.role == Role::Primary { " · epoch " (group.status.group.epoch_words()) }
-                @if let Some(link) = link { " · " span.more { "round trip " (millis(link.round_trip_ms)) } }
+                @if let Some(link) = link { " · " span.phrase { "round trip " (millis(link.round_trip_ms)) } }
             }
         }
     }
