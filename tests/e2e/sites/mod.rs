@@ -133,7 +133,7 @@ fn a_site_is_added_a_running_one_replaced_and_one_removed() {
         hosts.whole("south", 3).await;
         let changes =
             hosts.ok("south", "grep -q 30s groups.toml; primacy apply -f groups.toml --dry-run").await;
-        assert!(changes.contains("unchanged") && !changes.contains("member"), "{changes}");
+        assert!(changes.starts_with("nothing to change"), "{changes}");
         let refusal = fails(&hosts, "primacy site remove north", 3, "two_sites").await;
         hosts.ok(OPERATOR, printed(&refusal, "primacy site remove")).await;
         fails(&hosts, "primacy site remove south", 3, "last_standby").await;
@@ -238,6 +238,10 @@ fn long_several_groups_without_tls_keep_their_homes_and_a_replacement_is_taken_b
         // The former host serves again, with other names for its members.
         set_up(&hosts, "primacy site add south=$north", "north").await;
         hosts.ok(OPERATOR, "primacy site add south=$north").await;
+        let said = hosts.ok(OPERATOR, "primacy site replace south").await;
+        let again = printed(&said, "primacy site replace");
+        set_up(&hosts, again, "north").await;
+        assert!(hosts.ok(OPERATOR, again).await.contains("south has n7"));
         hosts.whole("north", 4).await;
         writer.has_lost_nothing("north").await;
     });
