@@ -24,11 +24,11 @@ fn sources(directory: &str) -> Vec<String> {
     let below = listed.unwrap().flat_map(|entry| {
         let path = format!("{directory}/{}", entry.unwrap().file_name().to_str().unwrap());
         match path.rsplit_once('.') {
-            None => sources(&path),
+            None if !path.ends_with("/tests") => sources(&path),
             Some((name, "rs")) if !name.ends_with("tests") => {
                 vec![read(&path).split("#[cfg(test)]").next().unwrap().to_owned()]
             }
-            Some(_) => vec![],
+            Some(_) | None => vec![],
         }
     });
     below.collect()
