@@ -104,6 +104,7 @@ fn long_a_host_is_declared_off_by_two_persons_and_returns_after_all() {
         write(&old).await.unwrap();
         wan.heal_all();
         d.cluster.node_mut(1).unwrap().restart(PATIENCE).await.unwrap();
+        d.group.wait_replicating(t["to"].as_str().unwrap(), PATIENCE).await.unwrap();
         fence_is_whole(&d, 2).await;
         assert!(write(&old).await.is_err());
         let t = harness::last_transition(&d, 2).await;

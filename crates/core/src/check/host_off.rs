@@ -4,7 +4,7 @@
 
 use super::{CheckResults, Checklist, Refusal, Request, Rule, context, group_and_primary, redis};
 use crate::detect::host::{SignOfLife, sign_of_life};
-use crate::detect::{self, Health, Until};
+use crate::detect::{self, Health};
 use crate::plan::{Context, silent_writers};
 use crate::view::{NodeVersion, View};
 use crate::{
@@ -88,17 +88,11 @@ pub fn way_out(group: &Group, view: &View, now: Moment, wall: WallTime) -> Optio
     if waiting_primary(&c).is_some() {
         return Some(WayOut { to: None, allow_data_loss: false });
     }
-    let Some(best) = detect::candidates(group, view, now).into_iter().next() else {
+    if detect::candidates(group, view, now).is_empty() {
         return Some(WayOut { to: Some(newest(&c)?), allow_data_loss: true });
-    };
-    let allow_data_loss = match group.spec.max_loss() {
-        // The estimate grows until the command is typed.
-        MaxLoss::Bytes(_) | MaxLoss::Ms(_) => true,
-        budget @ (MaxLoss::Auto | MaxLoss::Any) => {
-            !budget.allows(detect::expected_loss(group, view, &best, Until::Notices, now))
-        }
-    };
-    Some(WayOut { to: None, allow_data_loss })
+    }
+    // The estimate grows until the command is typed, and may still count on the tail of a node on that host.
+    Some(WayOut { to: None, allow_data_loss: group.spec.max_loss() != MaxLoss::Any })
 }
 
 fn check_silence(

@@ -52,6 +52,7 @@ impl Scene {
             witness: None,
             at: WALL,
         });
+        self.view.primary_since.insert(self.name(), NOW);
         self.answers(t.to.as_str(), NOW, |s| s.min_replicas = primacy_core::view::FENCED_MIN_REPLICAS);
     }
 
@@ -122,7 +123,6 @@ fn a_promoted_primary_opens_without_a_former_one_that_was_open_and_is_off() {
     assert!(!scene.plans("open north"));
     scene.declare_off(None);
     scene.confirm_promotion();
-    scene.view.primary_since.insert(scene.name(), NOW);
     assert!(scene.plans("open north"), "{:?}", scene.steps());
     is_open(&mut scene);
     assert!(!scene.plans("open north"), "it is back, and must be fenced first");
