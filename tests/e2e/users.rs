@@ -158,14 +158,21 @@ async fn users_are_copied_between_versions_and_from_a_primary_that_was_frozen() 
     let dir = Workdir::create().unwrap();
     let (program, redis_8, valkey) = (dir.path().join("server"), redis_8.display(), valkey.display());
     let script = format!(
-        "#!/bin/sh\ncase $1 in */east-a/*) exec '{valkey}' \"$1\";; */north-a/*) exec '{redis_8}' \"$1\";; esac\nexec redis-server \"$1\"\n"
+        "#!/bin/sh\ncase $1 in */west-a/*) exec '{valkey}' \"$1\";; */north-a/*) exec '{redis_8}' \"$1\";; esac\nexec redis-server \"$1\"\n"
     );
     std::fs::write(&program, script).unwrap();
     std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
     let d = start(DeploymentOptions { member_program: Some(program), ..copying() }).await;
 
+    // The oldest server is the first primary, because it cannot load the full copy of another.
+    send(&d, "east-a", "ACL SETUSER reader on >pw ~* +@read -@dangerous").await;
+    can_go_to(&d, "west-a").await;
+    ok(&d, &format!("switchover {GROUP} --to west-a")).await;
+    assert_eq!(accepting(&d, "reader pw").await, ALL);
+    at_rest(&d).await;
+
     // Only Valkey has DELIFEQ.
-    send(&d, "east-a", "ACL SETUSER orders on >pw %R~o:* &news +@read +delifeq (~log:* +set)").await;
+    send(&d, "west-a", "ACL SETUSER orders on >pw %R~o:* &news +@read +delifeq (~log:* +set)").await;
     wait_accepting(&d, "orders pw", &ALL).await;
     for member in ALL {
         for (command, is_allowed) in [("GET o:1", true), ("SET o:1 v", false), ("SET log:1 v", true)] {
@@ -173,20 +180,20 @@ async fn users_are_copied_between_versions_and_from_a_primary_that_was_frozen() 
             assert_eq!(answer == "OK", is_allowed, "{member}: {command}: {answer}");
         }
     }
-    send(&d, "east-a", "ACL SETUSER orders resetpass >next +@write -delifeq").await;
+    send(&d, "west-a", "ACL SETUSER orders resetpass >next +@write -delifeq").await;
     wait_accepting(&d, "orders pw", &[]).await;
-    let said = refused(&d, &format!("users {GROUP} --from east-a"), 1).await;
+    let said = refused(&d, &format!("users {GROUP} --from west-a"), 1).await;
     assert!(said.contains("does not know the rule -delifeq"), "{said}");
 
     // No node can copy this before the primary freezes.
     loss_is_known(&d).await;
     ok(&d, &format!("pause {GROUP}")).await;
-    send(&d, "east-a", "ACL DELUSER orders").await;
-    send(&d, "east-a", "CONFIG SET requirepass second").await;
-    d.group.member("east-a").unwrap().freeze().unwrap();
+    send(&d, "west-a", "ACL DELUSER orders").await;
+    send(&d, "west-a", "CONFIG SET requirepass second").await;
+    d.group.member("west-a").unwrap().freeze().unwrap();
     ok(&d, &format!("resume {GROUP}")).await;
-    wait_other(&d, "east-a").await;
-    d.group.member("east-a").unwrap().thaw().unwrap();
+    wait_other(&d, "west-a").await;
+    d.group.member("west-a").unwrap().thaw().unwrap();
     wait_accepting(&d, "default second", &ALL).await;
     wait_accepting(&d, "orders next", &[]).await;
 }

@@ -170,7 +170,7 @@ impl UserCase<'_> {
             let Some((former, user)) = round.former_start(holding.server).zip(holding.user) else { continue };
             let added: Vec<_> = user.hashes.iter().filter(|hash| !self.is_known(hash)).cloned().collect();
             // A first password would lock out the clients that send none.
-            let cannot_add = former.configured.is_empty() || right.is_some_and(|right| right.nopass);
+            let cannot_add = !former.is_covered || right.is_some_and(|right| right.nopass);
             if self.has_new_rights(holding, user) || cannot_add && !added.is_empty() {
                 return Some(Ruling::Undecided);
             }

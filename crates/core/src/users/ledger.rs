@@ -45,6 +45,8 @@ pub(super) struct ServerStart {
     pub(super) nodes: Digest,
     /// The passwords and rights of its files; empty if it was not seen as it started.
     pub(super) configured: BTreeSet<Digest>,
+    /// Whether the history has every password that its files had then, and that the group has had since.
+    pub(super) is_covered: bool,
 }
 
 /// One user on one server.
@@ -135,8 +137,9 @@ impl Ledger {
             })),
         ];
         for (member, start) in starts {
-            let digests = [&start.run_id, &start.nodes].into_iter().chain(&start.configured);
-            parts.push(format!("{member}={}", text(digests.map(|digest| digest.0))));
+            let head = [start.run_id.0, start.nodes.0, u64::from(start.is_covered)];
+            let configured = start.configured.iter().map(|digest| digest.0);
+            parts.push(format!("{member}={}", text(head.into_iter().chain(configured))));
         }
         parts.join(";")
     }
@@ -161,11 +164,14 @@ impl Ledger {
         }
         for start in starts {
             let (member, digests) = start.split_once('=')?;
-            let mut digests = numbers(digests)?.into_iter().map(Digest);
+            let digests = numbers(digests)?;
+            let [run_id, nodes, covered, ref configured @ ..] = digests[..] else { return None };
+            let configured = configured.iter().copied().map(Digest).collect();
             let start = ServerStart {
-                run_id: digests.next()?,
-                nodes: digests.next()?,
-                configured: digests.collect(),
+                run_id: Digest(run_id),
+                nodes: Digest(nodes),
+                configured,
+                is_covered: covered == 1,
             };
             ledger.history.starts.insert(member.parse().ok()?, start);
         }

@@ -108,11 +108,11 @@ impl<'a> Round<'a> {
             present.extend(digests.iter().copied());
             let run_id = Digest::of(&[&server.profile.run_id]);
             if history.starts.get(server.member).is_none_or(|start| start.run_id != run_id) {
-                let configured =
-                    if are_fresh || self.former_start(server).is_some() { digests } else { BTreeSet::new() };
+                let is_covered = are_fresh || self.former_start(server).is_some();
+                let configured = if is_covered { digests } else { BTreeSet::new() };
                 history.starts.insert(
                     server.member.clone(),
-                    ServerStart { run_id, nodes: self.of.members[server.member], configured },
+                    ServerStart { run_id, nodes: self.of.members[server.member], configured, is_covered },
                 );
             }
         }
@@ -120,7 +120,8 @@ impl<'a> Round<'a> {
             // A file may have a password that is forgotten now, so the next start proves nothing to be new.
             history.known.clear();
             for start in history.starts.values_mut() {
-                history.known.append(&mut start.configured);
+                history.known.extend(&start.configured);
+                start.is_covered = false;
             }
         }
         history.known.append(&mut present);

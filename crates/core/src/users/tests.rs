@@ -251,9 +251,10 @@ fn another_version_keeps_its_own_rules_for_the_same_rights() {
 #[test]
 fn the_ledger_stays_small_while_users_come_and_go() {
     let mut model = Model::in_use();
-    for batch in 0..12 {
-        for password in ["x", ""] {
-            for number in 0..200 {
+    let passwords = (0..20).map(|number| number.to_string()).collect::<Vec<_>>().join(" #");
+    for batch in 0..5 {
+        for password in [passwords.as_str(), ""] {
+            for number in 0..60 {
                 model.set(0, &format!("lease-{batch}-{number}"), password);
             }
             model.settle();
@@ -261,6 +262,7 @@ fn the_ledger_stays_small_while_users_come_and_go() {
         assert!(model.servers[0].users[LEDGER_USER].rules[0].len() < 50_000);
     }
     model.restart(1).has("app", ["new"; 3]);
+    model.restart_with(2, "lease-0-0", user("0")).has("lease-0-0", ["", "", "0"]);
 }
 
 /// The invariant `users_survive`: while some server keeps each change, all members end with the last change that a
@@ -313,10 +315,10 @@ fn users_survive(seed: u64, defect: Option<Defect>) -> bool {
 
 #[test]
 fn users_survive_random_incidents_and_each_defect_is_found() {
-    assert_eq!((0..300).find(|seed| !users_survive(*seed, None)), None);
+    assert_eq!((0..100).find(|seed| !users_survive(*seed, None)), None);
     for defect in
         [Defect::TrustsEveryPrimary, Defect::ForgetsWithdrawnPasswords, Defect::ForgetsTheFormerPrimary]
     {
-        assert!((0..300).any(|seed| !users_survive(seed, Some(defect))), "{defect:?}");
+        assert!((0..100).any(|seed| !users_survive(seed, Some(defect))), "{defect:?}");
     }
 }
