@@ -144,3 +144,14 @@ async fn long_the_commands_for_a_token_and_for_the_file_of_a_server_work_as_prin
     remedy::gone(&d, "wrong_restart").await;
     checked(&d, 0, "serving  2/2").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_answers_in_time_while_its_leader_and_the_third_node_are_silent() {
+    let d = deployment().await;
+    place_leader(&d).await;
+    for id in [1, 2] {
+        d.cluster.node(id).unwrap().freeze().unwrap();
+    }
+    checked(&d, 6, "no majority").await;
+    assert!(ok(&d, "status --timeout 2s").await.contains("as n3 alone sees it"));
+}

@@ -8,7 +8,7 @@ use crate::pool::Pool;
 use crate::{ClientError, v1};
 use futures::{Stream, StreamExt, stream};
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use tonic::{Response, Status, Streaming};
@@ -142,7 +142,7 @@ impl Admin {
         Fut: Future<Output = Result<Response<A>, Status>> + Send,
         A: Send + 'static,
     {
-        let leaderless: Mutex<BTreeSet<String>> = Mutex::default();
+        let leaderless: Mutex<BTreeMap<String, A>> = Mutex::default();
         let (request, ask, led, leaderless) = (&request, &ask, &led, &leaderless);
         let ask = |endpoint: Arc<Endpoint>| async move {
             let client = AdminClient::new(endpoint.channel()?)
@@ -150,12 +150,19 @@ impl Admin {
             let said = answer(ask(client, request.clone()).await)?;
             let mut before = leaderless.lock();
             // When a node is asked a second time, all the others were asked as well.
-            if led(&said) || !before.insert(endpoint.address().to_owned()) {
+            if led(&said) || before.contains_key(endpoint.address()) {
                 return Ok(said);
             }
+            before.insert(endpoint.address().to_owned(), said);
             Err(AttemptError::Later(format!("{} knows no leader", endpoint.address())))
         };
-        self.pool.call(RetryPolicy::Read, what, ask).await
+        match self.pool.call(RetryPolicy::Read, what, ask).await {
+            // Silent nodes have used up the time for a second question.
+            Err(error @ ClientError::NoLeader { .. }) => {
+                leaderless.lock().pop_first().map(|(_, said)| said).ok_or(error)
+            }
+            outcome => outcome,
+        }
     }
 
     pub(crate) async fn unary<Q, A, F, Fut>(

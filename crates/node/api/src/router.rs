@@ -6,6 +6,7 @@ use crate::opaque::Opaque;
 use crate::refuse;
 use primacy_consensus::{Consensus, LeaderHint, LeadershipView};
 use primacy_core::NodeId;
+use primacy_core::assess::Surroundings;
 use primacy_node::{Channel, Peers};
 use primacy_wire::v1::admin_client::AdminClient;
 use primacy_wire::v1::directory_client::DirectoryClient;
@@ -29,6 +30,8 @@ const MOVED_CHANGE: Duration = Duration::from_secs(1);
 const MOVED_READ: Duration = Duration::from_millis(50);
 /// How long to wait for the leader if this node can answer instead.
 const FIRST_WITHIN: Duration = Duration::from_secs(2);
+/// The same for a leader that this node has not heard for long. A client gives an attempt two seconds.
+const SILENT_WITHIN: Duration = Duration::from_millis(750);
 
 /// Where a request is answered.
 pub(crate) enum Route {
@@ -123,7 +126,9 @@ impl Router {
     {
         let Ok(Route::Leader(channel)) = self.route(metadata) else { return None };
         let request = self.forwarded(metadata, message);
-        let within = refuse::deadline(metadata, UNARY_WITHIN).min(FIRST_WITHIN);
+        let is_heard = self.consensus.staleness().is_some_and(|age| age <= Surroundings::SILENCE_MAX);
+        let within =
+            refuse::deadline(metadata, UNARY_WITHIN).min(if is_heard { FIRST_WITHIN } else { SILENT_WITHIN });
         let client = AdminClient::new(channel).max_decoding_message_size(primacy_wire::ANSWER_BYTES_MAX);
         match self.answered(within, MOVED_READ, call(client, request)).await {
             Ok(Err(status)) if out_of_reach(&status) => None,
