@@ -21,11 +21,16 @@ pub(super) fn findings(facts: &Facts<'_>, around: &Surroundings, group: &Group) 
     }
     let members = group.spec.members.iter();
     let members =
-        members.filter_map(|member| Some(of_member(around, group, member, facts.view)?.about(&member.name)));
+        members.filter_map(|member| Some(of_member(facts, around, group, member)?.about(&member.name)));
     members.chain(unseen_processes(group, facts.view)).collect()
 }
 
-fn of_member(around: &Surroundings, group: &Group, member: &MemberSpec, view: &View) -> Option<Finding> {
+fn of_member(
+    &Facts { view, now, .. }: &Facts<'_>,
+    around: &Surroundings,
+    group: &Group,
+    member: &MemberSpec,
+) -> Option<Finding> {
     let name = &member.name;
     let (kind, detail) = match boot_fence(group, member, view)? {
         BootFence::Fenced => return None,
@@ -35,6 +40,8 @@ fn of_member(around: &Surroundings, group: &Group, member: &MemberSpec, view: &V
             }
             None => (FindingKind::WrongRestart, format!("{name} would not restart fenced: {why}")),
         },
+        // The node that could read its files may be down with it.
+        BootFence::Unproven { .. } if view.answer(&group.spec.name, name, now).is_none() => return None,
         BootFence::Unproven { why } => {
             (FindingKind::Unproven, format!("that {name} restarts fenced is unproven: {why}"))
         }

@@ -6,10 +6,10 @@ use crate::check::forecast::{self, Forecast};
 use crate::run::schedule::AnnouncedDrill;
 use crate::view::{Facts, MemberRole, View};
 use crate::{
-    Durability, FailoverMode, Group, GroupKind, GroupName, MemberName, MemberSpec, Moment, Period, Precision,
-    Rpo, SiteName, Timings, WallTime, canary, check, detect, plan, run, sync_standby,
+    CollectOrdered, Durability, FailoverMode, Group, GroupKind, GroupName, MemberName, MemberSpec, Moment,
+    Period, Precision, Rpo, SiteName, Timings, WallTime, canary, check, detect, plan, run, sync_standby,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// An older observation says nothing about a link, unless its node has announced a longer pause.
@@ -211,17 +211,20 @@ fn forecasts(
         );
     }
     let would_block = would_block.or_else(|| check::lost_majority(group, view, now));
-    let mut other_sites = following.map(|link| &link.site).filter(|other| *other != site);
-    let has_third_site = other_sites.next().is_some_and(|second| other_sites.any(|third| third != second));
+    if assess::needs_second_site(group) {
+        let remedies = [Remedy::repair("let a standby at a third site follow"), Remedy::degrade()];
+        // The next primary needs a standby at another site than its own.
+        let mut sites: BTreeSet<&SiteName> = following.map(|link| &link.site).collect_ordered();
+        if sites.len() < 2 {
+            need_operator(forecasts.iter_mut().filter(|forecast| forecast.ms.is_some()), &remedies);
+        }
+        sites.remove(site);
+        if sites.len() < 2 || sync_standby::stops_after_failover(spec).is_some() {
+            need_operator(forecasts.last_mut(), &remedies);
+        }
+    }
     if let Some(block) = &would_block {
         need_operator(forecasts.last_mut(), &block.remedies);
-    } else if let Some(stops) = sync_standby::stops_after_failover(spec) {
-        need_operator(forecasts.last_mut(), &[Remedy::Repair(stops)]);
-    } else if assess::needs_second_site(group) && !has_third_site {
-        need_operator(
-            forecasts.last_mut(),
-            &[Remedy::repair("let a standby at a third site follow"), Remedy::degrade()],
-        );
     }
     if group.paused.is_some() {
         need_operator(&mut forecasts, &[Remedy::resume(&spec.name)]);

@@ -7,7 +7,10 @@ use primacy_core::assess::{
 };
 use primacy_core::record::{ClusterTimes, Trends};
 use primacy_core::view::{Facts, NodeVersion};
-use primacy_core::{Block, BlockReason, GroupKind, GroupState, MaxLoss, NodeId, Profile, Timings, WallTime};
+use primacy_core::{
+    Block, BlockReason, Durability, GroupKind, GroupState, MaxLoss, NodeId, OnNoSite, Profile, Timings,
+    WallTime,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -134,6 +137,17 @@ fn the_loss_of_a_site_is_forecast_with_the_majority() {
         [true, true, false]
     );
     assert!(scene.findings(FindingKind::WouldBlock)[0].ends_with("no majority; bring n3 back"));
+}
+
+#[test]
+fn with_one_standby_left_no_failover_lets_writes_pass_that_need_two_sites() {
+    let mut scene = redis();
+    let GroupKind::Redis(spec) = &mut scene.group.spec.kind else { panic!("it is a Redis group") };
+    (spec.durability, spec.on_no_site) = (Durability::Site, OnNoSite::Refuse);
+    let recovers = |scene: &Scene| scene.assessed().outlook.unwrap().forecasts[0].ms.is_some();
+    assert!(recovers(&scene));
+    scene.dead("west", ago(9_000));
+    assert!(!recovers(&scene));
 }
 
 #[test]
