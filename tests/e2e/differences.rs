@@ -63,7 +63,7 @@ async fn long_a_missing_user_refuses_a_switchover_and_a_drill_but_no_stop_or_eva
     run_at(&d, "east-a", CREATE_ORDERS).await;
     let refusal = refused(&d, &format!("switchover {GROUP} --to west-a"), 3).await;
     says(&refusal, "unlike east-a, west-a lacks the user orders");
-    says(&refused(&d, &format!("drill {GROUP} --dry-run"), 3).await, "lacks the user orders");
+    says(&refused(&d, &format!("drill {GROUP}"), 3).await, "lacks the user orders");
     says(&ok(&d, "evacuate east --dry-run").await, "lacks the user orders");
     says(&run(&d, &format!("failover {GROUP} --dry-run")).await.stdout, "lacks the user orders");
     let mut shown = ok(&d, &format!("status {GROUP} -o json")).await;
