@@ -33,13 +33,14 @@ fn locked_out(group: &GroupName, primary: &MemberName, users: &LockedOut, answer
         "a user is locked out since the primary has changed: {}",
         compare::describe(&users.differences, primary, &users.former)
     );
-    let remedy = match users.admitted_by.iter().find(|member| answers(member)) {
-        Some(source) => copy_users(group, source, ""),
-        None => Remedy::repair(format!("run ACL SETUSER for that user on {primary}")),
+    let remedies = match users.admitted_by.iter().find(|member| answers(member)) {
+        Some(source) => [copy_users(group, source, ""), copy_users(group, primary, " --prune")],
+        None => [
+            Remedy::repair(format!("run ACL SETUSER for that user on {primary}")),
+            copy_users(group, primary, ""),
+        ],
     };
-    Finding::new(FindingKind::UserLockedOut, detail)
-        .about(primary)
-        .remedies([remedy, copy_users(group, primary, "")])
+    Finding::new(FindingKind::UserLockedOut, detail).about(primary).remedies(remedies)
 }
 
 fn apply_lines(group: &GroupName) -> Remedy {

@@ -124,8 +124,13 @@ impl Readings {
         control_user: Option<&str>,
         now: Moment,
     ) {
+        let latest = |member: &MemberName, earlier: &Arc<Profile>| {
+            self.last.get(member).filter(|read| read.run_id == earlier.run_id).unwrap_or(earlier).clone()
+        };
         let before = self.primary.replace((name.clone(), present.clone()));
         if let Some((member, profile)) = before.filter(|(_, before)| before.run_id != present.run_id) {
+            // A follower may not have read a user that was created a moment before the switchover.
+            let profile = latest(&member, &profile);
             let mut surplus = lockouts(present, &profile, control_user);
             surplus.retain(|user| !self.formers.iter().any(|former| former.lockouts.contains(user)));
             let mut lockouts = lockouts(&profile, present, control_user);
@@ -145,11 +150,7 @@ impl Readings {
         }
         self.formers.retain_mut(|former| {
             // What that process itself no longer admits was withdrawn on purpose.
-            if let Some(read) =
-                self.last.get(&former.member).filter(|read| read.run_id == former.profile.run_id)
-            {
-                former.profile = read.clone();
-            }
+            former.profile = latest(&former.member, &former.profile);
             let still = lockouts(&former.profile, present, control_user);
             former.lockouts.retain(|lockout| still.contains(lockout));
             !former.lockouts.is_empty() && now < former.until

@@ -181,6 +181,16 @@ fn a_move_that_cannot_wait_goes_on_despite_differences() {
 }
 
 #[test]
+fn a_difference_that_a_follower_reads_only_after_the_switchover_is_a_lockout_too() {
+    let (mut scene, mut readings) = (scene::redis(), Readings::default());
+    read(&mut scene, &mut readings, &[("east", NO_USER), ("north", NO_USER)], ago(1_000));
+    let primary = scene.primary();
+    (primary.member, primary.lineage.run_id) = (member("north"), "run-north".to_owned());
+    let after = read(&mut scene, &mut readings, &[("east", EQUAL)], NOW);
+    assert_eq!(after.locked_out[0].admitted_by, [member("east")]);
+}
+
+#[test]
 fn a_difference_from_the_lost_primary_is_named_until_it_ends_or_an_hour_is_over() {
     for (name, change, at) in [
         ("north", EQUAL, NOW),
