@@ -134,28 +134,20 @@ fn summary(GroupView { status, .. }: &GroupView) -> String {
     }
 }
 
-/// Leaves out remedies that the page has `above`, or that an earlier finding has.
-fn findings<'a>(
-    all: impl IntoIterator<Item = &'a FindingReport>,
-    above: Option<&'a [RemedyReport]>,
-) -> Markup {
-    let mut shown = Vec::from_iter(above);
-    let items = all.into_iter().map(|finding| {
-        let remedies = &finding.remedies[..];
-        let new = if shown.contains(&remedies) { &[] } else { remedies };
-        shown.push(remedies);
-        (finding, new)
-    });
+/// Leaves out remedies that the page has `above`.
+fn findings<'a>(all: impl IntoIterator<Item = &'a FindingReport>, above: Option<&[RemedyReport]>) -> Markup {
     html! {
         ul.evidence {
-            @for (finding, remedies) in items {
+            @for finding in all {
+                @let is_new = above != Some(&finding.remedies[..]);
                 li data-finding=(finding.code) {
                     (prose(&finding.detail))
-                    @for (n, remedy) in remedies.iter().enumerate() {
+                    @for (n, remedy) in finding.remedies.iter().filter(|_| is_new).enumerate() {
                         p {
                             strong { @if n == 0 { "What to do: " } @else { "Or: " } }
                             @if let Some(command) = &remedy.command {
-                                (prose(&remedy.text)) " " code.command { (command) }
+                                @if !remedy.text.is_empty() { (prose(&remedy.text)) ": " }
+                                code.command { (command) }
                             } @else {
                                 (prose(&remedy.words()))
                             }
