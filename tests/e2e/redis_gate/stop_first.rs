@@ -42,9 +42,15 @@ async fn a_request_that_does_not_end_rolls_a_switchover_back_and_runs_once() {
         })
         .await
         .unwrap();
-        run(&d, &format!("switchover {GROUP} --to north-a")).await
+        let output = run(&d, &format!("switchover {GROUP} --to north-a")).await;
+        assert_eq!(
+            server.clone().get("count").await.unwrap().as_deref(),
+            Some("0"),
+            "the pause is the operator's"
+        );
+        redis::cmd("CLIENT").arg("UNPAUSE").exec_async(&mut server.clone()).await.unwrap();
+        output
     };
-    // The rollback ends the pause.
     let (count, output) = tokio::join!(script.query_async::<u64>(&mut client), switchover);
     assert_ne!(output.status, Some(0));
     let transition = last_transition(&d, 2).await;
