@@ -56,6 +56,7 @@ const FOUND_BY: &[(Defect, u64)] = &[
     (Defect::ConfirmationOvertaken, 64),
     (Defect::OldConfirmationCounts, 86),
     (Defect::StandbysNotAsked, 30),
+    (Defect::SurplusHidden, 158),
 ];
 
 #[test]

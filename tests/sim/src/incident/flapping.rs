@@ -3,6 +3,7 @@
 use super::{BEGINS_AT_US, Incident, Kind, next_of, quiet_world};
 use crate::fault::{Act, Fault};
 use crate::setup::Setup;
+use crate::world::World;
 
 const KINDS: [Kind; 4] = [Kind::Redis, Kind::Redis, Kind::Endpoint, Kind::Kafka];
 /// For how many milliseconds the link is down, and then up.
@@ -17,6 +18,9 @@ pub(crate) struct Flapping {
     pub(crate) site: usize,
     /// From this time on the site must have no work.
     pub(crate) left_by: u64,
+    /// The consensus that ships has a pre-vote. Without it each return of the link deposes the leader, which is a harder
+    /// test where a failure lasts long enough to be recorded.
+    has_pre_vote: bool,
 }
 
 pub(super) fn setup(seed: u64) -> Setup {
@@ -42,6 +46,15 @@ pub(super) fn setup(seed: u64) -> Setup {
     // The next leader sees no failure itself.
     setup.faults.push(Fault::new(left_by + 15_000_000, 1_000_000, Act::CrashLeader));
     (setup.calm_at, setup.end_at) = (left_by + 17_000_000, left_by + 40_000_000);
-    setup.incident = Some(Incident::Flapping(Flapping { site, left_by }));
+    let has_pre_vote = down_ms < 1_000 || crate::Dice::new(seed, 23).chance(50);
+    setup.incident = Some(Incident::Flapping(Flapping { site, left_by, has_pre_vote }));
     setup
+}
+
+impl World {
+    /// Whether the node `n` starts no election, because the other sites have a leader.
+    pub(crate) fn loses_pre_vote(&self, n: usize) -> bool {
+        let Some(Incident::Flapping(flapping)) = self.setup.incident else { return false };
+        flapping.has_pre_vote && self.setup.nodes[n] == flapping.site && self.acting_leader().is_some()
+    }
 }

@@ -122,8 +122,8 @@ pub(super) fn setup(seed: u64) -> Setup {
 
 /// Stops all servers from `at` on, and in most runs all nodes. None starts before all have stopped.
 fn stop_all(setup: &Setup, stop: Stop, at: u64, dice: &mut Dice) -> Vec<Fault> {
-    let spread_us = dice.pick(&[0, 0, 5_000, 300_000]);
-    let down_max_us = dice.pick(&[500_000, DOWN_MAX_US]);
+    let spread_us = dice.pick(&[0, 0, 5_000, 300_000, 3_000_000]);
+    let down_max_us = dice.pick(&[spread_us + 500_000, DOWN_MAX_US]);
     let nodes = if dice.chance(70) { setup.nodes.len() } else { 0 };
     let servers = (0..setup.members.len()).map(|m| Act::StopServer { m, stop });
     let acts = servers.chain((0..nodes).map(|n| Act::CrashNode { n }));

@@ -123,7 +123,7 @@ impl World {
             }
             return;
         }
-        if raft.stand_at == Moment(0) {
+        if raft.stand_at == Moment(0) || (at >= raft.stand_at && self.loses_pre_vote(n)) {
             self.nodes[n].raft.stand_at = at.after(self.patience());
         } else if at >= raft.stand_at {
             self.stand(n, false);
