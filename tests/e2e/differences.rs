@@ -123,7 +123,7 @@ async fn lower_settings_of_a_standby_are_findings_whose_lines_end_them() {
     assert_eq!(lines.len(), lower.len(), "{status}");
     restart_with(&mut d, "north-a", &lines).await;
     let checks = ok(&d, &format!("switchover {GROUP} --dry-run")).await;
-    says(&checks, "north-a admits every user of east-a");
+    says(&checks, "every user of east-a is admitted by north-a");
     assert!(!checks.contains("warning"), "{checks}");
 
     // In a paused group the leader repairs no user.

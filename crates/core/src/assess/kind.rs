@@ -94,14 +94,8 @@ kinds! {
 
 impl FindingKind {
     /// A standby with a finding of these kinds is not ready.
-    pub(super) const UNREADY: &[FindingKind] = &[
-        Self::StandbyDown,
-        Self::StandbyUnready,
-        Self::CannotAttach,
-        Self::WouldLockOut,
-        Self::StandbyDiffers,
-        Self::RefusesWrites,
-    ];
+    pub(super) const UNREADY: &[FindingKind] =
+        &[Self::StandbyDown, Self::StandbyUnready, Self::CannotAttach, Self::RefusesWrites];
 
     /// None for the word of a later version.
     pub fn from_word(word: &str) -> Option<FindingKind> {

@@ -28,7 +28,7 @@ pub(super) fn of_switchover(list: &mut Checklist, c: &Context<'_>, to: &MemberNa
         format!("unknown: Primacy cannot read all users and rights of {member}")
     } else {
         match compare::of(group, view, to).and_then(|compared| compared.at).map(|at| c.now.since(at)) {
-            Some(age) if age <= CURRENT_WITHIN => format!("{to} admits every user of {from}"),
+            Some(age) if age <= CURRENT_WITHIN => format!("every user of {from} is admitted by {to}"),
             Some(age) => format!("unknown: {to} was last compared with {from} {} s ago", age.as_secs()),
             None => format!("unknown: {to} was not compared with {from} yet"),
         }
