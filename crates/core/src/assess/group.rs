@@ -20,7 +20,7 @@ pub struct GroupAssessment {
     pub reason: Option<String>,
     /// What ends that.
     pub remedies: Vec<Remedy>,
-    /// How many standbys follow the primary and could lead.
+    /// How many standbys follow the primary and can be promoted.
     pub standbys_ready: u32,
     /// One for each site. Empty without an outlook, and unless writes pass.
     pub site_losses: Vec<SiteLoss>,

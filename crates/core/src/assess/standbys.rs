@@ -1,4 +1,4 @@
-//! Which standbys follow the primary and could lead.
+//! Which standbys follow the primary and can be promoted.
 
 use super::{Finding, FindingKind, Remedy, Source, Surroundings, kafka};
 use crate::detect::{self, Health};
