@@ -274,7 +274,7 @@ impl SiteChange<'_> {
         match &self.goal.node {
             // The next run gives the skipped groups their members.
             Some(_) if self.goal.skipped(cluster).next().is_some() => {
-                lines.extend(self.goal.skipped(cluster))
+                lines.extend(self.goal.skipped(cluster));
             }
             Some(_) => directory.of(&self.goal.site).map_or(Ok(()), HostDirectory::note_joined)?,
             None => directory.set_aside(&self.goal.site)?,
