@@ -4,7 +4,7 @@
 //! failures every check passes. The idea: count the failures. A site or a member with several in a row gets no work
 //! that another one can do, until it has gone without a failure for [`ROW_ENDS_AFTER`].
 //!
-//! A site fails when its nodes stop reporting and a member there stops answering at the same time. A node that fails
+//! A site fails when its nodes stop reporting and its members answer no node. A node or one link that fails
 //! alone must not move a healthy primary. The leader counts that, and the journal keeps the count for the next leader.
 //! The failures of a single member are the failovers for its silence, which the history of its group has.
 
@@ -21,6 +21,8 @@ pub const ROW_ENDS_AFTER: Duration = Duration::from_mins(10);
 const FAILURES_MIN: u32 = 3;
 /// The failures of a site must add up to this time. A few lost packets move nothing.
 const DOWN_MIN: Duration = Duration::from_secs(5);
+/// Until they do, the time between two failures, divided by this, is taken off their sum.
+const UP_PER_DOWN: u32 = 100;
 /// After so many failovers from one primary within [`ROLLBACKS_WITHIN`], the next one is not rolled back.
 const ROLLBACKS_MAX: usize = 5;
 const ROLLBACKS_WITHIN: Duration = Duration::from_mins(2);
@@ -40,10 +42,17 @@ pub struct SiteFailures {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SiteWatch {
     failures: BTreeMap<SiteName, SiteFailures>,
-    /// The sites that have members, and when one of those last fell silent.
-    silences: BTreeMap<SiteName, Option<Moment>>,
+    /// The sites that have members.
+    contacts: BTreeMap<SiteName, MemberContact>,
     /// When this leader's own site was last cut off.
     isolated_at: Moment,
+}
+
+/// When any member of a site last answered a node, and last fell silent.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct MemberContact {
+    answered_at: Moment,
+    silent_since: Option<Moment>,
 }
 
 /// What keeps failing.
@@ -161,16 +170,20 @@ impl SiteWatch {
         }
     }
 
-    /// Takes in an observation of a member at `site`. A process that has ended says nothing about its site.
+    /// Takes in an observation of a member at `site`. A process that has ended or is busy says nothing about its site.
     pub(crate) fn observe(&mut self, site: &SiteName, seen: &Observation) {
         let silent_since = match seen.reach {
             Reach::Up(_)
+            | Reach::Down { busy_since: Some(_), .. }
             | Reach::Down { ended: Some(LinkEnd::Eof), .. }
             | Reach::Down { connect: Some(ConnectFailure::Refused), .. } => None,
             Reach::Down { since, .. } => seen.last_up.as_ref().map(|_| since),
         };
-        let last = self.silences.entry(site.clone()).or_default();
-        *last = silent_since.max(*last);
+        let contact = self.contacts.entry(site.clone()).or_default();
+        contact.silent_since = silent_since.max(contact.silent_since);
+        if let Some((at, _)) = seen.last_answer() {
+            contact.answered_at = at.max(contact.answered_at);
+        }
     }
 
     /// Counts a failure while it lasts, because its end may bring another leader. Only its first seconds change the row.
@@ -181,6 +194,9 @@ impl SiteWatch {
             *row = SiteFailures::default();
         }
         if began > row.failed_at {
+            if row.down < DOWN_MIN {
+                row.down = row.down.saturating_sub(began.since(row.failed_at) / UP_PER_DOWN);
+            }
             (row.count, row.failed_at) = (row.count.saturating_add(1), began);
         }
         let more = began.after(down.min(DOWN_MIN)).since(row.failed_at);
@@ -201,7 +217,7 @@ impl View {
 
     /// Counts the sites that fail now.
     pub(crate) fn count_failures(&mut self, now: Moment) {
-        let Some(own) = self.nodes.get(&self.me).filter(|_| !self.site_watch.silences.is_empty()) else {
+        let Some(own) = self.nodes.get(&self.me).filter(|_| !self.site_watch.contacts.is_empty()) else {
             return;
         };
         for (node, site) in &self.nodes {
@@ -218,22 +234,31 @@ impl View {
             let wall = self.wall();
             if others.peek().is_some() && others.all(is_as_long) {
                 self.site_watch.isolated_at = now;
-                self.site_watch.count(own, now.since(since), wall);
+                if self.is_cut_from_all(own, since, now) {
+                    self.site_watch.count(own, now.since(since), wall);
+                }
             } else if since > self.site_watch.isolated_at {
                 self.site_watch.count(site, now.since(since), wall);
             }
         }
     }
 
+    /// A leader that only lacks CPU time gets some answers from other sites, or misses those of its own site too.
+    fn is_cut_from_all(&self, own: &SiteName, since: Moment, now: Moment) -> bool {
+        self.site_watch.contacts.get(own).is_none_or(|contact| contact.silent_since < Some(since))
+            && self.nodes.values().all(|site| site == own || self.failed_since(site, now).is_some())
+    }
+
     fn failed_since(&self, site: &SiteName, now: Moment) -> Option<Moment> {
-        let since = Some(self.unheard_since(site)).filter(|since| now.since(*since) > CURRENT_WITHIN)?;
-        let began_earlier = since <= self.leading_since.max(self.awake_since);
-        match self.site_watch.silences.get(site) {
-            // The site has no members.
-            None => (!began_earlier).then_some(since),
-            Some(silent) if began_earlier => *silent,
-            Some(silent) => silent.filter(|silent| since.since(*silent) <= CURRENT_WITHIN).map(|_| since),
-        }
+        let is_long = |since: &Moment| now.since(*since) > CURRENT_WITHIN;
+        let unheard = Some(self.unheard_since(site)).filter(is_long)?;
+        let began_earlier = unheard <= self.leading_since.max(self.awake_since);
+        let Some(contact) = self.site_watch.contacts.get(site) else {
+            return (!began_earlier).then_some(unheard);
+        };
+        let silent = contact.silent_since?;
+        let since = contact.answered_at.max(if began_earlier { silent } else { unheard });
+        Some(since).filter(|since| is_long(since) && since.since(silent) <= CURRENT_WITHIN)
     }
 
     /// Since when no node of a site has reported, although this leader could have heard it.

@@ -1,7 +1,7 @@
 //! What counts as a site or a member that keeps failing, and for how long.
 
 use crate::rules::scene::{NOW, Scene, WALL, ago, member, redis};
-use primacy_core::unstable::ROW_ENDS_AFTER;
+use primacy_core::unstable::{ROW_ENDS_AFTER, SiteWatch};
 use primacy_core::{Cause, FailoverMode, Moment, NodeId, Phase, SiteName, TransitionOutcome, detect};
 use std::time::Duration;
 
@@ -10,6 +10,10 @@ const LEAVES: [&str; 1] = ["start east -> north (silence)"];
 /// In the last minute the nodes at these sites did not report for `down_ms` of every 20 s. `fail` hit their members.
 fn after_three_failures(sites: &[&str], down_ms: u64, fail: fn(&mut Scene, &str, Moment)) -> Scene {
     let mut scene = redis();
+    scene.view.site_watch = SiteWatch::default();
+    for name in ["east", "north", "west"] {
+        scene.answers(name, Moment(0), |_| {});
+    }
     for ms in (0..=60_000).step_by(100) {
         let (at, is_down) = (Moment(ms * 1_000), (5_000..5_000 + down_ms).contains(&(ms % 20_000)));
         for (node, site) in (1..).zip(["east", "north", "west"]) {
@@ -39,6 +43,20 @@ fn a_site_keeps_failing_only_if_its_members_fall_silent_with_its_nodes_for_long(
     assert_eq!(avoided(&scene), ["east"]);
     scene.view.hear(NodeId(2), NOW.after(ROW_ENDS_AFTER));
     assert!(avoided(&scene).is_empty());
+}
+
+#[test]
+fn one_failing_link_and_an_overloaded_leader_are_no_failures_of_a_site() {
+    let answers_others = |scene: &mut Scene, name: &str, at: Moment| {
+        scene.silent(name, at);
+        scene.answers(name, at.after(Duration::from_secs(1)), |_| {});
+    };
+    assert!(avoided(&after_three_failures(&["east"], 4_000, answers_others)).is_empty());
+    let misses_its_own_too = |scene: &mut Scene, name: &str, at: Moment| {
+        scene.silent(name, at);
+        scene.silent("north", at);
+    };
+    assert!(avoided(&after_three_failures(&["east", "west"], 4_000, misses_its_own_too)).is_empty());
 }
 
 #[test]
