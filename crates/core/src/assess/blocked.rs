@@ -35,6 +35,13 @@ pub fn block_remedies(facts: &Facts<'_>, group: &Group, reason: &BlockReason) ->
         BlockReason::NoFirstPrimary { .. } => {
             let silent = group.spec.members.iter().filter(|m| view.answer(name, &m.name, now).is_none());
             let silent: Vec<&str> = silent.map(|member| member.name.as_str()).collect();
+            let mut answering = group.spec.members.iter().filter(|m| !silent.contains(&m.name.as_str()));
+            if answering.clone().all(|member| member.priority == 0)
+                && let Some(member) = answering.next()
+            {
+                let raise = Remedy::edit_groups(format!("give {} a priority above 0", member.name));
+                return vec![Remedy::repair(format!("bring {} back", silent.join(", "))), raise];
+            }
             let repair = match silent[..] {
                 [] => "let all members replicate from the one that has the right data".to_owned(),
                 _ => format!("bring {} back", silent.join(", ")),
