@@ -73,6 +73,12 @@ impl Servers {
                 plan.steps.extend(renewal.app_password.and_then(|password| applications(server, password)));
             }
             plan.steps.extend(servers.iter().filter_map(login));
+            if renewal.app_password.is_some() {
+                plan.notes.push(format!(
+                    "the files of each server need this password too; `primacy status {}` names the lines",
+                    self.spec.name
+                ));
+            }
             plan
         })
     }
