@@ -47,7 +47,7 @@ pub struct LockedOut {
 }
 
 /// What one node remembers of a group.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Readings {
     last: Profiles,
     /// When each member was last read together with a primary.
@@ -59,7 +59,7 @@ pub struct Readings {
     surplus: Option<(MemberName, Vec<Difference>, Moment)>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct FormerPrimary {
     member: MemberName,
     profile: Arc<Profile>,

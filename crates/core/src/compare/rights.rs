@@ -79,11 +79,16 @@ pub(super) struct RightsRule<'a> {
 }
 
 impl RightsRule<'_> {
-    /// What `found` lacks of `wanted`. One selector must allow a command and its keys together.
-    pub(super) fn gap(&self, wanted: &User, found: &User) -> Option<Gap> {
-        if wanted.rules == found.rules {
-            return None;
+    /// What `found` lacks of `wanted`, and what `wanted` lacks of `found`.
+    pub(super) fn gaps(&self, wanted: &User, found: &User) -> (Option<Gap>, Option<Gap>) {
+        if wanted.rules == found.rules || in_fixed_order(wanted) == in_fixed_order(found) {
+            return (None, None);
         }
+        (self.gap(wanted, found), self.gap(found, wanted))
+    }
+
+    /// One selector must allow a command and its keys together.
+    fn gap(&self, wanted: &User, found: &User) -> Option<Gap> {
         let found = Selector::all_of(found);
         let least = |wanted: &Selector<'_>| found.iter().map(|found| self.gap_of(wanted, found)).min()?;
         let allows_any =
@@ -110,6 +115,34 @@ impl RightsRule<'_> {
             let allowed = table.evaluate(selector);
             table.select("@pubsub").iter().any(|at| allowed[*at])
         })
+    }
+}
+
+/// Sorts the neighbouring rules that cannot affect each other. That saves the evaluation between two servers of Redis 7.0.
+fn in_fixed_order(user: &User) -> Vec<RuleParts<'_>> {
+    let mut rules: Vec<_> = user.rules.iter().map(|rule| RuleParts::of(rule)).collect();
+    for commands in rules.split_mut(|rule| rule.command.is_empty()) {
+        commands.sort_by_key(|rule| rule.command);
+        for subcommands in commands.split_mut(|rule| rule.subcommand.is_empty()) {
+            subcommands.sort_by_key(|rule| (rule.command, rule.subcommand));
+        }
+    }
+    rules
+}
+
+/// A rule, and what it names. A category or a pattern names no command.
+#[derive(PartialEq, Eq)]
+struct RuleParts<'a> {
+    whole: &'a str,
+    command: &'a str,
+    subcommand: &'a str,
+}
+
+impl<'a> RuleParts<'a> {
+    fn of(whole: &'a str) -> RuleParts<'a> {
+        let name = whole.strip_prefix(['+', '-']).filter(|name| !name.starts_with('@')).unwrap_or_default();
+        let (command, subcommand) = name.split_once('|').unwrap_or((name, ""));
+        RuleParts { whole, command, subcommand }
     }
 }
 

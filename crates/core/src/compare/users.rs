@@ -51,7 +51,7 @@ pub fn user_differences(
         |user: &User, like: &User| user.nopass || (!like.nopass && like.hashes.is_subset(&user.hashes));
     // `AUTH PASSWORD` is an error while `default` needs no password.
     let refuses_auth = is_default && found.nopass && !wanted.hashes.is_empty();
-    let gap = rights.gap(wanted, found);
+    let (gap, surplus) = rights.gaps(wanted, found);
     let all = [
         (wanted.on && !found.on, UserDifference::Off),
         (!admits(found, wanted) || refuses_auth, UserDifference::LacksPassword),
@@ -59,7 +59,7 @@ pub fn user_differences(
         (gap == Some(Gap::Dangerous), UserDifference::LacksDangerousRights),
         (found.on && !wanted.on, UserDifference::On),
         (!admits(wanted, found), UserDifference::HasOtherPassword),
-        (rights.gap(found, wanted).is_some(), UserDifference::HasMoreRights),
+        (surplus.is_some(), UserDifference::HasMoreRights),
     ];
     all.into_iter().filter_map(|(holds, difference)| holds.then_some(difference)).collect()
 }

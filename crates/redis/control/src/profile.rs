@@ -9,7 +9,7 @@ use crate::{Links, info, reply, users};
 use futures::future::BoxFuture;
 use primacy_core::compare::{CommandTable, Extent, Login, PasswordHash, Profile, Setting, User, Users};
 use primacy_core::{CollectOrdered, GroupSpec, MemberSpec, Moment};
-use primacy_runtime::{now, timeout};
+use primacy_runtime::{blocking, now, timeout};
 use redis::{Pipeline, Value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -116,10 +116,17 @@ impl Reader {
         } else {
             ask(&self.session, &question, WITHIN).await?
         };
-        let Some(lines) = reply::items(answers.first()?) else { return self.known_users(group).await };
-        let by_name = read_list(lines);
+        let Some(Value::Array(lines)) = answers.into_iter().next() else {
+            return self.known_users(group).await;
+        };
+        let count = lines.len();
+        let by_name = if count > FEW_USERS_MAX {
+            blocking(move || read_list(&lines)).await.ok()?
+        } else {
+            read_list(&lines)
+        };
         // A name or a pattern may be no UTF-8.
-        let extent = if by_name.len() == lines.len() { Extent::All } else { Extent::Known };
+        let extent = if by_name.len() == count { Extent::All } else { Extent::Known };
         Some(Users { by_name, extent })
     }
 

@@ -7,7 +7,9 @@ use primacy_redis::CommandTables;
 use primacy_testbed::{RedisOptions, RedisServer, Workdir, redis_8_server, report_missing, valkey_server};
 
 /// Pairs of rights, and what the second lacks.
-const RIGHTS: [(&str, &str, UserDifference); 9] = [
+const RIGHTS: [(&str, &str, UserDifference); 11] = [
+    ("~* -@hash +hget +get", "~* +hget -@hash +get", UserDifference::LacksRights),
+    ("+ping -client +client|id", "+ping +client|id -client", UserDifference::LacksRights),
     ("~* +@all -@admin +role", "~* +@all -@admin", UserDifference::LacksDangerousRights),
     ("~* +@read +@write -@dangerous", "~* +@read -@dangerous", UserDifference::LacksRights),
     ("~* +@all -@slow", "~* +@all -@slow -hget", UserDifference::LacksRights),

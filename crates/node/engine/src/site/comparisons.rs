@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use primacy_core::compare::{self, Comparison, Profiles, Readings};
 use primacy_core::{CollectOrdered, Group, GroupName, Moment};
 use primacy_redis::CommandTables;
-use primacy_runtime::{interval, now, timeout};
+use primacy_runtime::{blocking, interval, now, timeout};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,7 +111,14 @@ impl SiteServices {
         }
         let name = &group.spec.name;
         let control_user = access_for(&self.latest().redis, name).username;
-        let comparison = readings.take_in(group, fresh, control_user.as_deref(), now()).map(Arc::new);
+        let (mut next, group) = (readings.clone(), group.clone());
+        // Many users take long, and the threads of the runtime also renew leases and carry out failovers.
+        let compared = blocking(move || {
+            let comparison = next.take_in(&group, fresh, control_user.as_deref(), now());
+            (next, comparison.map(Arc::new))
+        });
+        let Ok((next, comparison)) = compared.await else { return };
+        *readings = next;
         let before = self.cluster_view.note_comparison(name, comparison.as_ref());
         if let Some((before, after)) = before.zip(comparison).filter(|_| self.consensus.has_authority()) {
             warn_of_promotion(name, &before, &after);
