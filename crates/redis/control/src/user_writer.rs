@@ -16,7 +16,7 @@ use primacy_core::users::{
     LEDGER_USER, MemberChanges, OwnPassword, OwnUsers, Repair, UPKEEP_RIGHTS, UserChange,
 };
 use primacy_core::{CollectOrdered, GroupSpec, MemberName};
-use primacy_runtime::now;
+use primacy_runtime::{blocking, now};
 use redis::{Pipeline, Value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -247,8 +247,9 @@ impl UserWriter<'_> {
         session: &Session,
         mut commands: Pipeline,
     ) -> Result<(Vec<Value>, BTreeMap<String, User>), String> {
-        let answers = self.send(session, commands.cmd("ACL").arg("LIST")).await?;
-        let users = answers.last().and_then(reply::items).map(read_list).ok_or("it does not list them")?;
+        let mut answers = self.send(session, commands.cmd("ACL").arg("LIST")).await?;
+        let Some(Value::Array(lines)) = answers.pop() else { return Err("it does not list them".to_owned()) };
+        let users = blocking(move || read_list(&lines)).await.map_err(|cancelled| cancelled.to_string())?;
         Ok((answers, users))
     }
 

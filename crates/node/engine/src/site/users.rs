@@ -9,7 +9,7 @@ use primacy_core::compare::Profiles;
 use primacy_core::users::{self, CopyObstacle, GroupMemory, MemberChanges, Sweep};
 use primacy_core::{Epoch, Group, MemberName};
 use primacy_redis::{UserWriter, WriteReport};
-use primacy_runtime::wall;
+use primacy_runtime::{blocking, wall};
 use primacy_wire::{Refusal, v1};
 use std::collections::BTreeSet;
 use tracing::{info, warn};
@@ -82,16 +82,9 @@ impl SiteServices {
                 .map(|(member, all)| (member.clone(), writer.repair(member, all)))
                 .collect();
             primary_first(&primary.member, writes, &mut report).await;
-            let nodes: Vec<_> =
-                self.consensus.membership().nodes.into_iter().map(|(id, node)| (id, node.site)).collect();
-            if let Some(circumstances) = upkeep.memory.circumstances(group, &nodes, &own.control_user, wall())
-            {
-                primary_first(
-                    &primary.member,
-                    copies(&writer, users::copy(&circumstances, profiles)),
-                    &mut report,
-                )
-                .await;
+            if group.spec.copies_users() {
+                let changes = self.plan_copies(group, profiles, upkeep.memory, own.control_user).await;
+                primary_first(&primary.member, copies(&writer, changes), &mut report).await;
             }
         } else if group.spec.copies_users() {
             report.problems.push(NO_OWN_USER.to_owned());
@@ -104,6 +97,22 @@ impl SiteServices {
         }
         upkeep.problems = report.problems;
         !report.changes.is_empty()
+    }
+
+    /// Many users take long, and the threads of the runtime also renew leases.
+    async fn plan_copies(
+        &self,
+        group: &Group,
+        profiles: &Profiles,
+        memory: GroupMemory,
+        control_user: String,
+    ) -> Vec<MemberChanges> {
+        let nodes: Vec<_> =
+            self.consensus.membership().nodes.into_iter().map(|(id, node)| (id, node.site)).collect();
+        let (group, profiles, at) = (group.clone(), profiles.clone(), wall());
+        let plan =
+            move || Some(users::copy(&memory.circumstances(&group, &nodes, &control_user, at)?, &profiles));
+        blocking(plan).await.ok().flatten().unwrap_or_default()
     }
 
     /// It may act while this node holds the quorum lease, and the group is as it was before the reading.
@@ -146,8 +155,12 @@ async fn copy_from(
     let source = profile(primary).and(profile(from))?;
     let (mut report, mut kept, mut all) = (WriteReport::default(), BTreeSet::new(), Vec::new());
     for member in group.spec.members.iter().map(|member| &member.name) {
-        match profile(member).map(|target| users::copy_from(source, target, &own.control_user)) {
-            Ok(mut changes) => {
+        match profile(member) {
+            Ok(target) => {
+                let (source, target, control_user) =
+                    (source.clone(), target.clone(), own.control_user.clone());
+                let changes = blocking(move || users::copy_from(&source, &target, &control_user)).await;
+                let mut changes = changes.map_err(|cancelled| cancelled.to_string())?;
                 kept.extend(
                     changes
                         .extract_if(.., |change| change.user.is_none() && !request.prune)
