@@ -84,7 +84,9 @@ fn of_transition(transition: &Transition) -> String {
         (None, Cause::Operator) => "An operator asked for another primary".to_owned(),
         (None, Cause::Failback) => "The preferred member was ready again".to_owned(),
     };
-    let outage = report.outage_ms.map(|ms| format!("{} without writes, ", millis(ms))).unwrap_or_default();
+    // Without a former primary, the outage began before the transition.
+    let outage = report.outage_ms.filter(|_| report.from.is_some());
+    let outage = outage.map(|ms| format!("{} without writes, ", millis(ms))).unwrap_or_default();
     match transition.outcome {
         None => format!("{why}. {to} is taking over."),
         Some(TransitionOutcome::RolledBack) => {
