@@ -265,6 +265,14 @@ pub(super) fn confirm_promotion(
     // The new primary's lineage starts at least where the old primary's data ended.
     let Lineage { start, previous, .. } = promotion.lineage;
     if let Some(end) = transition.end.as_mut().filter(|end| previous.as_ref() == Some(&end.replid)) {
+        // A tail that ends inside a command or a transaction is read, but not applied. Its rest may have any size.
+        let unapplied_bytes = end.offset_bytes.saturating_sub(start.offset_bytes);
+        let is_disproven = matches!(transition.lost, Loss::AboutBytes(bytes) if bytes < unapplied_bytes);
+        // The lineage is recorded only if no node runs an older version.
+        if is_disproven && transition.replaced.is_some() && transition.rescued_bytes > 0 {
+            transition.lost = Loss::Unknown;
+            transition.rescued_bytes = transition.rescued_bytes.saturating_sub(unapplied_bytes);
+        }
         end.offset_bytes = end.offset_bytes.max(start.offset_bytes);
     }
     let previous = group.primary.as_ref().and_then(|p| group.spec.member(&p.member));

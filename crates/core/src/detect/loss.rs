@@ -22,8 +22,7 @@ use std::time::Duration;
 
 /// Bytes of the stream that one client can write within one turn of the event loop.
 const TURN_BYTES_PER_CLIENT: u64 = 256;
-/// The longest turn of the event loop that the estimate allows for.
-const TURN: Duration = Duration::from_millis(10);
+const TURN: Duration = crate::Transition::TURN;
 /// After a silence this long, what a primary wrote in its first moments no longer predicts its writes.
 const UNKNOWN_AFTER: Duration = Duration::from_secs(1);
 /// After this time the measured rate of a group's first primary is that of its clients.

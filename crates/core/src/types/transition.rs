@@ -217,6 +217,9 @@ pub struct Transition {
 }
 
 impl Transition {
+    /// The longest turn of the event loop of Redis that an estimate allows for.
+    pub(crate) const TURN: Duration = Duration::from_millis(10);
+
     /// Whether a rule started it, and not an operator.
     pub fn is_by_rule(&self) -> bool {
         self.cause.is_by_rule(self.requested_by.as_deref())
@@ -245,9 +248,13 @@ impl Transition {
         format!("0 lost through gates, otherwise {}", self.lost)
     }
 
-    /// The time in which the lost writes were accepted, if a fence proves when the old primary stopped.
+    /// The time in which the lost writes were accepted, if a fence proves when the old primary stopped. That a dead
+    /// primary has sent all but its last turn is only an assumption: its output buffer may have held more.
     pub fn proven_lost_time(&self) -> Option<LossTime> {
-        self.lost_time.filter(|_| self.proof != Some(Proof::Waived) && !self.lost.is_nothing())
+        let is_unproven =
+            self.proof == Some(Proof::Waived) || (self.cause == Cause::Death && self.lost == Loss::Unknown);
+        let time = self.lost_time.filter(|time| Duration::from_millis(time.ms()) != Self::TURN);
+        time.filter(|_| !is_unproven && !self.lost.is_nothing())
     }
 
     /// Notes that its group has served before. Version 0.4.0 has recorded a loss of 0 for the first primary of a

@@ -298,6 +298,34 @@ fn only_the_process_that_was_the_primary_proves_a_loss_and_only_once_it_refuses_
 }
 
 #[test]
+fn a_tail_that_ends_inside_a_large_transaction_disproves_the_estimate() {
+    let estimate = Loss::AboutBytes(100);
+    for (applied_to, expected) in [(9_000, (estimate, 4_000)), (6_000, (Loss::Unknown, 1_000))] {
+        let mut scene = redis();
+        let old = scene.group.primary.clone().unwrap();
+        scene.taken_over(Phase::Settle);
+        let mut new = scene.group.primary.replace(old.clone()).unwrap();
+        new.lineage.start.offset_bytes = applied_to;
+        let t = scene.transition();
+        (t.phase, t.opened_at, t.lost, t.rescued_bytes) = (Phase::Promote, None, estimate, 4_000);
+        t.end = Some(Position { replid: "h1".to_owned(), offset_bytes: 9_000 });
+        t.replaced = Some(old.lineage);
+        let promoted = Command::ConfirmPromotion {
+            group: scene.name(),
+            epoch: NEXT,
+            lineage: new.lineage,
+            fence: new.fence,
+            witness: new.witness,
+            at: WALL,
+        };
+        let mut state = scene.state();
+        apply(&mut state, &promoted).unwrap();
+        let t = state.groups[&scene.name()].transition.as_ref().unwrap();
+        assert_eq!((t.lost, t.rescued_bytes), expected);
+    }
+}
+
+#[test]
 fn a_group_remembers_its_last_transitions() {
     let after = |known: usize| {
         let mut scene = redis();

@@ -268,7 +268,11 @@ fn down_since(c: &Context<'_>, primary: &Primary, to: &MemberName, verdict: &Ver
     let since = verdict.since.unwrap_or(c.now);
     let next =
         c.view.freshest(&c.group.spec.name, &primary.member).filter(|_| verdict.health == Health::Restarted);
-    let Some(((_, next), (heard_at, _))) = next.zip(c.view.last_of_primary(c.group)) else { return since };
+    let Some(((_, next), (heard_at, _))) = next.zip(c.view.last_of_primary(c.group)) else {
+        // Nodes that have restarted never saw its last process.
+        let block = next.and(c.group.outage_block());
+        return block.map_or(since, |block| since.min(c.now.before(c.wall.since(block.since))));
+    };
     // The block shows that the nodes have missed it since then. `to` may have been down too, and cannot tell.
     if c.group.outage_block().is_some() {
         return heard_at.min(since);
