@@ -28,10 +28,17 @@ pub fn block_remedies(facts: &Facts<'_>, group: &Group, reason: &BlockReason) ->
         BlockReason::ManualFailover { member } | BlockReason::ClusterDown { member, .. } => {
             (format!("bring {member} back"), failovers(facts, group))
         }
-        BlockReason::NoCandidate { .. } => (
-            "bring a standby back whose replication was complete, or the old primary itself".to_owned(),
-            failovers(facts, group),
-        ),
+        BlockReason::NoCandidate { .. } => {
+            let repair = match group.primary.as_ref().filter(|p| view.answer(name, &p.member, now).is_none())
+            {
+                Some(primary) => format!(
+                    "bring the primary {} back, or a standby whose replication was complete",
+                    primary.member
+                ),
+                None => "bring a standby back whose replication was complete".to_owned(),
+            };
+            (repair, failovers(facts, group))
+        }
         BlockReason::NoFirstPrimary { .. } => {
             let silent = group.spec.members.iter().filter(|m| view.answer(name, &m.name, now).is_none());
             let silent: Vec<&str> = silent.map(|member| member.name.as_str()).collect();

@@ -25,7 +25,7 @@ pub(super) fn findings(facts: &Facts<'_>, group: &Group) -> Vec<Finding> {
             "fence = \"none\": a silent primary is replaced without a fence, and two may accept writes",
         )),
         (FencePolicy::Witness, Some(primary)) => {
-            found.extend(open_when_cut_off(group, primary, view));
+            found.extend(open_when_cut_off(facts, group, primary));
             found.extend(distant_witness(facts, group, primary));
             found.extend(remote_copy(group, primary, view));
         }
@@ -50,7 +50,7 @@ fn sentinels(group: &Group, view: &View) -> Option<Finding> {
     })
 }
 
-fn open_when_cut_off(group: &Group, primary: &Primary, view: &View) -> Vec<Finding> {
+fn open_when_cut_off(&Facts { view, now, .. }: &Facts<'_>, group: &Group, primary: &Primary) -> Vec<Finding> {
     let (member, unmanaged) = (&primary.member, detect::unmanaged_replicas(group, view));
     let weak = |detail: String| Finding::new(FindingKind::WeakFence, detail).about(member);
     let strangers = (unmanaged > 0).then(|| {
@@ -60,11 +60,12 @@ fn open_when_cut_off(group: &Group, primary: &Primary, view: &View) -> Vec<Findi
         ))
         .remedy(Remedy::repair("find them by CLIENT LIST TYPE replica and stop them"))
     });
-    let alone = (primary.fence.min_replicas == 0).then(|| {
-        weak(format!(
-            "{member} accepts writes without replicas (min-replicas-to-write 0), even when it is cut off"
-        ))
-    });
+    let alone = (primary.fence.min_replicas == 0 && view.answer(&group.spec.name, member, now).is_some())
+        .then(|| {
+            weak(format!(
+                "{member} accepts writes without replicas (min-replicas-to-write 0), even when it is cut off"
+            ))
+        });
     strangers.into_iter().chain(alone).collect()
 }
 

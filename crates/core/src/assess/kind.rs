@@ -36,6 +36,7 @@ kinds! {
     NoLeader = "no_leader", Risk, "A majority of the nodes answers, but no leader does.";
     NodeDown = "node_down", Risk, "A node does not answer.";
     MajorityAtRisk = "majority_at_risk", Risk, "The loss of one more site would end the majority.";
+    AssessmentDropped = "assessment_dropped", Risk, "A node of version 0.4.0 has passed on the answer of a later leader without its findings.";
     WritesUnknown = "writes_unknown", Risk, "The answering node cannot tell whether clients can write.";
     NoPrimary = "no_primary", Risk, "A new group has no primary yet.";
     Blocked = "blocked", Risk, "The group needs an operator, although its primary may serve.";

@@ -9,6 +9,8 @@ pub(super) fn findings(group: &Group, outlook: &Outlook, writes: WriteAccess) ->
     // What the next fault would cost only distracts from the present one.
     if writes != WriteAccess::Fail {
         found.extend(outlook.would_block.iter().chain(&outlook.problems).cloned());
+        // One cause, such as a pause, makes several faults miss the objective.
+        found.dedup_by(|next, first| next.kind == first.kind && next.remedies == first.remedies);
     }
     found.extend(outlook.canary_failure.iter().map(|why| Finding::new(FindingKind::CanaryFails, why)));
     found.extend(outlook.failover_pause.map(|pause| {

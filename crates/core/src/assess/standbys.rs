@@ -20,6 +20,9 @@ pub(super) fn following<'a>(
         health(facts, group, source),
         Health::Dead | Health::Silent | Health::Restarted | Health::Demoted
     );
+    // One node is no quorum for those verdicts.
+    let is_gone =
+        is_gone || (!around.has_leader && view.answer(&group.spec.name, &source.name, now).is_none());
     let follows = |standby: &&MemberSpec| match group.spec.kind {
         GroupKind::Endpoint => health(facts, group, standby) == Health::Up,
         GroupKind::Redis(_) | GroupKind::Kafka(_) if is_gone => false,

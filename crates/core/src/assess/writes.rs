@@ -83,7 +83,15 @@ impl Service {
         service
             .findings
             .retain(|finding| finding.kind != FindingKind::NoPrimary && finding.detail != cause.reason);
-        service.findings.push(Finding::new(FindingKind::NoWrites, cause.reason).remedies(cause.remedies));
+        let detail = match (&group.primary, group.blocked.as_ref().map(|block| &block.reason)) {
+            // These reasons speak only of the way out.
+            (Some(primary), Some(BlockReason::NoCandidate { .. } | BlockReason::LossOverBudget { .. })) => {
+                let health = detect::verdict(group, &primary.member, facts.view, facts.now).health;
+                format!("the primary {} is {}, and {}", primary.member, health.word(), cause.reason)
+            }
+            _ => cause.reason,
+        };
+        service.findings.push(Finding::new(FindingKind::NoWrites, detail).remedies(cause.remedies));
         service
     }
 }

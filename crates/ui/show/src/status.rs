@@ -5,7 +5,7 @@ mod remarks;
 
 use self::findings::FindingLines;
 use super::Stamp;
-use super::assessment::{AssessmentReport, Condition, FindingReport};
+use super::assessment::{AssessmentReport, Condition, FindingReport, older};
 use super::away::AwayReport;
 use super::cluster::ClusterReport;
 use super::fence::FenceReport;
@@ -290,7 +290,9 @@ impl TryFrom<v1::StatusResponse> for StatusReport {
     type Error = WireError;
 
     fn try_from(status: v1::StatusResponse) -> Result<Self, WireError> {
-        let cluster = ClusterReport::from(status.cluster.ok_or_else(|| WireError::missing("cluster"))?);
+        let dropped = older::dropped(&status);
+        let mut cluster = ClusterReport::from(status.cluster.ok_or_else(|| WireError::missing("cluster"))?);
+        cluster.findings.splice(..0, dropped.map(FindingReport::from));
         // A leader before version 0.5.0 goes on with its outlook when it has lost its majority.
         let group = |group: v1::GroupStatus| {
             GroupStatusReport::try_from(v1::GroupStatus {

@@ -27,7 +27,8 @@ impl Api {
                     wait: plan::wait(group, view, at, wall)
                         .filter(|_| leads)
                         .map(|wait| wait_status(wait, at)),
-                    away: plan::away(facts, group).map(|away| away_status(away, leads, at)),
+                    away: plan::away(facts, group)
+                        .map(|away| away_status(facts, group, away, assessment.source)),
                     ..GroupView { group, view, at }.status(state.revision, fresh, assessed)
                 })
             });
@@ -62,11 +63,16 @@ fn wait_status(wait: Wait, at: Moment) -> v1::WaitStatus {
     }
 }
 
-fn away_status(Away { home, failback }: Away<'_>, leads: bool, at: Moment) -> v1::AwayStatus {
+fn away_status(
+    &Facts { view, now: at, .. }: &Facts<'_>,
+    group: &Group,
+    Away { home, failback }: Away<'_>,
+    source: Source,
+) -> v1::AwayStatus {
     let (returns_in_ms, waits_because) = match failback {
-        Failback::Off => (None, None),
-        Failback::Waits(_) | Failback::At(_) | Failback::Now(_) if !leads => {
-            (None, Some("no leader answers".to_owned()))
+        _ if source == Source::OwnView => (None, Some("no leader answers".to_owned())),
+        Failback::Off => {
+            (None, detect::why_not(group, &home.name, view, at).map(|why| format!("{} {why}", home.name)))
         }
         Failback::Waits(why) => (None, Some(why)),
         Failback::At(due) => (Some(due.since(at).as_millis() as u64), None),

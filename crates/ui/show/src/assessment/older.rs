@@ -1,7 +1,8 @@
 //! Nodes before version 0.5.0 send no assessment. This makes a coarse one of the fields that they do send.
 
 use crate::vocabulary::Health;
-use primacy_core::assess::{Finding, FindingKind, Remedy, WriteAccess};
+use primacy_core::assess::{Finding, FindingKind, Remedy, WriteAccess, shell_word};
+use primacy_core::view::NodeVersion;
 use primacy_wire::v1;
 
 /// Leaves the answer of a later node as it is.
@@ -28,6 +29,23 @@ pub(crate) fn complete(cluster: &mut v1::ClusterStatusResponse) {
     }));
     found.extend(cluster.warnings.iter().map(|warning| Finding::new(FindingKind::OlderWarning, warning)));
     cluster.findings = found.into_iter().map(Into::into).collect();
+}
+
+/// An older node drops the assessment from the answer of a later leader, which may have found a risk.
+pub(crate) fn dropped(status: &v1::StatusResponse) -> Option<v1::AssessedFinding> {
+    let cluster = status.cluster.as_ref()?;
+    let leader = cluster.leader.as_ref()?;
+    let version = cluster.nodes.iter().find(|node| node.id == leader.id)?.version.as_ref()?;
+    let is_dropped =
+        NodeVersion::of(version) == NodeVersion::Since0_5 && status.groups.first()?.assessment.is_none();
+    is_dropped.then(|| {
+        Finding::new(
+            FindingKind::AssessmentDropped,
+            "an older node has passed this answer on without the leader's findings",
+        )
+        .remedy(Remedy::run("ask the leader", format!("status --endpoints {}", shell_word(&leader.address))))
+        .into()
+    })
 }
 
 pub(super) fn group(status: &v1::GroupStatus) -> v1::GroupAssessment {

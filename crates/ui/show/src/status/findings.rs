@@ -7,7 +7,7 @@ use crate::screen::Screen;
 use crate::vocabulary::Writes;
 use std::collections::BTreeSet;
 
-/// Prints findings in turn. Groups often share a cause, so each command is printed once.
+/// Prints findings in turn. Groups often share a cause, so a remedy of several commands is printed once.
 pub(super) struct FindingLines<'a> {
     screen: Screen,
     commands: BTreeSet<&'a str>,
@@ -50,12 +50,13 @@ impl<'a> FindingLines<'a> {
 
     fn one(&mut self, finding: &'a FindingReport, subject: Option<&str>) -> String {
         let known = self.commands.len();
-        let mut commands = finding.remedies.iter().filter_map(|remedy| remedy.command.as_deref());
+        let commands = finding.remedies.iter().filter_map(|remedy| remedy.command.as_deref());
         self.commands.extend(commands.clone());
-        if commands.next().is_none() || self.commands.len() > known {
+        if commands.count() < 2 || self.commands.len() > known {
             return finding.text(subject, self.screen);
         }
-        let above = RemedyReport { text: "the remedy is above".to_owned(), command: None, file: None };
+        let above =
+            RemedyReport { text: "its commands are printed above".to_owned(), command: None, file: None };
         FindingReport { remedies: vec![above], ..finding.clone() }.text(subject, self.screen)
     }
 }
