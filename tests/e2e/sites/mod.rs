@@ -44,7 +44,7 @@ async fn interrupt_after_each_step(hosts: &Hosts, command: &str) {
             hosts.ok(OPERATOR, command).await;
             return;
         }
-        hosts.ok(OPERATOR, &format!("{command} | sed '/^add n/!q'")).await;
+        hosts.ok(OPERATOR, &format!("{command} | head -n 1")).await;
     }
     panic!("{command} makes no progress");
 }

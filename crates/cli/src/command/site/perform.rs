@@ -71,10 +71,16 @@ impl SiteChange<'_> {
             }
             let is_repeated = last.replace(step.clone()).as_ref() == Some(&step);
             if !is_repeated {
-                say(self.ask.screen, [step.to_string()].into_iter().chain(self.instruction(&step)))?;
+                say(self.ask.screen, [step.to_string()])?;
                 (began, failing_since) = (Instant::now(), Instant::now());
             }
             let outcome = self.perform(&step, &cluster).await;
+            if !is_repeated
+                && matches!(outcome, Err(Setback::Wait(_) | Setback::Retry(_)))
+                && let Some(line) = self.instruction(&step)
+            {
+                say(self.ask.screen, [line])?;
+            }
             let is_overdue = failing_since.elapsed() > RETRY_FOR;
             match outcome {
                 Ok(()) if !is_repeated => {}
