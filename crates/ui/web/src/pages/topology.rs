@@ -25,7 +25,7 @@ fn row(visit: &Visit, sites: &[&str], group: &GroupView) -> Markup {
     let (first, last) = (sites.iter().position(has_member), sites.iter().rposition(has_member));
     let state = match (group.status.assessment.condition, &summary.state) {
         (Condition::Outage, _) => badge(Tone::Bad, "outage"),
-        (Condition::AtRisk, GroupState::Serving) => badge(Tone::Busy, "at risk"),
+        (Condition::AtRisk, GroupState::Serving) => badge(Tone::Busy, "serving, at risk"),
         (Condition::AtRisk | Condition::Ok, state) => badge(state_tone(state), state.word()),
     };
     let replicates = group.spec.has_data() && group.status.primary().is_some() && first != last;
