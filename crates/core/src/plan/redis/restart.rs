@@ -264,7 +264,7 @@ fn newest<'m, 'a>(
         // The second that a file has lost may have had the first keys.
         let is_sound = replicated(m) && (m.status.keys > 0 || persistence == Persistence::EveryWrite);
         let recent = (!comparable).then(|| (m.is_recent(), is_sound, m.is_primary, persistence));
-        (recent, m.reach_bytes, m.is_primary, m.spec.priority)
+        (recent, m.reach_bytes, m.is_primary, !c.view.avoids_member(c.group, m.spec), m.spec.priority)
     });
     let best = best.ok_or("every member has priority 0")?;
     let name = &best.spec.name;
