@@ -18,6 +18,14 @@ pub(super) fn findings(facts: &Facts<'_>, group: &Group) -> Vec<Finding> {
         comparison.locked_out.iter().map(|users| locked_out(name, &comparison.primary, users, &answers)),
     );
     for member in comparison.unlisted.iter().filter(|member| answers(member)) {
+        if comparison.names_only.contains(member) {
+            let detail = format!(
+                "a list of all users would block {member}, so only their names are compared, and none is copied"
+            );
+            let remedy = Remedy::repair(format!("upgrade {member} to Redis 7.2 or later"));
+            all.push(Finding::new(FindingKind::MinorDifference, detail).about(member).remedy(remedy));
+            continue;
+        }
         let detail = format!(
             "Primacy cannot read all users and rights of {member}, so it is unknown whether they differ"
         );
@@ -119,7 +127,7 @@ impl Standby<'_> {
     /// Only the operator knows which member is right. The first remedy locks no user out, where one does so.
     fn remedies_for_users(&self, differences: &[&Difference]) -> Vec<Remedy> {
         let primary = &self.comparison.primary;
-        if !(self.answers)(primary) {
+        if !(self.answers)(primary) || !self.comparison.names_only.is_empty() {
             return vec![Remedy::repair(format!("run ACL SETUSER for that user on {}", self.member))];
         }
         let has_extra = differences.iter().any(|found| matches!(found, Difference::ExtraUser(_)));

@@ -17,6 +17,8 @@ pub struct Profile {
     pub run_id: String,
     /// Its users, those of Primacy included.
     pub users: Users,
+    /// The names of all its users, if a list of their rights would block it for too long. Otherwise empty.
+    pub names_only: BTreeSet<String>,
     /// Its `masteruser` and `masterauth`.
     pub replicates_as: Option<Login>,
     /// Its commands, by which the rights of users are evaluated.

@@ -20,6 +20,8 @@ pub struct Comparison {
     pub standbys: BTreeMap<MemberName, StandbyComparison>,
     /// The members that do not show all their users and commands.
     pub unlisted: Vec<MemberName>,
+    /// Those of them that have too many users for their version.
+    pub names_only: Vec<MemberName>,
     /// The users that a former primary admitted, and this one does not.
     pub locked_out: Vec<LockedOut>,
 }
@@ -113,6 +115,12 @@ impl Readings {
                 })
                 .collect_ordered(),
             unlisted: unlisted.map(|(member, _)| member.clone()).collect(),
+            names_only: self
+                .last
+                .iter()
+                .filter(|(_, read)| !read.names_only.is_empty())
+                .map(|(member, _)| member.clone())
+                .collect(),
             locked_out: self.formers.iter().map(|former| self.locked_out(former, control_user)).collect(),
         })
     }

@@ -87,10 +87,15 @@ pub(super) fn of_applications(
                     UserDifference::On
                 }));
             }
-            None if can_log_in(wanted) && standby.users.extent == Extent::All => {
+            None if can_log_in(wanted) && is_absent(name, standby) => {
                 all.push(Difference::MissingUser(name.clone()));
             }
             Some(_) | None => {}
+        }
+    }
+    for name in primary.names_only.iter().filter(|name| is_of_applications(name, control_user)) {
+        if is_absent(name, standby) {
+            all.push(Difference::MissingUser(name.clone()));
         }
     }
     for (name, found) in standby.users.by_name.iter().filter(is_compared) {
@@ -117,6 +122,15 @@ pub(super) fn refuses_replica(primary: &Profile, standby: &Profile, login: &Logi
         && standby.users.extent >= Extent::Known
         && admits(primary)
         && !admits(standby)
+}
+
+/// Whether a server is known to lack a user.
+fn is_absent(name: &str, server: &Profile) -> bool {
+    if server.names_only.is_empty() {
+        server.users.extent == Extent::All && !server.users.by_name.contains_key(name)
+    } else {
+        !server.names_only.contains(name)
+    }
 }
 
 fn can_log_in(user: &User) -> bool {

@@ -12,8 +12,12 @@ use std::collections::BTreeMap;
 /// The user with which a member replicates has this name, followed by the member's.
 pub const REPLICATION_USER_PREFIX: &str = "primacy-repl-";
 /// The rights with which the control user compares and copies users. The lines of earlier versions lack some.
-pub const UPKEEP_RIGHTS: [(&str, &[&str]); 3] =
-    [("acl|list", ADMIN), ("acl|deluser", ADMIN), ("command", &["@connection", "@slow"])];
+pub const UPKEEP_RIGHTS: [(&str, &[&str]); 4] = [
+    ("acl|list", ADMIN),
+    ("acl|users", ADMIN),
+    ("acl|deluser", ADMIN),
+    ("command", &["@connection", "@slow"]),
+];
 const ADMIN: &[&str] = &["@admin", "@dangerous", "@slow"];
 
 /// Primacy's users by the node.toml of this node.

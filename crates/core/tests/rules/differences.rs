@@ -30,6 +30,7 @@ fn profile(name: &str, change: Change) -> Profile {
     let mut profile = Profile {
         run_id: format!("run-{name}"),
         users: Users { extent: Extent::All, ..Users::default() },
+        names_only: [].into(),
         replicates_as: Some(Login { user: format!("primacy-repl-{name}"), hash: PasswordHash::new("aa") }),
         commands: Some(Arc::default()),
         modules: Some([("json".to_owned(), 2), ("lua".to_owned(), 1)].into()),
@@ -72,6 +73,10 @@ fn best(scene: &Scene) -> String {
 fn only_a_difference_that_locks_a_user_out_refuses_a_switchover() {
     let refusing: &[(Change, &str)] = &[
         (NO_USER, "lacks the user app"),
+        (
+            |p| (p.users, p.names_only) = (Users::default(), ["default".to_owned()].into()),
+            "lacks the user app",
+        ),
         (|p| user(p, "app", "off #aa ~* +@all"), "has switched off the user app"),
         (|p| user(p, "app", "on #bb ~* +@all"), "refuses a password of the user app"),
         (|p| user(p, "default", "on nopass ~* +@all"), "refuses a password of the user default"),

@@ -76,7 +76,7 @@ fn hex(bytes: &[u8]) -> String {
 /// category, because a server before Redis 7.0 does not start with an unknown command in its file.
 const CONTROL_RIGHTS: &str = "resetkeys resetchannels ~primacy:fence-probe -@all +auth +ping +info +del +replicaof +psync +replconf \
      +config|get +config|set +client|setname +client|list +client|kill +client|pause +client|unpause \
-     +acl|setuser +acl|getuser +acl|list +acl|deluser +pubsub|numsub +role +@scripting -eval -evalsha -script";
+     +acl|setuser +acl|getuser +acl|list +acl|users +acl|deluser +pubsub|numsub +role +@scripting -eval -evalsha -script";
 /// The further rights of the control user, with which gates learn the commands and carry scripts over.
 pub(crate) const GATE_RIGHTS: [&str; 2] = ["+command", "+script|load"];
 /// The commands that a replica sends to its source.

@@ -11,7 +11,7 @@ use primacy_core::compare::{CommandTable, Extent, Login, PasswordHash, Profile, 
 use primacy_core::{CollectOrdered, GroupSpec, MemberSpec, Moment};
 use primacy_runtime::{blocking, now, timeout};
 use redis::{Pipeline, Value};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,8 +43,8 @@ impl Links {
             let link = self.link(&group.name, &member.name, &member.address);
             let control_user = link.access().own_user().unwrap_or("default").to_owned();
             let reader = Reader { session: link.session(WITHIN).await.ok()?, link, control_user };
-            let (settings, users) = futures::join!(reader.settings(), reader.users(group, before));
-            let ((mut profile, version), users) = (settings?, users?);
+            let (mut profile, version) = reader.settings().await?;
+            let (users, names_only) = reader.users(group, before, &version).await?;
             let same =
                 before.filter(|before| before.run_id == profile.run_id && before.modules == profile.modules);
             profile.commands = same.and_then(|before| before.commands.clone());
@@ -52,7 +52,7 @@ impl Links {
                 let commands = reader.commands((version, profile.modules.clone()), tables);
                 profile.commands = timeout(LONG_WITHIN, commands).await.ok().flatten();
             }
-            Some(Profile { users, ..profile })
+            Some(Profile { users, names_only, ..profile })
         })
     }
 }
@@ -101,17 +101,37 @@ impl Reader {
     }
 
     /// Asks for the list only where that is allowed, because each refusal enters the server's `ACL LOG`.
-    async fn users(&self, group: &GroupSpec, before: Option<&Profile>) -> Option<Users> {
-        let may_list = |users: &Users| self.may_run(users, "acl|list", &["@admin", "@dangerous", "@slow"]);
+    async fn users(
+        &self,
+        group: &GroupSpec,
+        before: Option<&Profile>,
+        version: &str,
+    ) -> Option<(Users, BTreeSet<String>)> {
+        let may_list = |users: &Users| {
+            ["acl|users", "acl|list"]
+                .iter()
+                .all(|command| self.may_run(users, command, &["@admin", "@dangerous", "@slow"]))
+        };
         if !before.is_some_and(|before| may_list(&before.users)) {
             let known = self.known_users(group).await?;
             if !may_list(&known) {
-                return Some(known);
+                return Some((known, BTreeSet::new()));
             }
         }
+        let answers = ask(&self.session, redis::pipe().cmd("ACL").arg("USERS"), WITHIN).await?;
+        let names = reply::items(answers.first()?).unwrap_or_default();
+        if names.is_empty() || (names.len() > FEW_USERS_MAX && lists_slowly(version)) {
+            let names: BTreeSet<String> =
+                names.iter().filter_map(reply::text).map(str::to_owned).collect_ordered();
+            return Some((self.known_users(group).await?, names));
+        }
+        Some((self.listed_users(group, names.len()).await?, BTreeSet::new()))
+    }
+
+    async fn listed_users(&self, group: &GroupSpec, expected: usize) -> Option<Users> {
         let mut question = redis::pipe();
         question.cmd("ACL").arg("LIST");
-        let answers = if before.is_some_and(|before| before.users.by_name.len() > FEW_USERS_MAX) {
+        let answers = if expected > FEW_USERS_MAX {
             self.ask_apart(&question).await?
         } else {
             ask(&self.session, &question, WITHIN).await?
@@ -176,6 +196,12 @@ async fn ask(session: &Session, questions: &Pipeline, within: Duration) -> Optio
     let answers = session.ask_until(questions, now().after(within)).await.ok()?;
     let passes = answers.iter().filter_map(reply::refusal).any(|no| matches!(&*no.code, "BUSY" | "LOADING"));
     (!passes).then_some(answers)
+}
+
+/// Before 7.2 a server derives the rules of a user from a bitmap. That takes up to 2 ms for each, and clients wait meanwhile.
+fn lists_slowly(version: &str) -> bool {
+    let mut numbers = version.split('.').map(|number| number.parse::<u32>().unwrap_or(0));
+    (numbers.next(), numbers.next()) < (Some(7), Some(2))
 }
 
 fn read_modules(text: &str) -> Modules {

@@ -41,6 +41,22 @@ fn differences((name, wanted): (&str, &Profile), (other, found): (&str, &Profile
 }
 
 #[tokio::test]
+async fn many_users_are_listed_only_where_that_does_not_block_the_server() {
+    for program in [None, valkey_server()] {
+        let dir = Workdir::create().unwrap();
+        let mut options = RedisOptions::new("a", dir.subdir("a").unwrap());
+        options.program = program;
+        options.config.extend((0..300).map(|n| format!("user u{n} on >s +@read")));
+        let server = RedisServer::start(options).await.unwrap();
+        let (profile, version) =
+            (read(&server, None).await, server.info_field("redis_version").await.unwrap());
+        let lists = server.command_count("acl|list", "calls").await.unwrap();
+        let expected = if version.starts_with("7.0.") { (0, 1, 301) } else { (1, 301, 0) };
+        assert_eq!((lists, profile.users.by_name.len(), profile.names_only.len()), expected);
+    }
+}
+
+#[tokio::test]
 async fn users_are_compared_by_their_rights_whatever_a_version_prints() {
     let (dir, mut profiles) = (Workdir::create().unwrap(), Vec::new());
     let newest = [redis_8_server(), valkey_server()];

@@ -147,7 +147,7 @@ async fn copy_from(
         users::participant(writer.profiles, member).map_err(|obstacle| match obstacle {
             CopyObstacle::Silent => format!("{member} {obstacle}"),
             CopyObstacle::Unlisted => {
-                format!("{member} {obstacle}: run `primacy redis-conf --group {name} --apply`")
+                format!("{member} {obstacle}: `primacy status {name}` has the remedy")
             }
             CopyObstacle::ForeignLogin => format!("{member} {obstacle}: run `primacy adopt {name}`"),
         })
