@@ -6,7 +6,7 @@ use rdkafka::consumer::CommitMode;
 use std::path::Path;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deleted_topics_and_groups_do_not_come_back_and_a_accident_can_be_undone() {
+async fn deleted_topics_and_groups_do_not_come_back_and_a_mistake_can_be_undone() {
     let mut d = deployment(|_| {}).await;
     let gates = d.gates(&[2]).unwrap();
     let producer: FutureProducer = client(&gates).create().unwrap();

@@ -107,7 +107,7 @@ pub(super) async fn apply_loaded(
     client: &Client,
 ) -> Result<(v1::ApplyGroupsResponse, Vec<String>), Failure> {
     check_versions(groups, client).await?;
-    super::users::check_key(&groups, client).await?;
+    super::users::check_key(groups, client).await?;
     let groups = groups.iter().map(v1::GroupSpec::from).collect();
     let request =
         v1::ApplyGroupsRequest { groups, prune, dry_run, requested_by: requested_by(), expected: vec![] };
