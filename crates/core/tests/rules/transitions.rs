@@ -372,6 +372,30 @@ fn a_tail_is_read_from_another_node_before_it_is_given_up() {
     assert!(failed(3, 0)[0].starts_with("rescue passed: the tail of n3 could not be read"));
 }
 
+#[test]
+fn a_candidate_that_reads_the_tail_slowly_gets_more_and_longer_attempts() {
+    let mut scene = rescuing();
+    scene.view.phase_since.insert(scene.name(), ago(8_000));
+    let mut after = |link_up, count, failed_ms| {
+        scene.answers("north", NOW, |s| s.role = replica_of("10.0.0.2", 7102, link_up, 3_000));
+        let failure = Failure { count, at: ago(failed_ms), message: "late".to_owned(), permanent: false };
+        scene.view.failures.insert(scene.key("north", ActionVerb::Rescue), failure);
+        scene.plan().steps
+    };
+    for (link_up, count, is_given_up) in
+        [(false, 2, true), (true, 2, false), (true, 4, false), (true, 5, true)]
+    {
+        let steps = after(link_up, count, 0);
+        let gives_up = |step: &Step| matches!(step.kind, StepKind::Propose(Command::ConfirmRescue { .. }));
+        assert_eq!(steps.iter().any(gives_up), is_given_up, "{steps:?}");
+    }
+    for (count, seconds) in [(1, 2), (2, 4), (3, 8), (4, 10)] {
+        let steps = after(true, count, 5_000);
+        let [Step { kind: StepKind::Perform(action), .. }] = steps.as_slice() else { panic!("{steps:?}") };
+        assert!(matches!(action.kind, ActionKind::RecoverTail { within, .. } if within.as_secs() == seconds));
+    }
+}
+
 /// The node reported when the candidate asked it, but did not answer.
 #[test]
 fn a_tail_is_read_from_another_node_if_the_first_one_is_gone() {

@@ -155,11 +155,13 @@ impl SiteServices {
             let executor = self.executor(asked.leads);
             let reached =
                 executor.reach(action, within).await.map_err(|e| TailError::Candidate(e.message))?;
+            let applied =
+                Position { replid: reached.position.replid.clone(), offset_bytes: reached.applied_bytes };
             let Source { sealed, kept } = match copy_node {
-                None => Source::here(self, action, asked.of, &reached.position)?,
+                None => Source::here(self, action, asked.of, &applied)?,
                 Some(address) => {
                     let left = deadline.since(now());
-                    self.seal_at(&address, action, asked.of, &reached.position, left).await?
+                    self.seal_at(&address, action, asked.of, &applied, left).await?
                 }
             };
             let reach = reached.position;
@@ -170,12 +172,12 @@ impl SiteServices {
                 if reached.promoted {
                     return Err(TailError::Candidate("it is a primary already".to_owned()));
                 }
-                if reach.replid != end.replid || reach.offset_bytes < sealed.start_bytes {
-                    let missing_bytes = sealed.start_bytes.saturating_sub(reach.offset_bytes);
+                if reach.replid != end.replid || applied.offset_bytes < sealed.start_bytes {
+                    let missing_bytes = sealed.start_bytes.saturating_sub(applied.offset_bytes);
                     return Err(TailError::Gap { start_bytes: sealed.start_bytes, missing_bytes });
                 }
                 fetched_bytes = end.offset_bytes - reach.offset_bytes;
-                let (tail, fetching) = kept.tail(&reach, fetched_bytes);
+                let (tail, fetching) = kept.tail(&applied, end.offset_bytes - applied.offset_bytes);
                 let access = self.tail_access(action);
                 let _offered = self.tails.offer(&action.group, tail.clone(), access);
                 let from =

@@ -53,6 +53,8 @@ impl ActionExecutor {
 pub struct MemberReach {
     /// The history, and the offset in it.
     pub position: Position,
+    /// Where its next link continues. It drops a command or a transaction that it has read only in part.
+    pub applied_bytes: u64,
     /// Whether the member was promoted at that offset. It must not read a tail then.
     pub promoted: bool,
 }
@@ -97,10 +99,18 @@ async fn reach_over(attempt: &Attempt<'_>, session: &Session) -> Result<MemberRe
         let already = || Fault::passing("it is a primary already", "nothing: the leader decides anew");
         let replid = replication.replid2.ok_or_else(already)?;
         let offset_bytes = replication.second_offset_bytes.saturating_sub(1);
-        return Ok(MemberReach { position: Position { replid, offset_bytes }, promoted: true });
+        return Ok(MemberReach {
+            position: Position { replid, offset_bytes },
+            applied_bytes: offset_bytes,
+            promoted: true,
+        });
     }
     let offset_bytes = super::fence::end_of(&replication).offset_bytes;
-    Ok(MemberReach { position: Position { replid: replication.replid, offset_bytes }, promoted: false })
+    Ok(MemberReach {
+        position: Position { replid: replication.replid, offset_bytes },
+        applied_bytes: replication.offset_bytes,
+        promoted: false,
+    })
 }
 
 async fn read(attempt: &Attempt<'_>, source: &Address, end: &Position) -> Result<(), Fault> {

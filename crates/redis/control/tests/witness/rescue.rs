@@ -3,7 +3,9 @@
 use crate::common;
 use crate::witness::parts::*;
 use primacy_core::{FailoverMode, GroupKind, GroupSpec, MaxLoss, MemberSpec, Probe, SiteName};
-use primacy_redis::{ConfSecrets, Read, Tail, TailAccess, TailServer, redis_conf};
+use primacy_redis::{
+    Access, ActionExecutor, ConfSecrets, Links, Read, Tail, TailAccess, TailServer, redis_conf,
+};
 use primacy_testbed::{RedisServer, Workdir};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -75,6 +77,36 @@ async fn killed(
     witness.seal();
     let tail = witness.tail().unwrap();
     (server, standby, tail)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rescue_that_is_cut_within_a_transaction_goes_on_from_its_begin() {
+    const WHOLE: &[u8] =
+        b"*1\r\n$5\r\nMULTI\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n*1\r\n$4\r\nEXEC\r\n";
+    let dir = Workdir::create().unwrap();
+    let (_dead, standby, tail) = killed(&dir, &[], &[]).await;
+    let served = serve(TailServer::new()).await;
+    let _before = served.server.offer(&common::group(), tail.clone(), TailAccess::any_client());
+    follow(&standby, served.port).await;
+    has_read(&standby, tail.end()).await;
+    let offer = |from: u64, bytes: &[u8]| {
+        let copy = Tail::new(tail.replid(), from, 1 << 20);
+        copy.append(from, bytes).unwrap();
+        served.server.offer(&common::group(), copy, TailAccess::any_client())
+    };
+    let _cut = offer(tail.end(), &WHOLE[..45]);
+    let executor = ActionExecutor::new(Links::new(|_| Access::default()));
+    let action = common::action(&standby, common::OPEN);
+    wait("a part of the transaction", async || {
+        let reach = executor.reach(&action, common::DEADLINE).await.unwrap();
+        anyhow::ensure!(reach.position.offset_bytes == tail.end() + 45, "{reach:?}");
+        assert_eq!(reach.applied_bytes, tail.end());
+        Ok(())
+    })
+    .await;
+    let _again = offer(tail.end(), WHOLE);
+    has_read(&standby, tail.end() + WHOLE.len() as u64).await;
+    assert_eq!(keys(&standby).await, 2_101);
 }
 
 #[tokio::test(flavor = "multi_thread")]

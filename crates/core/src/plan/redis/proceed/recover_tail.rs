@@ -12,6 +12,7 @@ use super::{
 use crate::ActionVerb;
 use crate::detect::{self, Health, Tail};
 use crate::plan::{Context, Step};
+use crate::view::MemberRole;
 use crate::{ActionKey, ActionKind, Command, Loss, MemberSpec, NodeId, Primary, Proof, Transition};
 use std::time::Duration;
 
@@ -53,6 +54,7 @@ pub(super) fn steps(c: &Context<'_>, t: &Transition) -> Vec<Step> {
     let instead = instead.filter(|node| *node != committed && (away || tried >= RESCUES_BEFORE_ANOTHER));
     let times = if instead.is_some() { 2 } else { 1 };
     let tries_min = match instead {
+        _ if (instead.is_some() || !away) && is_reading(c, t) => TRIES_MAX,
         // Allow at least one attempt at the other node, however many have failed: the committed node may be
         // gone only now.
         Some(_) => RESCUES_BEFORE_ANOTHER + 1,
@@ -115,6 +117,14 @@ pub(super) fn steps(c: &Context<'_>, t: &Transition) -> Vec<Step> {
     read()
 }
 
+/// Whether the candidate has a link to a node that serves the tail. Then it is only slow.
+fn is_reading(c: &Context<'_>, t: &Transition) -> bool {
+    c.view.answer(&t.group, &t.to, c.now).is_some_and(|(_, status)| {
+        matches!(status.role, MemberRole::Replica { link_up: true, .. })
+            && !c.group.spec.members.iter().any(|member| status.role.follows(&member.address))
+    })
+}
+
 fn read_from(
     c: &Context<'_>,
     t: &Transition,
@@ -147,22 +157,24 @@ fn read_from(
         tail_node,
         by: beside(c, to, tried),
         of: primary.epoch,
-        within: time_limit(c, t, tail_node),
+        within: time_limit(c, t, tail_node, tried),
         residue: residue.lost,
         lost: for_gates(c, t, Tail::At(tail_node), lost, until(c, t)),
         then: decided.then(|| promotion(c, t, to)),
     }
 }
 
-/// The time for one attempt. A long tail must not be given up only because it is long.
-fn time_limit(c: &Context<'_>, t: &Transition, tail_node: NodeId) -> Duration {
+/// The time for one attempt. A long tail must not be given up only because it is long. Each attempt begins an
+/// unfinished transaction anew, so later ones get more time.
+fn time_limit(c: &Context<'_>, t: &Transition, tail_node: NodeId, tried: u32) -> Duration {
     let reach_bytes = c.view.freshest(&t.group, &t.to).map_or(0, |(_, status)| status.reach_bytes());
     let end_bytes = match c.view.witness(c.group) {
         Some((witness, report)) if witness == tail_node => report.end_bytes,
         Some(_) | None => detect::copied_to(c.group, c.view, tail_node),
     };
     let lacking_bytes = end_bytes.saturating_sub(reach_bytes);
-    (RESCUE_WITHIN + Duration::from_secs(lacking_bytes / BYTES_PER_SECOND_MIN)).min(ATTEMPT_MAX)
+    let first = RESCUE_WITHIN + Duration::from_secs(lacking_bytes / BYTES_PER_SECOND_MIN);
+    first.saturating_mul(2_u32.saturating_pow(tried.saturating_sub(RESCUES_MIN - 1))).min(ATTEMPT_MAX)
 }
 
 /// The node that serves the tail to a member: one at its site that reported lately. The leader comes first.
