@@ -43,11 +43,8 @@ async fn a_request_that_does_not_end_rolls_a_switchover_back_and_runs_once() {
         .await
         .unwrap();
         let output = run(&d, &format!("switchover {GROUP} --to north-a")).await;
-        assert_eq!(
-            server.clone().get("count").await.unwrap().as_deref(),
-            Some("0"),
-            "the pause is the operator's"
-        );
+        let count = connect(gate(&d, 0)).await.get("count").await.unwrap();
+        assert_eq!(count.as_deref(), Some("0"), "the pause is the operator's");
         redis::cmd("CLIENT").arg("UNPAUSE").exec_async(&mut server.clone()).await.unwrap();
         output
     };

@@ -52,7 +52,7 @@ impl Writer {
 }
 
 async fn connect(gate: &str) -> Result<MultiplexedConnection> {
-    Ok(redis::Client::open(gate)?.get_multiplexed_async_connection().await?)
+    Ok(redis::Client::open(on_loopback(gate))?.get_multiplexed_async_connection().await?)
 }
 
 async fn write(gates: [String; 5], acknowledged: Arc<Mutex<BTreeSet<u64>>>) {

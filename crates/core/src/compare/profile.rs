@@ -19,7 +19,7 @@ pub struct Profile {
     pub users: Users,
     /// The names of all its users, if a list of their rights would block it for too long. Otherwise empty.
     pub names_only: BTreeSet<String>,
-    /// Its `masteruser` and `masterauth`.
+    /// The login that it sends to its primary.
     pub replicates_as: Option<Login>,
     /// Its commands, by which the rights of users are evaluated.
     pub commands: Option<Arc<CommandTable>>,

@@ -5,8 +5,8 @@ use super::{Difference, Extent, Login, Profile, User};
 use crate::users::{LEDGER_USER, REPLICATION_USER_PREFIX};
 
 /// Primacy takes these from a `default` with all commands, wholly or in part, and on each member at another moment.
-const TAKEN_FROM_DEFAULT: [&str; 10] =
-    ["psync", "sync", "replconf", "replicaof", "slaveof", "failover", "debug", "config", "acl", "module"];
+const TAKEN_FROM_DEFAULT: [&str; 9] =
+    ["psync", "sync", "replconf", "replicaof", "failover", "debug", "config", "acl", "module"];
 
 /// How a user on a standby differs from the one of that name on the primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

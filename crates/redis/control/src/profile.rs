@@ -217,6 +217,8 @@ fn add_commands(table: &mut CommandTable, commands: &[Value]) {
         let [categories, subcommands] =
             [6, 9].map(|at| command.get(at).and_then(reply::items).unwrap_or_default());
         match command.first().and_then(reply::text) {
+            // `replicaof` stands for its former name too.
+            Some("slaveof") => {}
             Some(name) if subcommands.is_empty() => {
                 table.add(name, categories.iter().filter_map(reply::text));
             }
