@@ -103,7 +103,10 @@ async fn long_an_outage_without_a_majority_is_in_the_report() {
         server.thaw().and_then(|()| node.thaw()).unwrap();
     }
     let report = report_when(&d.cluster.cli(), "the outage", |r| {
-        r["groups"][0]["outages"].to_string().contains(" answers")
+        let outages = r["groups"][0]["outages"].as_array().into_iter().flatten();
+        let recorded_ms: f64 = outages.filter_map(|outage| outage["ms"].as_f64()).sum();
+        // A node without a leader looks once a second.
+        recorded_ms / 1_000.0 >= FAULT.as_secs_f64() - 1.0
     })
     .await;
     assert_eq!(report["verdicts"][0]["rto"], "missed", "{report}");
