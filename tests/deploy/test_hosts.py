@@ -95,7 +95,9 @@ class Hosts(unittest.TestCase):
         self.assertNotEqual(on("east", "systemctl restart primacy", check=False).returncode, 0)
         on("east", "cp good.toml /etc/primacy/node.toml; systemctl start primacy")
         before = pid("east")
-        taken = on("east", "sed -i s/6400/6379/ /etc/primacy/node.toml; systemctl reload primacy", check=False)
+        taken = on(
+            "east", "sed -i s/6400/6379/ /etc/primacy/node.toml; systemctl reload primacy", check=False
+        )
         self.assertNotEqual(taken.returncode, 0)
         on("east", "sed -i s/6379/6401/ /etc/primacy/node.toml; systemctl reload primacy")
         wait_for("the new gate", lambda: "NOAUTH" in on("east", "redis-cli -p 6401 get k").stdout)
@@ -152,7 +154,8 @@ class Hosts(unittest.TestCase):
                 host,
                 f"""install released/primacy /usr/local/bin; cp released/primacy.service /etc/systemd/system
                 useradd --system -G redis primacy; cp -r {host} /etc/primacy; chown -R primacy /etc/primacy
-                cd /etc/primacy; sed -i -e /groups_file/d -e /on_missed_messages/d node.toml; sed -i /^users/d groups.toml
+                cd /etc/primacy; sed -i -e /groups_file/d -e /on_missed_messages/d node.toml
+                sed -i /^users/d groups.toml
                 primacy redis-conf --group features --member {host}-a -f groups.toml -c node.toml >lines
                 cat redis.conf lines >>/etc/redis/redis.conf
                 systemctl restart redis-server; systemctl enable --now primacy""",
