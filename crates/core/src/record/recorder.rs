@@ -26,6 +26,8 @@ const IDLE_EVERY: Duration = Duration::from_secs(5);
 
 /// Nodes ask each other once a second. After this time the leader has what they found without one.
 const NODES_TELL_WITHIN: Duration = Duration::from_secs(4);
+/// A new leader takes up a time without a leader that has ended so recently. All nodes still remember it.
+const GAP_RESUMED_WITHIN: Duration = Duration::from_secs(8);
 
 /// What the leader remembers between its rounds. It needs a new one when a round was not committed.
 #[derive(Debug)]
@@ -83,8 +85,27 @@ impl Recorder {
         draft: &mut Draft,
     ) {
         if let Some((gap, _)) = self.gap.take_if(|(_, at)| facts.now.since(*at) >= NODES_TELL_WITHIN) {
-            periods::record_leaderless(facts, &gap, found(), draft);
+            // An earlier leader may have recorded some of them. Such a time is left out, like one in which writes passed.
+            let recorded = self.recorded(facts, PeriodKind::Outage, &|at| at >= gap.start);
+            let mut all = found();
+            all.extend(recorded.into_iter().map(|period| Period { kind: PeriodKind::Managed, ..period }));
+            periods::record_leaderless(facts, &gap, all, draft);
         }
+    }
+
+    /// The periods of one kind in the journal, chosen by their ends.
+    fn recorded(
+        &self,
+        facts: &Facts<'_>,
+        kind: PeriodKind,
+        has_end: &dyn Fn(WallTime) -> bool,
+    ) -> Vec<Period> {
+        let records = facts.state.admin.journal.records.values().filter(|record| has_end(record.at));
+        let periods = records.filter_map(|record| match (self.decode)(&record.bytes)? {
+            Record::Period(period) => (period.kind == kind).then_some(period),
+            Record::Transition { .. } | Record::Run(_) => None,
+        });
+        periods.collect()
     }
 
     /// One round, unless the last one was a moment ago. Returns the outlook of each group that it has looked at.
@@ -99,9 +120,17 @@ impl Recorder {
         if self.last_round.is_some_and(|last| now.since(last) < Self::EVERY / 2) {
             return vec![];
         }
-        self.last_round = Some(now);
+        if self.last_round.replace(now).is_none() {
+            let recent =
+                self.recorded(facts, PeriodKind::Unwatched, &|at| wall.since(at) <= GAP_RESUMED_WITHIN);
+            self.gap =
+                recent.first().zip(recent.last()).and_then(|(first, last)| Some((first.from..last.to?, now)));
+        }
         contact.note(now, wall);
-        self.gap = periods::mark_watched(facts, contact, draft).map(|gap| (gap, now)).or(self.gap.take());
+        if let Some(gap) = periods::mark_watched(facts, contact, draft) {
+            let start = self.gap.take().map_or(gap.start, |(earlier, _)| earlier.start);
+            self.gap = Some((start..gap.end, now));
+        }
         let troubled = draft.progress.open.iter().filter(|period| period.kind != PeriodKind::Managed);
         let open: BTreeSet<_> =
             troubled.filter_map(|period| Some((period.group.clone()?, period.kind))).collect_ordered();
