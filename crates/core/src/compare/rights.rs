@@ -147,6 +147,11 @@ impl<'a> RuleParts<'a> {
 }
 
 impl User {
+    /// Whether its only rule about commands allows all, like that of `default` on a server without users.
+    pub fn has_all_commands(&self) -> bool {
+        self.rules.iter().filter(|rule| rule.starts_with(['+', '-'])).eq(["+@all"])
+    }
+
     /// Whether its rules allow a command of these categories.
     pub fn may_run(&self, command: &str, categories: &[&str]) -> bool {
         let mut table = CommandTable::default();

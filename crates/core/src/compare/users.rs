@@ -40,9 +40,7 @@ pub fn user_differences(
     (found, of_found): (&User, &Profile),
 ) -> Vec<UserDifference> {
     let is_default = name == "default";
-    let is_unlimited =
-        |user: &User| user.rules.iter().filter(|rule| rule.starts_with(['+', '-'])).eq(["+@all"]);
-    let awaits_limit = is_default && (is_unlimited(wanted) || is_unlimited(found));
+    let awaits_limit = is_default && (wanted.has_all_commands() || found.has_all_commands());
     let rights = RightsRule {
         tables: of_wanted.commands.as_deref().zip(of_found.commands.as_deref()),
         ignored: if awaits_limit { &TAKEN_FROM_DEFAULT } else { &[] },

@@ -279,7 +279,7 @@ fn commands_of(changes: &[UserChange]) -> Pipeline {
             .arg(user.login_rules())
             .arg(&user.rules);
         // The source may have restarted, and still have the rights that can undo a fence.
-        if name == "default" && user.rules.iter().filter(|rule| rule.starts_with(['+', '-'])).eq(["+@all"]) {
+        if name == "default" && user.has_all_commands() {
             commands.arg(DEFAULT_DENIED.split(' ').collect::<Vec<_>>());
         }
     }
