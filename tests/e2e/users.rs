@@ -24,12 +24,18 @@ fn copying() -> DeploymentOptions {
     DeploymentOptions { group_settings: vec!["users = \"copy\"".to_owned()], ..options() }
 }
 
+/// A server that is fenced closes the connections of applications, which is no answer.
 async fn ask<T: redis::FromRedisValue>(d: &Deployment, member: &str, command: &str) -> anyhow::Result<T> {
     let credentials = Some(Credentials { username: "admin".into(), password: "admin".into() });
-    let mut server =
-        RedisAddress { address: d.group.member(member)?.address().to_owned(), credentials }.connect().await?;
+    let server = RedisAddress { address: d.group.member(member)?.address().to_owned(), credentials };
     let words: Vec<&str> = command.split(' ').collect();
-    Ok(redis::cmd(words[0]).arg(&words[1..]).query_async(&mut server).await?)
+    let answer = wait_for(&format!("{member} to answer"), PATIENCE, async || {
+        match redis::cmd(words[0]).arg(&words[1..]).query_async::<T>(&mut server.connect().await?).await {
+            Err(closed) if closed.is_connection_dropped() => Err(closed.into()),
+            answer => Ok(answer),
+        }
+    });
+    Ok(answer.await??)
 }
 
 async fn send(d: &Deployment, member: &str, command: &str) {
