@@ -93,6 +93,13 @@ impl Hosts {
         self.boot(host).await;
     }
 
+    /// Boots a host that is off without the data of its Redis server.
+    pub async fn boot_empty(&mut self, host: &'static str) {
+        let data = self.dir.path().join(host).join("lib/redis");
+        fs::rename(&data, data.with_extension("lost")).and_then(|()| fs::create_dir(data)).unwrap();
+        self.boot(host).await;
+    }
+
     /// Runs a line of the shell, in which `$HOST` is the address of each host.
     pub async fn on(&self, host: &str, line: &str) -> CliOutput {
         let mut command = Command::new("env");

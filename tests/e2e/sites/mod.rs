@@ -207,6 +207,12 @@ fn a_lone_survivor_gets_its_sites_back() {
         writer.has_lost_nothing("west").await;
         fails(&hosts, "primacy site remove west", 3, "last_copy").await;
 
+        // An empty server follows at once. That it is the only standby must not keep its site without a node.
+        hosts.boot_empty("north").await;
+        hosts.says(OPERATOR, "primacy site remove north --dry-run", "last_standby").await;
+        hosts.ok(OPERATOR, "primacy site replace north --dry-run").await;
+        hosts.power_off("north");
+
         hosts.boot("east").await;
         hosts.boot("spare").await;
         for (command, host) in

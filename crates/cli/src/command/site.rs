@@ -117,7 +117,7 @@ pub(crate) async fn run(command: SiteCommand, global: &Global, screen: Screen) -
     let directory = InitDirectory::open(&options.dir)?;
     let mut login = login(global, &directory, site);
     let ask = Ask::new(&login, screen)?;
-    let cluster = ClusterSnapshot::read(&ask).await?;
+    let cluster = ClusterSnapshot::read_with_verdicts(&ask).await?;
     let goal = Goal::of(&command, site, &directory, &cluster)?;
     plan::check(&goal, &cluster)?;
     goal.skipped(&cluster).try_for_each(|warning| say(screen, [warning]))?;

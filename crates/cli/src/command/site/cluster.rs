@@ -6,6 +6,10 @@ use primacy_config::Peer;
 use primacy_core::{GroupKind, GroupSpec, MemberSpec, NodeId, Settings, SiteName};
 use primacy_show::vocabulary::Health;
 use primacy_wire::v1;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const VERDICTS_WITHIN: Duration = Duration::from_secs(3);
 
 pub(super) struct ClusterSnapshot {
     pub(super) leader: u64,
@@ -40,6 +44,22 @@ impl ClusterSnapshot {
             groups: status.groups.into_iter().map(group).collect::<Result<_, _>>()?,
             settings: understood(settings.settings.unwrap_or_default().try_into())?,
         })
+    }
+
+    /// Waits a little while a member has no verdict. A late probe or a new leader is no reason for a refusal.
+    pub(super) async fn read_with_verdicts(ask: &Ask) -> Result<ClusterSnapshot, Failure> {
+        let began = Instant::now();
+        loop {
+            let cluster = ClusterSnapshot::read(ask).await?;
+            let is_open =
+                cluster.groups.iter().flat_map(|group| &group.status.members).any(|seen| {
+                    matches!(Health::from(seen.health.as_str()), Health::Suspected | Health::Unseen)
+                });
+            if !is_open || began.elapsed() > VERDICTS_WITHIN {
+                return Ok(cluster);
+            }
+            sleep(VERDICTS_WITHIN / 20).await;
+        }
     }
 
     /// The node with this id in its node.toml. It may have rejoined under another one.

@@ -76,7 +76,7 @@ pub(super) fn check(goal: &Goal, cluster: &ClusterSnapshot) -> Result<(), Failur
         return Err(Failure::refused("old_node", message)
             .remedy(format!("upgrade the package at {} first", node.site)));
     }
-    cluster.groups.iter().try_for_each(|group| check_copies(goal, group))?;
+    cluster.groups.iter().try_for_each(|group| check_copies(goal, cluster, group))?;
     check_majority(goal, cluster)?;
     for spec in cluster
         .groups
@@ -95,17 +95,19 @@ pub(super) fn check(goal: &Goal, cluster: &ClusterSnapshot) -> Result<(), Failur
 }
 
 /// A copy must stay. A working copy goes only if a standby stays too, or the new host brings one before.
-fn check_copies(goal: &Goal, group: &GroupSnapshot) -> Result<(), Failure> {
+fn check_copies(goal: &Goal, cluster: &ClusterSnapshot, group: &GroupSnapshot) -> Result<(), Failure> {
     let (name, site) = (&group.spec.name, &goal.site);
     let (going, staying): (Vec<_>, Vec<_>) =
         group.spec.members.iter().partition(|member| goal.removes(member) || is_reinstalled(goal, member));
     let copies = |members: &[&MemberSpec]| members.iter().filter(|member| group.has_copy(member)).count();
     let is_copied_first = goal.members.get(name).is_some_and(|new| !is_reinstalled(goal, new));
+    // After `refound` a server may follow again while its site has no node. Only this command gives it one.
+    let gets_node_back = goal.node.is_some() && cluster.peers().all(|node| node.site != *site);
     let (rule, message) = match (copies(&going), copies(&staying)) {
         _ if going.is_empty() || !group.spec.has_data() || goal.skips(group) => return Ok(()),
         (1.., _) if is_copied_first => return Ok(()),
         (_, 0) => ("last_copy", format!("no member outside {site} is known to have the data of {name}")),
-        (1.., 1) if staying.len() > 1 => {
+        (1.., 1) if staying.len() > 1 && !gets_node_back => {
             ("last_standby", format!("without {site}, {name} would have no standby that follows its primary"))
         }
         _ => return Ok(()),
