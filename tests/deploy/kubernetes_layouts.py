@@ -1,0 +1,61 @@
+"""Releases with one site each, and a release without servers."""
+
+import http.server
+import tempfile
+import threading
+import unittest
+import urllib.request
+
+from common import Writer, package, sh, wait_for
+from release import UNPLANNED_PAUSE_MAX_S, Release
+
+
+class ThreeClusters(unittest.TestCase):
+    def test_three_releases_with_separate_addresses(self):
+        sites = {site: Release(site) for site in ("east", "north", "west")}
+        files = self.enterContext(tempfile.TemporaryDirectory())
+        hosts = ",".join(f"{site}=primacy-site.{site}.svc.cluster.local" for site in sites)
+        sh(
+            f"tar -xf {package('primacy-*-linux-*.tar.gz')} bin && bin/primacy init --sites {hosts}",
+            cwd=files,
+        )
+        for site, release in sites.items():
+            sh(f"kubectl create namespace {site}")
+            secrets = (f"{site}/certs", f"{site}/redis.password", "app.password")
+            release.kubectl(
+                "create secret generic sites " + " ".join(f"--from-file={files}/{f}" for f in secrets)
+            )
+            release.install(f"-f tests/deploy/values/three-clusters.yaml --set localSite={site}")
+            self.addCleanup(release.remove)
+        west = sites["west"]
+        west.rolled_out()
+        wait_for("a status without a remark", lambda: not west.whole()["notes"])
+        writer = Writer([(west.address(), 6379)], west.password("sites"))
+        self.addCleanup(writer.stops.set)
+        sites["east"].kubectl("delete pod primacy-0 --force --grace-period 0")
+        sites["east"].rolled_out()
+        self.assertNotEqual(west.whole()["primary"]["site"], "east")
+        self.assertLessEqual(writer.finish("one of three releases loses its pod"), UNPLANNED_PAUSE_MAX_S)
+
+
+class OtherServers(unittest.TestCase):
+    def test_the_chart_coordinates_servers_that_it_does_not_run(self):
+        release = Release("other")
+        for port in (8001, 8002):
+
+            class Handler(http.server.BaseHTTPRequestHandler):
+                def do_GET(self):
+                    self.send_response_only(200, str(self.server.server_port))
+                    self.end_headers()
+
+            server = http.server.ThreadingHTTPServer(("10.88.0.1", port), Handler)
+            threading.Thread(target=server.serve_forever, daemon=True).start()
+            self.addCleanup(server.server_close)
+            self.addCleanup(server.shutdown)
+        release.install("-f tests/deploy/values/external.yaml --wait")
+        self.addCleanup(release.remove)
+        url = f"http://{release.address()}:8400/"
+        wait_for("the first endpoint", lambda: urllib.request.urlopen(url, timeout=2).reason == "8001")
+        release.helm("test primacy")
+        wait_for("the switchover", lambda: release.primacy("switchover model"))
+        wait_for("the second endpoint", lambda: urllib.request.urlopen(url, timeout=2).reason == "8002")

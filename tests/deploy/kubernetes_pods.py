@@ -1,0 +1,101 @@
+"""Pods that are deleted, frozen and rolled."""
+
+import contextlib
+import json
+import os
+import signal
+
+import redis
+
+from common import wait_for
+from release import PLANNED_PAUSE_MAX_S, UNPLANNED_PAUSE_MAX_S, SharedRelease, add_volumes
+
+
+class Pods(SharedRelease):
+    def test_a_new_installation_passes_its_test_and_answers_as_sentinel(self):
+        self.release.helm("test primacy")
+        wait_for("a status without a remark", lambda: not self.release.whole()["notes"])
+        sentinel = redis.Redis(self.release.address(), 26379, password=self.release.password())
+        self.assertTrue(sentinel.sentinel_masters()["features"]["ip"].startswith(f"{self.primary}."))
+
+    def test_an_upgrade_with_a_mistake_is_refused(self):
+        for options, says in (
+            ("redis.settings=durabilty=1", "pre-upgrade"),
+            ("clusterName=x", "cannot change"),
+        ):
+            with self.assertRaisesRegex(AssertionError, says):
+                self.release.install(f"--set {options}")
+        self.assertIn("did you mean durability", self.release.kubectl("logs primacy-check").stdout)
+        self.release.install()
+
+    def test_deleted_pod_of_the_primary(self):
+        writer, before = self.writer(), self.release.get("pod", self.primary)["status"]["podIP"]
+        self.release.kubectl(f"delete pod {self.primary}")
+        pause = self.finish(writer, "the primary's pod is deleted")
+        self.assertNotEqual(self.release.get("pod", self.primary)["status"]["podIP"], before)
+        self.assertLessEqual(pause, PLANNED_PAUSE_MAX_S)
+
+    def test_helm_upgrade_rolls_the_pods_and_applies_the_groups(self):
+        writer = self.writer()
+        settings = 'durability = "site"\nrto = "17s"'
+        self.release.install(
+            f"--set redis.config='appendonly yes\nmaxmemory 2gb',redis.settings='{settings}'"
+        )
+        pause = self.finish(writer, "helm upgrade")
+        wait_for("the new setting", lambda: "17" in self.release.primacy("audit").stdout.partition("rto")[2])
+        self.assertLessEqual(pause, PLANNED_PAUSE_MAX_S)
+
+    def test_rolling_restart(self):
+        writer = self.writer()
+        self.release.kubectl("rollout restart statefulset/primacy")
+        self.assertLessEqual(self.finish(writer, "a rolling restart"), PLANNED_PAUSE_MAX_S)
+
+    def test_forced_deletion(self):
+        writer = self.writer()
+        self.release.kubectl(f"delete pod {self.primary} --force --grace-period 0")
+        self.assertLessEqual(
+            self.finish(writer, "the primary's pod is deleted by force"), UNPLANNED_PAUSE_MAX_S
+        )
+
+    def test_frozen_pod(self):
+        def has_leader_moved_away():
+            status = json.loads(self.release.primacy("status -o json").stdout)
+            return status["leader"]["site"] != status["groups"][0]["primary"]["site"]
+
+        # The leader leaves the site of the primary within seconds. Until then a freeze needs an election too.
+        wait_for("the leader to move", has_leader_moved_away, 30)
+        writer = self.writer()
+        pids = self.release.pids(self.primary)
+        self.assertGreaterEqual(len(pids), 3)
+        for pid in pids:
+            os.kill(pid, signal.SIGSTOP)
+        try:
+            writer.goes_on()
+        finally:
+            for pid in pids:
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGCONT)
+        self.assertLessEqual(self.finish(writer, "the primary's pod is frozen"), UNPLANNED_PAUSE_MAX_S)
+
+    def test_all_pods_at_once(self):
+        writer = self.writer()
+        self.release.kubectl("delete pod primacy-0 primacy-1 primacy-2")
+        self.finish(writer, "all pods are deleted")
+
+    def test_lost_volume(self):
+        add_volumes(1)
+        writer = self.writer()
+        self.release.kubectl(f"delete pvc data-{self.primary} --wait=false")
+        self.release.kubectl(f"delete pod {self.primary}")
+        self.finish(writer, "the primary's volume is lost")
+        self.assertIn("n100000", self.release.primacy("cluster status").stdout)
+
+    def test_with_a_gigabyte_a_rolling_restart(self):
+        client = redis.Redis(self.release.address(), 6379, password=self.release.password())
+        for number in range(1000):
+            wait_for("a write", lambda number=number: client.set(f"large-{number}", os.urandom(1_000_000)))
+        self.release.whole()
+        writer = self.writer()
+        self.release.kubectl("rollout restart statefulset/primacy")
+        self.finish(writer, "a rolling restart with 1 GB")
+        self.assertEqual(client.exists(*(f"large-{number}" for number in range(1000))), 1000)

@@ -1,0 +1,121 @@
+"""A real Kubernetes with one node, and releases of the chart in it."""
+
+import base64
+import functools
+import json
+import os
+import tempfile
+import unittest
+from pathlib import Path
+
+from common import IMAGES, Writer, package, sh, whole
+
+CHART = package("primacy-*.tgz")
+VALKEY = "--set redis.image.repository=localhost/valkey,redis.image.tag=test"
+PLANNED_PAUSE_MAX_S = 0.3
+UNPLANNED_PAUSE_MAX_S = 5
+
+
+@functools.cache
+def start_kubernetes():
+    os.environ["KUBECONFIG"] = "/var/lib/k8s/kubeconfig"
+    if not Path(os.environ["KUBECONFIG"]).exists():
+        sh("tests/deploy/kubernetes")
+        for image in (package("primacy-*-image.tar"), IMAGES / "valkey.tar"):
+            sh(f"ctr -n k8s.io images import {image}")
+
+
+def add_volumes(count):
+    """There is no provisioner."""
+    for _ in range(count):
+        path = Path(tempfile.mkdtemp(prefix="volume-", dir="/var/lib/k8s"))
+        path.chmod(0o755)
+        anywhere = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]}
+        spec = {
+            "capacity": {"storage": "8Gi"},
+            "accessModes": ["ReadWriteOnce"],
+            "local": {"path": str(path)},
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [anywhere]}},
+        }
+        volume = {
+            "apiVersion": "v1",
+            "kind": "PersistentVolume",
+            "metadata": {"generateName": "volume-"},
+            "spec": spec,
+        }
+        sh("kubectl create -f -", input=json.dumps(volume))
+
+
+class Release:
+    def __init__(self, namespace):
+        self.namespace = namespace
+        start_kubernetes()
+        add_volumes(3)
+
+    def kubectl(self, words):
+        return sh(f"kubectl -n {self.namespace} {words}")
+
+    def helm(self, words):
+        return sh(f"helm -n {self.namespace} {words}")
+
+    def install(self, options=""):
+        self.helm(f"upgrade --install primacy {CHART} --create-namespace --reset-values {VALKEY} {options}")
+
+    def remove(self):
+        self.kubectl("delete statefulset primacy")
+        self.kubectl("delete pods --all --force")
+
+    def get(self, kind, name):
+        return json.loads(self.kubectl(f"get {kind} {name} -o json").stdout)
+
+    def primacy(self, words):
+        return self.kubectl(f"exec primacy-0 -c node -- primacy {words}")
+
+    def address(self):
+        return self.get("service", "primacy")["spec"]["clusterIP"]
+
+    def password(self, secret="primacy"):
+        return base64.b64decode(self.get("secret", secret)["data"]["app.password"]).decode().strip()
+
+    def pids(self, pod):
+        uid = self.get("pod", pod)["metadata"]["uid"]
+        groups = Path("/sys/fs/cgroup/pids").glob(f"**/pod{uid}/*/cgroup.procs")
+        return [int(pid) for group in groups for pid in group.read_text().split()]
+
+    def server_pid(self, pod):
+        return next(pid for pid in self.pids(pod) if "-server" in Path(f"/proc/{pid}/comm").read_text())
+
+    def rolled_out(self):
+        self.kubectl("rollout status statefulset/primacy --timeout 9m")
+
+    def whole(self):
+        self.kubectl("wait --for condition=Ready pod -l app.kubernetes.io/name=primacy --timeout 5m")
+        return whole(self.primacy)
+
+
+@functools.cache
+def shared_release():
+    release = Release("one")
+    release.install("--wait")
+    return release
+
+
+class SharedRelease(unittest.TestCase):
+    """Tests that take turns with one release. Each leaves it serving."""
+
+    @classmethod
+    def setUpClass(cls):
+        cls.release = shared_release()
+
+    def setUp(self):
+        self.primary = f"primacy-{'abc'.index(self.release.whole()['primary']['site'])}"
+
+    def writer(self):
+        writer = Writer([(self.release.address(), 6379)], self.release.password())
+        self.addCleanup(writer.stops.set)
+        return writer
+
+    def finish(self, writer, event):
+        self.release.rolled_out()
+        self.release.whole()
+        return writer.finish(event)
