@@ -76,6 +76,8 @@ pub struct Tls {
     /// For replicas that read the tail of a lost primary from this node. Presents the same certificate, if
     /// there is one.
     pub server: Option<Arc<rustls::ServerConfig>>,
+    /// The file of that certificate.
+    pub cert_file: Option<PathBuf>,
 }
 
 /// The remedy for a missing `cert_file`.
@@ -173,14 +175,8 @@ fn read_one(section: Section<'_>, base: &Path, warned: &Findings) -> Credentials
     let [password, second_password] = read_passwords(&section, base, warned);
     let ca =
         section.optional("ca_file", |v| text::read_pem(&file_of(v, base)?).and_then(|pem| tls::roots(&pem)));
-    let chain = section
-        .optional("cert_file", |v| text::read_pem(&file_of(v, base)?).and_then(|pem| tls::chain(&pem)));
-    let key = section.optional("key_file", |v| {
-        let file = file_of(v, base)?;
-        let key = tls::key(&text::read_pem(&file)?)?;
-        warn_if_open(&section, "key_file", &file, warned);
-        Ok(key)
-    });
+    let shown = read_certificate(&section, ["cert_file", "key_file"], base, warned);
+    let cert_file = shown.as_ref().and_then(|_| section.optional("cert_file", |v| file_of(v, base)));
     let given = |key: &str| section.names().any(|name| name == key);
     if given("username") && !given("password_file") {
         section.wrong(
@@ -200,15 +196,30 @@ fn read_one(section: Section<'_>, base: &Path, warned: &Findings) -> Credentials
         );
     }
     let tls = ca.and_then(|roots| {
-        let shown = chain.zip(key);
         // Without a password, only its certificate identifies a replica.
         let server = shown.as_ref().map(|shown| tls::server(&roots, shown, password.is_none())).transpose();
         let both = server.and_then(|server| Ok((server, tls::client(roots, shown)?)));
         let both = both.map_err(|wrong| section.wrong("key_file", wrong)).ok();
-        both.map(|(server, client)| Tls { client: Arc::new(client), server: server.map(Arc::new) })
+        both.map(|(server, client)| Tls { client: Arc::new(client), server: server.map(Arc::new), cert_file })
     });
     section.finish();
     Credentials { username, password, second_password, tls }
+}
+
+/// Reads a certificate and its key from the files that these two keys name.
+pub(super) fn read_certificate(
+    section: &Section<'_>,
+    [chain, key]: [&'static str; 2],
+    base: &Path,
+    warned: &Findings,
+) -> Option<tls::CertificateAndKey> {
+    let chain = section.optional(chain, |v| tls::chain(&text::read_pem(&file_of(v, base)?)?));
+    chain.zip(section.optional(key, |v| {
+        let file = file_of(v, base)?;
+        let private = tls::key(&text::read_pem(&file)?)?;
+        warn_if_open(section, key, &file, warned);
+        Ok(private)
+    }))
 }
 
 pub(super) fn file_of(value: &Value, base: &Path) -> Result<PathBuf, ValueError> {

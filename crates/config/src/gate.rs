@@ -1,7 +1,7 @@
 //! `[[gate]]`: a port that leads to the primary of a group. With `ports` it is a gate for Kafka.
 
 use super::Problem;
-use super::credentials::{file_of, tls, warn_if_open};
+use super::credentials::{file_of, read_certificate, tls};
 use super::node::socket;
 use super::section::{Findings, Section, ValueError, boolean, duration, integer, parsed, string, word};
 use super::text;
@@ -43,8 +43,8 @@ const NEEDS: [(&str, &str); 12] = [
 ];
 
 /// The keys of a gate that reads the commands of Redis.
-const REDIS_KEYS: [&str; 5] =
-    ["reads", "stale_max", "standby_commands", "on_missed_messages", "member_cert_file"];
+const REDIS_KEYS: [&str; 6] =
+    ["plain_clients", "reads", "stale_max", "standby_commands", "on_missed_messages", "member_cert_file"];
 
 /// A TCP port that leads to the primary of a group.
 #[derive(Clone, Debug)]
@@ -69,6 +69,8 @@ pub struct GateConfig {
     pub on_missed_messages: OnMissedMessages,
     /// TLS towards clients.
     pub tls: Option<Arc<rustls::ServerConfig>>,
+    /// Whether clients speak no TLS although the Redis servers may. The gate then speaks it for them.
+    pub has_plain_clients: bool,
     /// The certificate that brokers or Redis servers see on the connections of clients.
     pub upstream_certificate: Option<Arc<CertifiedKey>>,
     /// Set for a gate to a Kafka group.
@@ -113,6 +115,11 @@ impl GateConfig {
         ports.map(|port| SocketAddr::new(self.listen.ip(), port))
     }
 
+    /// Whether clients speak TLS with `rediss://` members themselves, so that the gate cannot read their commands.
+    pub fn passes_tls_on(&self) -> bool {
+        self.tls.is_none() && !self.has_plain_clients
+    }
+
     /// Whether both differ at most in their certificates, which a running gate takes up.
     pub fn is_same_gate(&self, other: &GateConfig) -> bool {
         let of = |gate: &GateConfig| {
@@ -120,7 +127,13 @@ impl GateConfig {
                 .kafka
                 .as_ref()
                 .map(|kafka| (kafka.ports.clone(), kafka.announce.clone(), kafka.announce_peers));
-            let redis = (gate.relays_bytes, gate.reads, gate.stale_max, gate.on_missed_messages);
+            let redis = (
+                gate.relays_bytes,
+                gate.has_plain_clients,
+                gate.reads,
+                gate.stale_max,
+                gate.on_missed_messages,
+            );
             (gate.group.clone(), gate.listen, gate.proxy_protocol, gate.connections_max, redis, kafka)
         };
         of(self) == of(other) && self.standby_commands == other.standby_commands
@@ -158,7 +171,7 @@ impl GateConfig {
                 "remove the key from node.toml",
             ),
             (GroupKind::Redis(_), None)
-                if self.reads != Reads::Strong && speaks_tls && self.tls.is_none() =>
+                if self.reads != Reads::Strong && speaks_tls && self.passes_tls_on() =>
             {
                 (
                     "reads",
@@ -199,6 +212,11 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
     let (ports, announce) = (section.optional("ports", ports), section.optional("announce", host));
     let announce_peers = section.optional("announce_peers", boolean).unwrap_or(true);
     let (tls, upstream_certificate) = read_tls(&section, base, warned);
+    let has_plain_clients = section.optional("plain_clients", boolean).unwrap_or(false);
+    if has_plain_clients && tls.is_some() {
+        let remedy = "remove one of them, or add a second gate for plain clients";
+        section.wrong("plain_clients", ValueError::new("it is true, and cert_file is set", remedy));
+    }
     check_keys(&section, relays_bytes);
     section.finish();
     Some(GateConfig {
@@ -212,6 +230,7 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
         standby_commands: standby_commands.unwrap_or_default(),
         on_missed_messages: on_missed_messages.unwrap_or(OnMissedMessages::Ignore),
         tls,
+        has_plain_clients,
         upstream_certificate,
         kafka: ports.zip(announce).map(|(ports, announce)| KafkaGateConfig {
             ports,
@@ -247,13 +266,7 @@ fn read_tls(
     warned: &Findings,
 ) -> (Option<Arc<rustls::ServerConfig>>, Option<Arc<CertifiedKey>>) {
     let pem = |v: &Value| text::read_pem(&file_of(v, base)?);
-    let certificate = |chain: &'static str, key: &'static str| {
-        let chain = section.optional(chain, |v| tls::chain(&pem(v)?));
-        chain.zip(section.optional(key, |v| {
-            warn_if_open(section, key, &file_of(v, base)?, warned);
-            tls::key(&pem(v)?)
-        }))
-    };
+    let certificate = |chain, key| read_certificate(section, [chain, key], base, warned);
     let clients = section.optional("client_ca_file", |v| tls::roots(&pem(v)?));
     let tls = certificate("cert_file", "key_file").and_then(|shown| {
         let roots = clients.clone().unwrap_or_else(rustls::RootCertStore::empty);

@@ -248,8 +248,9 @@ impl NodeConfig {
     pub fn needs_restart_for(&self, next: &NodeConfig) -> Vec<&'static str> {
         let tls =
             |of: &NodeConfig| of.tls.as_ref().map(|tls| (tls.mode, tls.files.clone(), tls.names.clone()));
-        let sentinel =
-            |of: &NodeConfig| of.sentinel.as_ref().map(|s| (s.announce.clone(), s.needs_tls, s.stale_max));
+        let sentinel = |of: &NodeConfig| {
+            of.sentinel.as_ref().map(|s| (s.announce.clone(), s.needs_tls, s.own_tls.is_some(), s.stale_max))
+        };
         let node = |of: &NodeConfig| NodeSection { id: of.node.id.original(), ..of.node.clone() };
         let differences = [
             ("[node]", node(self) != node(next)),

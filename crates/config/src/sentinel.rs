@@ -1,11 +1,12 @@
 //! `[sentinel]`: who may ask the listener for clients of Sentinel.
 
-use super::credentials::{Secret, read_password, read_username};
+use super::credentials::{self, Secret, read_certificate, read_password, read_username};
 use super::node::NodeSection;
 use super::section::{Findings, Section, ValueError, boolean, duration, plain_address, string};
 use super::tls::{TlsMode, TlsSection};
 use primacy_core::Address;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use toml::Value;
 
@@ -23,6 +24,8 @@ pub struct SentinelSection {
     pub password: Option<Secret>,
     /// Whether plain connections are refused.
     pub needs_tls: bool,
+    /// TLS with a certificate of this port, in place of that of the node.
+    pub own_tls: Option<Arc<rustls::ServerConfig>>,
     /// How long the node answers without contact to the leader.
     pub stale_max: Duration,
 }
@@ -38,13 +41,14 @@ pub(super) fn read(
     let is_given = section.names().next().is_some();
     let announce = section.optional("announce", announced);
     let (username, password) = (read_username(&section), read_password(&section, base, warned));
-    let needs_tls =
-        section.optional("tls", boolean).unwrap_or(tls.is_some_and(|tls| tls.mode == TlsMode::Require));
+    let own_tls = read_own_tls(&section, base, warned);
+    let is_required = own_tls.is_some() || tls.is_some_and(|tls| tls.mode == TlsMode::Require);
+    let needs_tls = section.optional("tls", boolean).unwrap_or(is_required);
     let stale_max = section.optional("stale_max", |v| duration(v, "\"3s\"")).unwrap_or(STALE_MAX);
     if username.is_some() && !section.names().any(|key| key == "password_file") {
         section.wrong("username", ValueError::new("a user needs a password", "add password_file"));
     }
-    if needs_tls && tls.is_none() {
+    if needs_tls && tls.is_none() && own_tls.is_none() {
         section.wrong(
             "tls",
             ValueError::new("this node has no certificate", "add the section [tls], or correct it"),
@@ -66,8 +70,22 @@ pub(super) fn read(
         username: username.unwrap_or_else(|| "default".to_owned()),
         password,
         needs_tls,
+        own_tls,
         stale_max,
     })
+}
+
+fn read_own_tls(section: &Section<'_>, base: &Path, warned: &Findings) -> Option<Arc<rustls::ServerConfig>> {
+    let given = |key: &str| section.names().any(|name| name == key);
+    for (has, lacks) in [("cert_file", "key_file"), ("key_file", "cert_file")] {
+        if given(has) && !given(lacks) {
+            let remedy = format!("add {lacks}, or remove {has}");
+            section.wrong(lacks, ValueError::new(format!("it is missing, and {has} is set"), remedy));
+        }
+    }
+    let shown = read_certificate(section, ["cert_file", "key_file"], base, warned)?;
+    let server = credentials::tls::server(&rustls::RootCertStore::empty(), &shown, false);
+    server.map(Arc::new).map_err(|wrong| section.wrong("key_file", wrong)).ok()
 }
 
 /// Reads an address that clients are told.

@@ -1,4 +1,5 @@
 mod changed_sites;
+mod changed_tls;
 mod groups_file;
 
 use super::refound::suspension;
@@ -130,7 +131,9 @@ async fn serve(args: &ServeArgs, config: &NodeConfig, hang_up: Signal) -> Result
     let retired = reloader.retired();
     let beside = async move {
         let groups = groups_file::follow(config, reloader.problems());
+        let certificates = reloader.server_certificates();
         tokio::join!(
+            certificates,
             reload(args, reloader, hang_up, requests),
             groups,
             rejoin::join(config),

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 type Chain = Vec<CertificateDer<'static>>;
 /// A certificate and its key.
-type CertificateAndKey = (Chain, PrivateKeyDer<'static>);
+pub(crate) type CertificateAndKey = (Chain, PrivateKeyDer<'static>);
 
 pub(crate) fn roots(pem: &[u8]) -> Result<RootCertStore, ValueError> {
     let mut roots = RootCertStore::empty();

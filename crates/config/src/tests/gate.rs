@@ -26,6 +26,7 @@ fn keys_without_an_effect_are_refused() {
         ("reads = 'session'\nstandby_commands = 'bf.card'", "standby_commands"),
         ("reads = 'session'\nstandby_commands = ['xinfo stream']", "standby_commands"),
         ("reads = 'session'\nstandby_commands = ['bf.*']", "standby_commands"),
+        ("plain_clients = true\nrelay = 'bytes'", "plain_clients"),
         ("stale_max = '10ms'", "stale_max"),
         ("reads = 'session'\nrelay = 'bytes'", "reads"),
         ("reads = 'session'\nports = '9200'\nannounce = 'kafka'", "reads"),

@@ -13,7 +13,7 @@ use futures::stream::FuturesUnordered;
 use metrics::counter;
 use parking_lot::Mutex;
 use primacy_config::TlsSection;
-use primacy_node::certificates::note_failed_handshake;
+use primacy_node::certificates::{PortCertificate, note_failed_handshake};
 use primacy_node::observe::NodeHosts;
 use primacy_node_grpc::{ClientConnection, Origin, Silence};
 use primacy_runtime::{Stream, Task, now, sleep, spawn, timeout};
@@ -39,6 +39,8 @@ struct Rules {
     silence: Silence,
     protocol: Protocol,
     tls: Option<TlsSection>,
+    /// Takes the place of `tls`.
+    certificate: Option<PortCertificate>,
     hosts: Arc<NodeHosts>,
     clients: Arc<super::clients::Clients>,
     slots: Arc<Slots>,
@@ -62,14 +64,25 @@ impl ConnectionAcceptor {
         port: &'static str,
         protocol: Protocol,
         silence: Silence,
+        certificate: Option<PortCertificate>,
     ) -> Self {
         let (tls, hosts) = (api.config.tls.clone(), api.neighbours.hosts.clone());
         let (slots, handshakes) =
             (Slots::new(limits::CONNECTIONS), Mutex::new(Rate::new(limits::HANDSHAKES)));
         let computing = tokio::sync::Mutex::default();
         let clients = api.guard.clients.clone();
-        let rules =
-            Arc::new(Rules { port, silence, protocol, tls, hosts, clients, slots, handshakes, computing });
+        let rules = Arc::new(Rules {
+            port,
+            silence,
+            protocol,
+            tls,
+            certificate,
+            hosts,
+            clients,
+            slots,
+            handshakes,
+            computing,
+        });
         Self { listener, rules, handshaking: FuturesUnordered::new() }
     }
 
@@ -114,6 +127,21 @@ impl ConnectionAcceptor {
 }
 
 impl Rules {
+    /// Runs a handshake within its limits.
+    async fn complete<T>(
+        &self,
+        handshake: impl Future<Output = io::Result<T>>,
+        from: SocketAddr,
+    ) -> Option<T> {
+        let is_node = self.hosts.contains(from.ip());
+        let handshake = async {
+            if is_node { handshake.await } else { limits::in_turn(&self.computing, handshake).await }
+        };
+        let secured = timeout(HANDSHAKE_WITHIN, handshake).await;
+        let secured = secured.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        secured.inspect_err(|error| note_failed_handshake(self.port, &from, error)).ok()
+    }
+
     fn count_refusal(&self) {
         counter!("primacy_connections_refused_total", "port" => self.port).increment(1);
     }
@@ -134,7 +162,9 @@ async fn handshake(
         let origin = Origin { address, is_tls, certified, refusals: AtomicU32::new(0) };
         Some(ClientConnection::new(stream, origin, rules.silence, Box::new(slot)))
     };
-    let Some(tls) = &rules.tls else { return connection(Box::new(stream), false, None) };
+    if rules.tls.is_none() && rules.certificate.is_none() {
+        return connection(Box::new(stream), false, None);
+    }
     let mut first = [0];
     timeout(rules.silence.limit(), stream.peek(&mut first)).await.ok()?.ok()?;
     if first != [HANDSHAKE] {
@@ -145,12 +175,11 @@ async fn handshake(
         rules.count_refusal();
         return None;
     }
-    let handshake = tls.present.accept(stream, rules.protocol);
-    let handshake =
-        async { if is_node { handshake.await } else { limits::in_turn(&rules.computing, handshake).await } };
-    let secured = timeout(HANDSHAKE_WITHIN, handshake).await;
-    let secured = secured.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-    let secured = secured.inspect_err(|error| note_failed_handshake(rules.port, &address, error)).ok()?;
+    if let Some(certificate) = &rules.certificate {
+        return connection(rules.complete(certificate.accept(stream), address).await?, true, None);
+    }
+    let tls = rules.tls.as_ref()?;
+    let secured = rules.complete(tls.present.accept(stream, rules.protocol), address).await?;
     let certified = secured.peer().and_then(|peer| Some((rules.clients.identify(&peer, tls)?, peer.ends_at)));
     connection(Box::new(secured), true, certified)
 }
@@ -186,6 +215,7 @@ mod tests {
             silence,
             protocol: Protocol::Other,
             tls: None,
+            certificate: None,
             hosts: Arc::default(),
             clients: Arc::default(),
             slots: Slots::new(limits::Bounds { all, one }),

@@ -95,6 +95,7 @@ pub(crate) async fn serve<H: Health>(
         "grpc",
         Protocol::Grpc,
         Silence::BeforePreface(FIRST_WORD_WITHIN),
+        None,
     );
     let incoming = futures::stream::unfold(acceptor, |mut acceptor| async move {
         let connection = acceptor.next().await;

@@ -59,7 +59,7 @@ pub(crate) async fn serve(
     // In this order, unknown paths still pass `admit`.
     let router = super::web::router(&api).merge(router);
     let acceptor =
-        ConnectionAcceptor::new(listener, &api, "http", Protocol::Other, Silence::Between(SILENCE_MAX));
+        ConnectionAcceptor::new(listener, &api, "http", Protocol::Other, Silence::Between(SILENCE_MAX), None);
     axum::serve(acceptor, router.into_make_service_with_connect_info::<Connection>())
         .with_graceful_shutdown(stop)
         .await

@@ -12,6 +12,7 @@ use primacy_core::view::View;
 use primacy_core::{
     AccessRole, CollectOrdered, GroupName, Moment, Revision, Scope, State, Token, confirmation,
 };
+use primacy_node::certificates::PortCertificate;
 use primacy_node::observe::voters;
 use primacy_node_grpc::{ClientConnection, Origin, Silence};
 use primacy_runtime::{now, spawn, timeout, watch};
@@ -51,6 +52,7 @@ pub(crate) async fn serve(api: Arc<Api>, config: SentinelSection, listener: TcpL
         "sentinel",
         Protocol::Other,
         Silence::AtFirst(FIRST_BYTE_WITHIN),
+        PortCertificate::of_sentinel(&api.services),
     );
     let listener = Arc::new(Listener { api, config, events: Events::default() });
     let accept = async {

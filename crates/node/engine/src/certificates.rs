@@ -3,19 +3,24 @@
 //! A node remembers each revocation. So an older list, or that of another authority, lets no certificate back in.
 
 use crate::observe::Neighbours;
+use crate::site::SiteServices;
+use futures::future::BoxFuture;
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
 use primacy_config::{NodeConfig, TlsSection};
 use primacy_core::Moment;
-use primacy_runtime::{blocking, now, sleep, wall};
+use primacy_redis::Server;
+use primacy_runtime::{Stream, blocking, now, sleep, wall};
 use primacy_tls::{Pems, Revocations, Tls};
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
+use tokio_rustls::TlsAcceptor;
 
 const READ_EVERY: Duration = Duration::from_secs(1);
+const RENEW_EVERY: Duration = Duration::from_secs(5);
 /// Any caller can cause a failed handshake, and must not be able to fill the log.
 const LOGGED_EVERY: Duration = Duration::from_secs(1);
 
@@ -97,6 +102,57 @@ fn replace(file: &Path, text: &str) -> io::Result<()> {
     fs::write(&draft, text)?;
     fs::File::open(&draft)?.sync_all()?;
     fs::rename(draft, file)
+}
+
+/// A Redis server reads its certificate only when it is told to. So after each reload this tells those at this site that
+/// share the file with the node. Runs until it is dropped.
+pub(crate) async fn renew_at_servers(services: Arc<SiteServices>) {
+    let mut renewed: Option<Arc<NodeConfig>> = None;
+    loop {
+        sleep(RENEW_EVERY).await;
+        let config = services.latest();
+        if renewed.as_ref().is_some_and(|renewed| Arc::ptr_eq(renewed, &config)) {
+            continue;
+        }
+        let mut servers = Vec::new();
+        services.consensus.read(|state| {
+            for spec in state.groups.values().map(|group| &group.spec).filter(|spec| spec.is_redis()) {
+                let file = config.redis.of(&spec.name).tls.as_ref().and_then(|tls| tls.cert_file.as_ref());
+                for member in spec.members.iter().filter(|member| member.site == config.node.site) {
+                    servers.extend(file.map(|file| (spec.name.clone(), member.clone(), file.clone())));
+                }
+            }
+        });
+        renewed = Some(config);
+        for (group, member, file) in servers {
+            let server = Server::new(&services.links, &group, &member.name, &member.address);
+            if let Err(error) = server.read_certificate_again(&file).await {
+                tracing::warn!(%group, member = %member.name, %error, "the server has not read its certificate again");
+                renewed = None;
+            }
+        }
+    }
+}
+
+/// The certificate of `[sentinel]` in the last node.toml. It identifies no client.
+pub struct PortCertificate {
+    services: Arc<SiteServices>,
+    at_start: Arc<rustls::ServerConfig>,
+}
+
+impl PortCertificate {
+    /// None if that port has the certificate of the node.
+    pub fn of_sentinel(services: &Arc<SiteServices>) -> Option<PortCertificate> {
+        let at_start = services.config.sentinel.as_ref()?.own_tls.clone()?;
+        Some(PortCertificate { services: services.clone(), at_start })
+    }
+
+    /// The handshake with a client.
+    pub fn accept(&self, stream: impl Stream + 'static) -> BoxFuture<'static, io::Result<Box<dyn Stream>>> {
+        let latest = self.services.latest().sentinel.as_ref().and_then(|section| section.own_tls.clone());
+        let handshake = TlsAcceptor::from(latest.unwrap_or_else(|| self.at_start.clone())).accept(stream);
+        Box::pin(async move { Ok(Box::new(handshake.await?) as Box<dyn Stream>) })
+    }
 }
 
 /// Counts a failed handshake, and logs some.

@@ -51,6 +51,11 @@ impl Reloader {
         })
     }
 
+    /// Passes renewed certificates on to the Redis servers at this site. Runs until it is dropped.
+    pub fn server_certificates(&self) -> BoxFuture<'static, ()> {
+        Box::pin(crate::certificates::renew_at_servers(self.services.clone()))
+    }
+
     /// Ends when this node learns that it has left the cluster for good.
     pub fn retired(&self) -> BoxFuture<'static, ()> {
         let neighbours = self.neighbours.clone();

@@ -13,6 +13,7 @@ use primacy_core::{Address, GroupName, MemberName};
 use primacy_runtime::now;
 use redis::{Pipeline, Value};
 use std::io;
+use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -160,11 +161,21 @@ impl Server {
         for body in bodies {
             loads.cmd("SCRIPT").arg("LOAD").arg(body.as_ref());
         }
-        let answers = self.ask_apart(&loads).await?;
-        answers
-            .iter()
-            .find(|answer| reply::refusal(answer).is_some())
-            .map_or(Ok(()), |no| Err(unexpected(no)))
+        all_accepted(&self.ask_apart(&loads).await?)
+    }
+
+    /// Makes it read its certificate, key and authorities again, if this file has its certificate. Connections stay.
+    pub fn read_certificate_again<'a>(&'a self, file: &'a Path) -> BoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            const SETTING: &str = "tls-cert-file";
+            let found = self.ask_apart(redis::pipe().cmd("CONFIG").arg("GET").arg(SETTING)).await?;
+            all_accepted(&found)?;
+            let Some(own) = found.first().and_then(reply::setting).filter(|own| Path::new(own) == file)
+            else {
+                return Ok(());
+            };
+            all_accepted(&self.ask_apart(redis::pipe().cmd("CONFIG").arg("SET").arg(SETTING).arg(own)).await?)
+        })
     }
 
     /// Asks over a connection of its own, so that no probe or promotion waits behind a long message. A control user
@@ -190,6 +201,10 @@ fn command_info(command: &Value) -> Option<CommandInfo> {
     // Redis 6 has no such flag.
     let is_of_module = has("module") || name.contains('.');
     Some(CommandInfo { name, is_of_module, is_read_only: has("readonly"), may_block: has("blocking") })
+}
+
+fn all_accepted(answers: &[Value]) -> io::Result<()> {
+    answers.iter().find(|answer| reply::refusal(answer).is_some()).map_or(Ok(()), |no| Err(unexpected(no)))
 }
 
 fn unexpected(answer: &Value) -> io::Error {

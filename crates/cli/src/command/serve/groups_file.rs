@@ -3,7 +3,7 @@
 //! A node keeps a copy of the file that it applied last. So a restart does not undo what an operator has applied since.
 //! For the same reason a node without that copy applies its file only to a cluster without groups.
 
-use super::{changed_sites, in_one_line};
+use super::{changed_sites, changed_tls, in_one_line};
 use crate::command::apply::ApplyOptions;
 use crate::command::apply::{apply_loaded, refuse_problems};
 use crate::command::ask::client_at;
@@ -120,7 +120,12 @@ impl Attempts {
         let client = client_at(config, endpoints, REQUEST_WITHIN)?;
         let (listed, settings) =
             GroupsFile::load_all(file).map_err(|problems| invalid_file(file, &problems))?;
-        let groups = with_changed_sites(config, &listed, &client).await?;
+        let mut groups = with_changed_sites(config, &listed, &client).await?;
+        let waiting = match content {
+            Content::Changed => changed_tls::hold_back(&mut groups, &client).await?,
+            Content::First | Content::Applied => vec![],
+        };
+        let whole = if waiting.is_empty() { Ok(()) } else { Err(Failure::failed(waiting.join("; "))) };
         let apply =
             |dry_run| apply_loaded(&groups, &settings, ApplyOptions { prune: false, dry_run }, &client);
         let (answer, settings) = apply(true).await?;
@@ -128,7 +133,7 @@ impl Attempts {
         let is_in_force = settings.is_empty() && answer.changes.iter().all(is_unchanged);
         refuse_problems(file, &ApplyReport::new(answer, true))?;
         if is_in_force {
-            return Ok(());
+            return whole;
         }
         if content != Content::Changed {
             let status = client.admin().status(v1::StatusRequest { group: None }).await;
@@ -149,6 +154,6 @@ impl Attempts {
         self.refusal = applied.as_ref().err().filter(|failure| failure.exit == Exit::Refused).cloned();
         refuse_problems(file, &ApplyReport::new(applied?.0, false))?;
         tracing::info!(file = %file.display(), "the groups are applied");
-        Ok(())
+        whole
     }
 }

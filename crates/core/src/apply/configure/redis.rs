@@ -39,9 +39,11 @@ fn check_keys(spec: &GroupSpec, redis: &RedisSpec) -> Result<(), Rejected> {
 }
 
 /// A member's name stands for one server. Its answers, its proofs of the fence and its place in the fence
-/// quorum are stored under that name, and would count for the new server.
+/// quorum are stored under that name, and would count for the new server. With or without TLS, it is the same server.
 fn check_moved(known: &GroupSpec, spec: &GroupSpec) -> Result<(), Rejected> {
-    let moved = |m: &&MemberSpec| known.member(&m.name).is_some_and(|k| k.address != m.address);
+    let moved = |m: &&MemberSpec| {
+        known.member(&m.name).is_some_and(|k| k.address.authority() != m.address.authority())
+    };
     let Some(m) = spec.members.iter().find(moved) else { return Ok(()) };
     let was = known.member(&m.name).map(|k| k.address.to_string()).unwrap_or_default();
     let reason = format!("it was {was}, and a name stands for one server");

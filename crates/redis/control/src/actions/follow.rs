@@ -19,9 +19,7 @@ pub(super) async fn perform(attempt: &Attempt<'_>, primary: &Address, evict: boo
     }
     let mut commands = Commands::default();
     commands.shut().set(READ_ONLY, "yes").notice_silence(REPL_TIMEOUT_STANDBY).acknowledge_each_second();
-    if primary.tls {
-        commands.set("tls-replication", "yes");
-    }
+    commands.speak_like(primary, &attempt.link.access());
     commands.add(&["REPLICAOF", &primary.host, &primary.port.to_string()]);
     commands.add(&["CLIENT", "UNPAUSE"]);
     commands.set(BACKLOG_TTL, BACKLOG_FOR_EVER);

@@ -116,9 +116,7 @@ async fn reach_over(attempt: &Attempt<'_>, session: &Session) -> Result<MemberRe
 async fn read(attempt: &Attempt<'_>, source: &Address, end: &Position) -> Result<(), Fault> {
     let mut point = Commands::default();
     point.shut();
-    if source.tls {
-        point.set("tls-replication", "yes");
-    }
+    point.speak_like(source, &attempt.link.access());
     point.add(&["REPLICAOF", &source.host, &source.port.to_string()]);
     let answers = point.answers(redirect(attempt, point.pipeline()).await?);
     answers.all_accepted("CONFIG SET")?;

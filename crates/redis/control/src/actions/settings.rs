@@ -1,7 +1,8 @@
 //! The settings and questions that the actions share.
 
 use super::{Fault, accepted};
-use crate::{info, reply};
+use crate::{Access, info, reply};
+use primacy_core::Address;
 use primacy_core::view::FENCED_MIN_REPLICAS;
 use redis::{Pipeline, Value};
 
@@ -69,6 +70,16 @@ impl Commands {
     /// at once and have no such setting.
     fn exit_at_once(&mut self) -> &mut Self {
         self.set_where_known(SHUTDOWN_TIMEOUT, "0")
+    }
+
+    /// Makes the server replicate with TLS if `source` speaks it, and otherwise without: a group may have both kinds.
+    pub(super) fn speak_like(&mut self, source: &Address, access: &Access) -> &mut Self {
+        const SETTING: &str = "tls-replication";
+        match (source.tls, &access.tls) {
+            (true, _) => self.set(SETTING, "yes"),
+            (false, Some(_)) => self.set_where_known(SETTING, "no"),
+            (false, None) => self,
+        }
     }
 
     /// Changes a setting that some servers do not have. The prefix in the name excludes its answer from the

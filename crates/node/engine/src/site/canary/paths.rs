@@ -16,8 +16,9 @@ pub(super) fn of(config: &NodeConfig, spec: &GroupSpec) -> Vec<(String, Route)> 
 fn of_gate(config: &NodeConfig, spec: &GroupSpec, gate: &GateConfig) -> Option<(String, Route)> {
     let own = config.canary.of(&spec.name);
     let (service, speaks_tls) = match spec.kind {
-        // A gate without a certificate passes the TLS of the members on.
-        GroupKind::Redis(_) => (Service::RedisGate, gate.tls.is_some() || members_speak_tls(spec)),
+        GroupKind::Redis(_) => {
+            (Service::RedisGate, gate.tls.is_some() || gate.passes_tls_on() && members_speak_tls(spec))
+        }
         GroupKind::Kafka(_) => {
             let sasl = own.sasl.map(|mechanism| mechanism.name().to_owned());
             (Service::KafkaGate { topic: canary_topic(&spec.name), sasl }, gate.tls.is_some())
@@ -47,6 +48,8 @@ fn of_sentinel(
         ca: Some(tls.files.ca.clone()),
         own: tls.files.own.clone().filter(|_| password.is_none()),
     });
+    let of_port = || TlsPaths { ca: config.canary.of(&spec.name).ca_file.clone(), own: None };
+    let tls = if section.own_tls.is_some() { section.needs_tls.then(of_port) } else { tls };
     let username = password.as_ref().map(|_| section.username.clone());
     let route = Route {
         writer: writer(config, listen),

@@ -19,7 +19,7 @@ pub(super) const WAIT_MAX: Duration = Duration::from_secs(10);
 /// Whether a gate reads the commands of its clients. It cannot read TLS that it passes on.
 pub(super) fn reads_commands(config: &GateConfig, group: &Group) -> bool {
     let member = group.primary_member().or(group.spec.members.first());
-    let passes_tls_on = config.tls.is_none() && member.is_some_and(|member| member.address.tls);
+    let passes_tls_on = config.passes_tls_on() && member.is_some_and(|member| member.address.tls);
     group.spec.is_redis() && !config.relays_bytes && !passes_tls_on
 }
 
