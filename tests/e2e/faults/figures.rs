@@ -110,4 +110,30 @@ async fn long_an_outage_without_a_majority_is_in_the_report() {
     })
     .await;
     assert_eq!(report["verdicts"][0]["rto"], "missed", "{report}");
+
+    // The leader regains its majority, and dies before its next round.
+    harness::place_leader(&d).await;
+    let leader = harness::wait_leader(&d, None).await;
+    let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
+    let not_up_ms = |report: &Value| -> f64 {
+        ["unknown_ms", "down_ms"]
+            .iter()
+            .map(|key| report["groups"][0]["availability"][key].as_f64().unwrap())
+            .sum()
+    };
+    let before_ms = not_up_ms(&report_when(&d.cluster.cli(), "the record", |_| true).await);
+    for id in followers {
+        d.cluster.node(id).unwrap().freeze().unwrap();
+    }
+    tokio::time::sleep(FAULT).await;
+    for id in followers {
+        d.cluster.node(id).unwrap().thaw().unwrap();
+    }
+    // This time with a majority is a part of the fault.
+    tokio::time::sleep(Duration::from_millis(400)).await;
+    d.cluster.node(leader).unwrap().kill().unwrap();
+    report_when(&cli_at(&d, followers[0]), "the unwatched time", |report| {
+        (not_up_ms(report) - before_ms) / 1_000.0 >= FAULT.as_secs_f64() - 1.0
+    })
+    .await;
 }

@@ -1,4 +1,8 @@
 //! Which time counts as unwatched.
+//!
+//! The problem: a node that had no contact with a leader cannot tell whether the others had. The same leader in the same
+//! term proves nothing, because it may have had no majority. The idea: the node keeps its gap until the journal reaches
+//! beyond it, or until another node says that it has none.
 
 use crate::{Draft, Moment, Term, WallTime};
 use std::time::Duration;
@@ -8,39 +12,62 @@ use std::time::Duration;
 pub struct Contact {
     /// When the node started.
     started: WallTime,
-    /// The end of the stretch before the present one.
+    /// Until when a leader is known to have watched before the present stretch.
     before: WallTime,
     pub(super) since: WallTime,
     last: Option<(Moment, WallTime)>,
     /// Whether the clock made the gap between them, by a step forward.
     is_clock_step: bool,
+    /// Whether another node has led in the present stretch. That node may have led all along.
+    has_followed: bool,
 }
 
 impl Contact {
     /// A longer time without a leader counts as unwatched.
     pub const GAP_MAX: Duration = Duration::from_secs(2);
+    /// Nodes ask each other once a second, and the first question after a gap may fail.
+    const OTHERS_TELL_WITHIN: Duration = Duration::from_secs(3);
 
     /// For a node that starts now.
     pub fn new(started: WallTime) -> Contact {
         Contact { started, ..Contact::default() }
     }
 
-    /// Notes a contact. A clock that steps forward makes a gap too: that time was never watched.
-    pub fn note(&mut self, at: Moment, wall: WallTime) {
+    /// Notes a contact, while the journal reaches to `recorded`. A clock that steps forward makes a gap too: that time was
+    /// never watched. A gap that is still open becomes a part of the next one.
+    pub fn note(&mut self, at: Moment, wall: WallTime, recorded: WallTime) {
         let last = self.last.replace((at, wall));
         if last.is_none_or(|(last, last_wall)| at.since(last).max(wall.since(last_wall)) > Self::GAP_MAX) {
-            (self.before, self.since) = (last.map(|(_, wall)| wall).unwrap_or_default(), wall);
+            if self.gap(recorded).is_none() {
+                self.before = last.map(|(_, wall)| wall).unwrap_or_default();
+            }
+            (self.since, self.has_followed) = (wall, false);
             self.is_clock_step = last.is_some_and(|(last, _)| at.since(last) <= Self::GAP_MAX);
         }
     }
 
-    /// Notes a contact with another node that leads. `has_recorded` says whether that leader has recorded the time without a
-    /// leader. Then a gap of this node was only its own. A leader of version 0.3 does not say so, and does it in its first round.
-    pub fn note_other_leader(&mut self, at: Moment, wall: WallTime, has_recorded: bool) {
-        self.note(at, wall);
-        if has_recorded || wall.since(self.since) > Self::GAP_MAX {
-            self.before = self.since;
+    /// The same for a contact with another node that leads.
+    pub fn note_other_leader(&mut self, at: Moment, wall: WallTime, recorded: WallTime) {
+        self.note(at, wall, recorded);
+        self.has_followed = true;
+    }
+
+    /// What this node tells the others: all time until then was watched, or the journal has it as unwatched.
+    pub fn watched_until(self, recorded: WallTime) -> Option<Moment> {
+        self.last.map(|(at, _)| at).filter(|_| self.gap(recorded).is_none())
+    }
+
+    /// Notes the [`Contact::watched_until`] of another node. Until then a gap of this node was only its own.
+    pub fn note_watched_until(&mut self, until: Moment) {
+        if let Some((at, wall)) = self.last.filter(|_| !self.is_clock_step) {
+            self.before = self.before.max(wall.before(at.since(until)).min(self.since));
         }
+    }
+
+    /// Whether another node may still say that the gap was only that of this one.
+    pub(super) fn awaits_others(self, wall: WallTime, recorded: WallTime) -> bool {
+        let is_recent = (self.since..self.since.after(Self::OTHERS_TELL_WITHIN)).contains(&wall);
+        self.has_followed && is_recent && self.gap(recorded).is_some()
     }
 
     /// From when in the gap the cluster had no leader. A leader moves `recorded` on within `mark_every`.
@@ -53,7 +80,7 @@ impl Contact {
     pub fn gap(self, recorded: WallTime) -> Option<(WallTime, WallTime)> {
         let (from, to) = (recorded.max(self.before), self.since);
         // If this node did not run yet, all nodes may have been down.
-        let allowed = if self.started <= recorded { Self::GAP_MAX } else { Duration::ZERO };
+        let allowed = if self.started <= from { Self::GAP_MAX } else { Duration::ZERO };
         (recorded.0 > 0 && to.since(from) > allowed).then_some((from, to))
     }
 
@@ -76,12 +103,17 @@ mod tests {
         let gap = |seen: &[(u64, u64)], recorded: u64| {
             let mut contact = Contact::default();
             for (at, wall) in seen {
-                contact.note(Moment(at * S), WallTime(wall * S));
+                contact.note(Moment(at * S), WallTime(wall * S), WallTime(recorded * S));
             }
             contact.gap(WallTime(recorded * S)).map(|(from, to)| (from.0 / S, to.0 / S))
         };
         assert_eq!(gap(&[(0, 100), (1, 101), (2, 102)], 100), None, "an election");
         assert_eq!(gap(&[(0, 100), (1, 101), (9, 109)], 100), Some((101, 109)), "no majority");
+        assert_eq!(
+            gap(&[(0, 100), (9, 109), (13, 113)], 100),
+            Some((100, 113)),
+            "no leader recorded the first"
+        );
         assert_eq!(gap(&[(0, 500)], 100), Some((100, 500)), "all nodes were down");
         assert_eq!(gap(&[(0, 100), (1, 900)], 100), Some((100, 900)), "the clock steps forward");
         assert_eq!(gap(&[(0, 100), (1, 40)], 100), None, "the clock steps back");
@@ -93,7 +125,7 @@ mod tests {
         let at = |s: u64| WallTime(s * 1_000_000);
         let node = |started, first_contact| {
             let mut contact = Contact::new(at(started));
-            contact.note(Moment(0), at(first_contact));
+            contact.note(Moment(0), at(first_contact), at(100));
             contact
         };
         let gap = |leader: Contact, next: Contact| {
@@ -109,19 +141,24 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_was_away_while_another_one_led_has_no_gap() {
-        let gap = |looks: &[(u64, bool)]| {
+    fn a_node_keeps_its_gap_until_another_one_had_contact_in_that_time() {
+        let at = |s: u64| WallTime(s * 1_000_000);
+        let node = |seen: &[u64]| {
             let mut contact = Contact::default();
-            for (s, has_recorded) in looks {
-                contact.note_other_leader(Moment(s * 1_000_000), WallTime(s * 1_000_000), *has_recorded);
+            for s in seen {
+                contact.note_other_leader(Moment(at(*s).0), at(*s), at(10));
             }
-            contact.gap(WallTime(1))
+            contact
         };
-        assert_eq!(gap(&[(20, true)]), None);
-        assert!(
-            gap(&[(20, false), (21, false)]).is_some(),
-            "that leader may end before it has recorded the gap"
-        );
-        assert_eq!(gap(&[(20, false), (22, false), (23, false)]), None);
+        let told_by = |other: Contact| {
+            let mut away = node(&[11, 17]);
+            if let Some(until) = other.watched_until(at(10)) {
+                away.note_watched_until(until);
+            }
+            (away.gap(at(10)), [18, 20].map(|s| away.awaits_others(at(s), at(10))))
+        };
+        assert_eq!(told_by(node(&[11, 13, 15, 17])), (None, [false; 2]));
+        assert_eq!(told_by(node(&[11, 17, 19, 21])), (Some((at(11), at(17))), [true, false]), "no majority");
+        assert_eq!(told_by(node(&[11, 13])), (Some((at(13), at(17))), [true, false]), "it left later");
     }
 }

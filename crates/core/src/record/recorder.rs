@@ -120,13 +120,16 @@ impl Recorder {
         if self.last_round.is_some_and(|last| now.since(last) < Self::EVERY / 2) {
             return vec![];
         }
+        contact.note(now, wall, draft.progress.watched_until);
+        if contact.awaits_others(wall, draft.progress.watched_until) {
+            return vec![];
+        }
         if self.last_round.replace(now).is_none() {
             let recent =
                 self.recorded(facts, PeriodKind::Unwatched, &|at| wall.since(at) <= GAP_RESUMED_WITHIN);
             self.gap =
                 recent.first().zip(recent.last()).and_then(|(first, last)| Some((first.from..last.to?, now)));
         }
-        contact.note(now, wall);
         if let Some(gap) = periods::mark_watched(facts, contact, draft) {
             let start = self.gap.take().map_or(gap.start, |(earlier, _)| earlier.start);
             self.gap = Some((start..gap.end, now));

@@ -421,7 +421,10 @@ impl Site for SiteService {
             .0
             .consensus
             .read(|state| state.admin.settings.retired_nodes.iter().map(|node| node.0).collect());
-        let records = self.0.neighbours.records.at(self.0.services.me);
+        let records = Some(v1::NodeRecords {
+            watched_ago_us: self.0.recovery.watched_ago().map(|age| age.as_micros() as u64),
+            ..self.0.neighbours.records.at(self.0.services.me).unwrap_or_default()
+        });
         Ok(Response::new(v1::NodeFacts { records, retired_nodes, gates, ..self.0.neighbours.own_facts() }))
     }
 

@@ -3,7 +3,6 @@
 use crate::observe::ClusterView;
 use primacy_consensus::Consensus;
 use primacy_core::placement::{better_leader, in_its_place};
-use primacy_core::record::Contact;
 use primacy_runtime::{now, sleep};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,22 +14,17 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const HAND_OVER_WITHIN: Duration = Duration::from_secs(5);
 /// How long requests in a row keep the leader from a better place. A transfer leaves their outcome unknown.
 const STAYS_FOR_REQUESTS: Duration = Duration::from_secs(15);
-/// How long a leader stays that has regained its majority. Only this node knows that it had none, and must record that.
-const STAYS_TO_RECORD: Duration = Duration::from_secs(5);
 
 /// Checks the place of the leader as long as the node runs.
 pub(crate) async fn place_leader(consensus: Consensus, cluster_view: Arc<ClusterView>) {
-    let (mut was_idle_at, mut stays_until) = (now(), now());
+    let mut was_idle_at = now();
     loop {
         sleep(LOOK_EVERY).await;
         let is_idle = !cluster_view.has_requests();
         if is_idle {
             was_idle_at = now();
         }
-        if consensus.staleness().is_some_and(|age| age > Contact::GAP_MAX) {
-            stays_until = now().after(STAYS_TO_RECORD);
-        }
-        let may_move = now() >= stays_until && (is_idle || now().since(was_idle_at) > STAYS_FOR_REQUESTS);
+        let may_move = is_idle || now().since(was_idle_at) > STAYS_FOR_REQUESTS;
         let rule = if may_move { better_leader } else { in_its_place };
         let better = cluster_view.read(|view| consensus.read(|state| rule(state, view, now())));
         if let Some(to) = better.flatten() {

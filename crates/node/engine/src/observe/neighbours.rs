@@ -45,6 +45,7 @@ struct NodeReports {
     /// The last answer of each other node, and its time.
     facts: BTreeMap<NodeId, (v1::NodeFacts, Moment)>,
     round_trips: BTreeMap<SiteName, Trend>,
+    watched_until: Option<Moment>,
     tls_problem: Option<String>,
     file_problems: BTreeMap<&'static str, String>,
     /// The last runs of this node's hooks.
@@ -153,6 +154,11 @@ impl Neighbours {
         self.known.lock().facts.iter().map(|(id, (_, at))| (*id, *at)).collect_ordered()
     }
 
+    /// Until when another node knows that no unwatched time is missing from the journal.
+    pub(crate) fn watched_until(&self) -> Option<Moment> {
+        self.known.lock().watched_until
+    }
+
     /// The runs of all nodes' hooks, by group.
     pub fn hook_runs(&self) -> BTreeMap<String, Vec<v1::HookStatus>> {
         let mut runs = BTreeMap::<_, Vec<_>>::new();
@@ -223,8 +229,16 @@ impl Neighbours {
         }
         let Ok(mut facts) = answer.map(tonic::Response::into_inner) else { return };
         self.gates.note(peer.id, std::mem::take(&mut facts.gates));
+        let is_leader = consensus.leadership().borrow().leader == Some(peer.id);
+        let watched_ago_us = match &facts.records {
+            Some(records) => records.watched_ago_us,
+            // A leader before version 0.5.0 does not say it, and records a gap in its next round.
+            None => consensus.staleness().filter(|_| is_leader).map(|age| age.as_micros() as u64),
+        };
         self.records.note(peer.id, facts.records.take().unwrap_or_default());
         let mut known = self.known.lock();
+        known.watched_until =
+            known.watched_until.max(watched_ago_us.and_then(|us| asked.0.checked_sub(us)).map(Moment));
         let before = known.facts.insert(peer.id, (facts, at));
         // An answer after a silence has also paid for a connection.
         if before.is_some_and(|(_, before)| at.since(before) < 2 * EVERY) {

@@ -125,6 +125,12 @@ impl Recovery {
         self.contact.lock().gap(recorded)
     }
 
+    /// How long ago this node last knew that no unwatched time is missing from the journal.
+    pub fn watched_ago(&self) -> Option<Duration> {
+        let recorded = self.recorded();
+        self.contact.lock().watched_until(recorded).map(|at| now().since(at))
+    }
+
     /// The trend of each link between a primary and a standby.
     pub fn trends(&self) -> Trends {
         self.trends.lock().clone()
@@ -132,12 +138,20 @@ impl Recovery {
 
     fn note_contact(&self) {
         let leadership = self.consensus.leadership().borrow().clone();
+        let (recorded, by_others) = (self.recorded(), self.neighbours.watched_until());
+        let mut contact = self.contact.lock();
         if leadership.leading || leadership.leader.is_none() {
-            self.contact.lock().note(now(), wall());
+            contact.note(now(), wall(), recorded);
         } else {
-            let watched_in = self.consensus.read(|state| state.admin.journal.progress.watched_in);
-            self.contact.lock().note_other_leader(now(), wall(), watched_in == leadership.term);
+            contact.note_other_leader(now(), wall(), recorded);
         }
+        if let Some(until) = by_others {
+            contact.note_watched_until(until);
+        }
+    }
+
+    fn recorded(&self) -> WallTime {
+        self.consensus.read(|state| state.admin.journal.progress.watched_until)
     }
 
     fn keeps_journal(&self) -> bool {
