@@ -56,6 +56,10 @@ pub(super) fn start(
     if let Some(previous) = group.transition.take() {
         events.extend(supersede(group, previous, start.at));
     }
+    // What is left of a rollback's outage belongs to the next transition.
+    if group.spec.is_redis() {
+        end_outage(group, start.at);
+    }
     let epoch = Epoch(revision.0);
     let mut transition = Transition {
         group: start.group.clone(),

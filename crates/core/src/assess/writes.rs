@@ -113,7 +113,7 @@ pub fn committed_reason(group: &Group) -> Option<String> {
 pub(super) fn service(facts: &Facts<'_>, group: &Group, recorded: Option<&PresentOutage>) -> Service {
     let Facts { view, now, .. } = *facts;
     let under_way = group.transition.as_ref().filter(|t| t.phase.refuses_writes());
-    let under_way = under_way.or_else(|| group.unacknowledged_transition());
+    let under_way = under_way.or_else(|| group.transition_awaiting_standby());
     let is_planned = under_way.is_some_and(|t| record::is_planned(t) || t.cause == Cause::Initial);
     let is_evident = || {
         under_way.is_some()

@@ -152,7 +152,7 @@ pub(crate) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
 
 /// The outage of a transition goes on while the gates hold all acknowledgements.
 fn through_gates(facts: &Facts<'_>, group: &Group) -> Writes {
-    match (gates::writes(facts, group), group.unacknowledged_transition()) {
+    match (gates::writes(facts, group), group.transition_awaiting_standby()) {
         (writes, None) => writes,
         (Writes::Fail { cause, is_certain, .. }, Some(t)) => {
             Writes::Fail { cause, since: t.opened_at, is_certain }

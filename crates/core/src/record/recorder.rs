@@ -17,8 +17,6 @@ use std::time::Duration;
 
 /// A cause that also appears for a moment while all is well begins an outage only when it lasts.
 const OUTAGE_LASTS: Duration = Duration::from_secs(1);
-/// So long after a rollback, the reports show whether the old primary takes writes again.
-const REOPENED_WITHIN: Duration = Duration::from_millis(300);
 /// A risk begins and ends a period only when it lasts.
 pub(super) const LASTS: Duration = Duration::from_secs(5);
 /// How often an idle group is looked at, while nothing is wrong with it.
@@ -54,8 +52,6 @@ struct GroupMemory {
     failing: Option<(Moment, WallTime)>,
     /// When writes passed again after the last outage, if a transition has recorded that.
     reopened_at: Option<WallTime>,
-    /// The last look at which writes passed.
-    passed_at: Option<WallTime>,
 }
 
 impl Recorder {
@@ -249,7 +245,6 @@ impl GroupMemory {
                 return None;
             }
             Writes::Pass => {
-                self.passed_at = Some(wall);
                 let failed_at = self.failing.take().map(|(_, at)| at);
                 self.reopened_at = opened_at.filter(|at| Some(*at) >= failed_at);
                 return None;
@@ -261,13 +256,9 @@ impl GroupMemory {
         // Gates stay closed from a planned change on, which is not part of the outage.
         let from = if cause.gates_only { from.max(opened_at.unwrap_or_default()) } else { from };
         // A rollback ends before the standbys follow again. Its outage goes on until writes pass.
-        let last = group.history.back().filter(|t| t.outcome == Some(TransitionOutcome::RolledBack));
-        let rolled_back_at =
-            last.and_then(|t| t.opened_at).filter(|at| self.passed_at.is_some_and(|passed| passed < *at));
-        let goes_on =
-            group.transition.is_none() && rolled_back_at.is_some_and(|at| wall.since(at) >= REOPENED_WITHIN);
-        let from = rolled_back_at.map_or(from, |at| from.min(at));
-        (is_open || is_certain || goes_on || now.since(first) >= OUTAGE_LASTS)
+        let from =
+            group.unacknowledged_transition().and_then(|t| t.opened_at).map_or(from, |at| from.min(at));
+        (is_open || is_certain || now.since(first) >= OUTAGE_LASTS)
             .then(|| period(from, cause.reason, cause.gates_only))
     }
 
@@ -344,9 +335,12 @@ fn alert_transition(t: &Transition, draft: &mut Draft) {
         (_, false) => ("failover", "warning"),
     };
     let from = t.from.as_ref().map_or("", |from| from.as_str());
-    let outage = t
-        .outage_ms()
-        .map_or("producers still wait for a standby".to_owned(), |ms| format!("{ms:.0} ms without writes"));
+    let lasts = if t.outcome == Some(TransitionOutcome::RolledBack) {
+        "the history will have the length of the outage"
+    } else {
+        "producers still wait for a standby"
+    };
+    let outage = t.outage_ms().map_or(lasts.to_owned(), |ms| format!("{ms:.0} ms without writes"));
     let failure = t.failure.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
     let cause =
         if t.cause == Cause::Failback && t.is_by_rule() { "automatic failback" } else { t.cause.word() };

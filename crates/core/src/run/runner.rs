@@ -21,6 +21,8 @@ use std::time::Duration;
 const STARTS_WITHIN: Duration = Duration::from_secs(45);
 /// How long a step tries to start its transition.
 const ENDS_WITHIN: Duration = Duration::from_mins(2);
+/// How long a step that was rolled back waits with its failure, so that it can name the outage.
+const OUTAGE_ENDS_WITHIN: Duration = Duration::from_secs(2);
 
 /// What the leader does for a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -221,6 +223,9 @@ fn next(facts: &Facts<'_>, request: &RunRequest, step: &mut RunStep, reason: Str
         let why = t.failure.as_deref().unwrap_or("it was rolled back");
         let ended_at = facts.view.phase_since.get(&step.group).copied().unwrap_or(facts.view.leading_since);
         match pause_after(attempts.len(), request.kind) {
+            None if t.holds_acknowledgements() && facts.now.since(ended_at) < OUTAGE_ENDS_WITHIN => {
+                return Next::Wait(ENDS_WITHIN, why.to_owned());
+            }
             None => return fail(why),
             Some(pause) if facts.now.since(ended_at) < pause => {
                 return Next::Wait(ENDS_WITHIN, why.to_owned());

@@ -467,6 +467,11 @@ impl Group {
         self.newest_first().find(|t| t.holds_acknowledgements())
     }
 
+    /// The same if producers wait for a standby. Why a Redis primary takes no writes, its probes show.
+    pub(crate) fn transition_awaiting_standby(&self) -> Option<&Transition> {
+        self.unacknowledged_transition().filter(|_| self.spec.is_kafka())
+    }
+
     pub(crate) fn newest_first(&self) -> impl Iterator<Item = &Transition> {
         self.transition.iter().chain(self.history.iter().rev())
     }

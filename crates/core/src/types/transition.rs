@@ -141,7 +141,8 @@ impl TransitionOutcome {
 pub enum Acknowledgements {
     /// As soon as the primary is open.
     AtOpen,
-    /// Not yet: Kafka gates wait for a mirror into the synchronous standby.
+    /// Not yet: Kafka gates wait for a mirror into the synchronous standby, or a Redis primary for the replicas that a
+    /// rolled-back transition has taken away.
     Held,
     /// They were held until this time.
     Since(WallTime),

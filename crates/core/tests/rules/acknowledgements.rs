@@ -1,12 +1,13 @@
-//! The outage of a Kafka transition lasts until the first acknowledgement can pass.
+//! The outage of a Kafka transition, and that of any rollback, lasts until the first acknowledgement can pass.
 
 use super::kafka::kafka;
-use super::scene::{NOW, Scene, WALL, ago, member};
+use super::scene::{NOW, Scene, WALL, ago, member, redis};
+use primacy_core::plan::{StepKind, conclude};
 use primacy_core::record::Incident;
-use primacy_core::view::{MirrorReport, SyncReport};
+use primacy_core::view::{MemberRole, MirrorReport, SyncReport};
 use primacy_core::{
-    Acknowledgements, Cause, Command, Durability, GroupKind, LagBudget, Moment, NodeId, OnNoSite, Phase,
-    Policy, Proof, SyncStage, SyncStandby, Transition, WallTime, lease,
+    Acknowledgements, Cause, Command, Durability, GroupKind, LagBudget, Moment, NodeId, OnNoSite, Outcome,
+    Phase, Policy, Proof, SyncStage, SyncStandby, Transition, WallTime, lease,
 };
 use std::time::Duration;
 
@@ -129,6 +130,42 @@ fn the_outage_of_a_rollback_lasts_until_the_mirror_runs_again() {
     assert_eq!((run(&mut scene), last(&scene).outage_ms()), (vec!["roll_back"], None));
     mirror_into(&mut scene, "north", NOW);
     assert_eq!((run(&mut scene), last(&scene).outage_ms()), (vec!["acknowledgements"], Some(300.0)));
+}
+
+/// A failover of Redis was rolled back. Its fence was lifted 100 ms ago, after 300 ms without writes.
+fn lifted() -> Scene {
+    let mut scene = redis();
+    let lineage = scene.primary().lineage.clone();
+    let at = WALL.before(Duration::from_millis(100));
+    let t = scene.in_phase(Phase::RollBack, Cause::Silence);
+    (t.replaced, t.closed_at) = (Some(lineage), Some(at.before(Duration::from_millis(300))));
+    let StepKind::Perform(lift) = scene.plan().steps.remove(0).kind else { panic!("{:?}", scene.steps()) };
+    let confirmation = conclude(&scene.state(), &lift, &Outcome::Lifted, at, at).remove(0);
+    commit(&mut scene, &confirmation);
+    scene.view.phase_since.insert(scene.name(), ago(100));
+    scene
+}
+
+#[test]
+fn the_outage_of_a_rollback_lasts_until_a_redis_primary_has_its_replicas() {
+    let mut scene = lifted();
+    scene.answers("east", ago(150), |_| {});
+    assert_ne!(scene.plan().rule, "acknowledgements", "the answer is older than the rollback");
+    scene.answers("east", ago(50), |status| status.role = MemberRole::Primary { replicas: vec![] });
+    assert_ne!(scene.plan().rule, "acknowledgements");
+    assert_eq!(last(&scene).outage_ms(), None);
+    scene.answers("east", NOW, |_| {});
+    assert_eq!((run(&mut scene), last(&scene).outage_ms()), (vec!["acknowledgements"], Some(400.0)));
+}
+
+#[test]
+fn the_next_transition_ends_the_outage_of_a_rollback() {
+    let mut scene = lifted();
+    scene.answers("east", ago(60), |_| {});
+    scene.dead("east", ago(20));
+    let start = scene.proposed();
+    commit(&mut scene, &start);
+    assert_eq!(scene.group.history.back().unwrap().outage_ms(), Some(400.0));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! harmless.
 
 use crate::detect::last_turn_time;
+use crate::plan::acknowledgements::at_roll_back;
 use crate::{
     Acknowledgements, Action, ActionKind, Cause, Command, Estimate, FencePolicy, FenceQuorum, Finding, Group,
     Loss, LossTime, MemberName, Outcome, Phase, Position, PromotionResult, Proof, State, Transition,
@@ -91,7 +92,8 @@ fn single(
             Some(Command::ConfirmOpen { group, epoch, acknowledgements: Acknowledgements::AtOpen, at })
         }
         (Outcome::Lifted, Phase::RollBack) => {
-            Some(Command::ConfirmRollBack { group, epoch, acknowledgements: Acknowledgements::AtOpen, at })
+            let acknowledgements = at_roll_back(group_state, transition);
+            Some(Command::ConfirmRollBack { group, epoch, acknowledgements, at })
         }
         (
             Outcome::Fenced { .. }

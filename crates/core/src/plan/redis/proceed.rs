@@ -14,12 +14,13 @@ use super::write_access::{answers, may_open, may_reopen};
 use crate::ActionVerb;
 use crate::detect::{self, Health, Tail, Until, Verdict};
 use crate::lost_sites::keeps_its_data;
+use crate::plan::acknowledgements::at_roll_back;
 use crate::plan::block::block;
 use crate::plan::{Context, Step, repeated};
 use crate::view::{MemberRole, MemberStatus};
 use crate::{
-    Acknowledgements, ActionKey, ActionKind, Cause, Command, Estimate, FencePolicy, MemberName, MemberSpec,
-    Moment, NodeId, Phase, Promotion, Proof, Transition,
+    ActionKey, ActionKind, Cause, Command, Estimate, FencePolicy, MemberName, MemberSpec, Moment, NodeId,
+    Phase, Promotion, Proof, Transition,
 };
 use std::ops::Range;
 use std::time::Duration;
@@ -419,7 +420,7 @@ fn roll_back(c: &Context<'_>, t: &Transition) -> Vec<Step> {
         let command = Command::ConfirmRollBack {
             group: t.group.clone(),
             epoch: t.epoch,
-            acknowledgements: Acknowledgements::AtOpen,
+            acknowledgements: at_roll_back(c.group, t),
             at: c.wall,
         };
         Context::propose(RULE, command)
