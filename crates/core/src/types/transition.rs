@@ -1,7 +1,7 @@
 //! One replicated change of primary: its cause, its phase and its loss.
 
 use super::{
-    Epoch, Estimate, Evidence, GroupName, Lineage, Loss, LossTime, MaxLoss, MemberName, NodeId,
+    Epoch, Estimate, Evidence, Finding, GroupName, Lineage, Loss, LossTime, MaxLoss, MemberName, NodeId,
     OrphanedPartition, Position, Proof, WallTime,
 };
 use std::fmt;
@@ -250,12 +250,21 @@ impl Transition {
     }
 
     /// The time in which the lost writes were accepted, if a fence proves when the old primary stopped. That a dead
-    /// primary has sent all but its last turn is only an assumption: its output buffer may have held more.
+    /// primary has sent all but its last turn is only an assumption: its output buffer may have held more. The
+    /// fence of its next process proves no more than that.
     pub fn proven_lost_time(&self) -> Option<LossTime> {
-        let is_unproven =
-            self.proof == Some(Proof::Waived) || (self.cause == Cause::Death && self.lost == Loss::Unknown);
+        let has_restarted = matches!(self.proof, Some(Proof::Acknowledged { .. }))
+            && (self.cause == Cause::Death || self.has_seen_restart());
+        let is_unproven = has_restarted
+            || self.proof == Some(Proof::Waived)
+            || (self.cause == Cause::Death && self.lost == Loss::Unknown);
         let time = self.lost_time.filter(|time| Duration::from_millis(time.ms()) != Self::TURN);
         time.filter(|_| !is_unproven && !self.lost.is_nothing())
+    }
+
+    /// Whether the old primary answered as another process when it started.
+    pub(crate) fn has_seen_restart(&self) -> bool {
+        self.evidence.iter().any(|evidence| matches!(evidence.finding, Finding::Restarted { .. }))
     }
 
     /// Notes that its group has served before. Version 0.4.0 has recorded a loss of 0 for the first primary of a

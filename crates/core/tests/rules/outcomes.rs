@@ -3,7 +3,9 @@
 use crate::rules::scene::{NEXT, Scene, WALL, member, redis};
 use crate::rules::words;
 use primacy_core::plan::conclude;
-use primacy_core::{Action, ActionKind, Cause, Command, Loss, NodeId, Outcome, Phase, Position};
+use primacy_core::{
+    Action, ActionKind, Cause, Command, Loss, LossTime, NodeId, Outcome, Phase, Position, Proof,
+};
 use std::time::Duration;
 
 /// `north` did not catch up with a primary that most sites find silent.
@@ -82,6 +84,19 @@ fn the_loss_includes_writes_after_the_intent() {
     assert_eq!(known_to(4_000, None), Some(Loss::AboutBytes(1_030)));
     assert_eq!(known_to(5_000, None), None);
     assert_eq!(known_to(4_000, Some(300)), None, "the candidate has all");
+}
+
+#[test]
+fn the_fence_of_a_restarted_primary_proves_no_window() {
+    let is_proven = |cause| {
+        let mut scene: Scene = redis();
+        let t = scene.in_phase(Phase::Promote, cause);
+        t.proof = Some(Proof::Acknowledged { code: "NOREPLICAS".to_owned() });
+        (t.lost, t.lost_time) =
+            (Loss::AboutBytes(30), Some(LossTime { lag_ms: 5, window_ms: 10, gates_lose_nothing: false }));
+        t.proven_lost_time().is_some()
+    };
+    assert_eq!([Cause::Death, Cause::Operator].map(is_proven), [false, true]);
 }
 
 #[test]

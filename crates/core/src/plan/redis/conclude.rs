@@ -4,9 +4,8 @@
 use crate::detect::last_turn_time;
 use crate::plan::acknowledgements::at_roll_back;
 use crate::{
-    Acknowledgements, Action, ActionKind, Cause, Command, Estimate, FencePolicy, FenceQuorum, Finding, Group,
-    Loss, LossTime, MemberName, Outcome, Phase, Position, PromotionResult, Proof, State, Transition,
-    WallTime,
+    Acknowledgements, Action, ActionKind, Cause, Command, Estimate, FencePolicy, FenceQuorum, Group, Loss,
+    LossTime, MemberName, Outcome, Phase, Position, PromotionResult, Proof, State, Transition, WallTime,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -151,8 +150,7 @@ fn until_fenced(time: LossTime, t: &Transition, at: WallTime) -> LossTime {
 /// than expected.
 fn no_way_on(t: &Transition, drained: bool, same_process: bool, drained_us: Option<u64>) -> Option<String> {
     let from = t.from.as_ref().map_or("the primary", |m| m.as_str());
-    let may_have_written_on = !matches!(t.cause, Cause::Death | Cause::Demotion)
-        && !t.evidence.iter().any(|evidence| matches!(evidence.finding, Finding::Restarted { .. }));
+    let may_have_written_on = !matches!(t.cause, Cause::Death | Cause::Demotion) && !t.has_seen_restart();
     if !same_process && (drained || may_have_written_on) {
         // The new process may lack writes that the previous one accepted. Another transition starts from the
         // data that it has.
