@@ -229,7 +229,8 @@ impl Neighbours {
         }
         let Ok(mut facts) = answer.map(tonic::Response::into_inner) else { return };
         self.gates.note(peer.id, std::mem::take(&mut facts.gates));
-        let is_leader = consensus.leadership().borrow().leader == Some(peer.id);
+        let is_leader =
+            consensus.leadership().borrow().leader.as_ref().is_some_and(|leader| leader.id == peer.id);
         let watched_ago_us = match &facts.records {
             Some(records) => records.watched_ago_us,
             // A leader before version 0.5.0 does not say it, and records a gap in its next round.
