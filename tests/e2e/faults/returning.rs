@@ -23,6 +23,7 @@ async fn a_primary_that_restarts_empty_wipes_no_standby() {
         (&old.as_str().into(), &"death".into(), &"settled".into()),
         "{t}"
     );
+    assert!(t["proof"] != "acknowledged" || t["window_ms"].is_null(), "{t}");
     scene.at_rest().await;
     fence_is_whole(&scene.d, 2).await;
     scene.reckon("primary restarted empty", ByGate::Nothing).await;

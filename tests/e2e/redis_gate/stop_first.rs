@@ -50,11 +50,18 @@ async fn a_request_that_does_not_end_rolls_a_switchover_back_and_runs_once() {
     };
     let (count, output) = tokio::join!(script.query_async::<u64>(&mut client), switchover);
     assert_ne!(output.status, Some(0));
-    let transition = last_transition(&d, 2).await;
+    let transition = wait_for("the outage to end", PATIENCE, async || {
+        let last = last_transition(&d, 2).await;
+        ensure!(last["outage_ms"].is_number(), "{last}");
+        Ok(last)
+    })
+    .await
+    .unwrap();
     assert!(transition["failure"].as_str().unwrap().contains("the gates of node 3"), "{transition}");
-    // The gates have held all requests meanwhile, although the primary was never fenced.
-    let held_ms = transition["phases"][0]["ms"].as_f64().unwrap();
-    assert!(transition["outage_ms"].as_f64() >= Some(held_ms), "{transition}");
+    // The gates have held all requests meanwhile, although the primary was never fenced. Writes pass later still.
+    let phases = transition["phases"].as_array().unwrap();
+    let held_ms: f64 = phases.iter().map(|phase| phase["ms"].as_f64().unwrap()).sum();
+    assert!(transition["outage_ms"].as_f64() > Some(held_ms + 0.01), "{transition}");
     assert_eq!(count.unwrap(), 1);
     switch_over(&d, 0).await;
     assert_eq!(client.incr("count", 1).await.unwrap(), 2);
