@@ -59,10 +59,21 @@ class Compose(unittest.TestCase):
         load = compose("logs --tail 1 load").stdout
         self.assertTrue(re.search(r" [1-9]\d* acknowledged, 0 lost", load), load)
 
+        def warnings():
+            findings = whole(primacy)["assessment"]["findings"]
+            return [finding for finding in findings if finding["code"] == "memory_unbounded"]
+
+        sh("podman update --memory 1g --memory-swap 1g primacy-north-redis-1")
+        command = wait_for("the limit of the container", warnings)[0]["remedies"][0]["command"]
+        for site in ("east", "north", "west"):
+            compose(f"exec -T {site}-node {command}")
+        wait_for("the warning to go", lambda: not warnings())
+
         writer = Writer(gates, password)
         compose("down")
         compose("up -d")
         whole(primacy)
+        self.assertEqual(wait_for("the limit", lambda: writer.gate.info("memory"))["maxmemory"], 496 << 20)
         writer.finish("down and up")
 
     def test_kafka_follows_a_switchover(self):

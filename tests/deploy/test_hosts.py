@@ -23,6 +23,15 @@ def on(host, command, check=True):
     return sh(f"podman exec -i -w /root {host} bash -e", check, input=command)
 
 
+def new_host(host):
+    # The hardening of the units needs both capabilities.
+    sh(
+        f"podman run -d --name {host} --hostname {host} --network sites --ip {HOSTS[host]} "
+        "--systemd always --cap-add SYS_ADMIN,SYS_PTRACE localhost/debian:12 /sbin/init"
+    )
+    sh(f"podman cp {DEB} {host}:/root/")
+
+
 def boots(host):
     wait_for(f"{host} to boot", lambda: on(host, "systemctl is-active multi-user.target redis-server"))
 
@@ -35,17 +44,33 @@ def pid(host):
     return on(host, "systemctl show --value -p MainPID primacy").stdout
 
 
+def follow_remedy(code):
+    """Runs the command of a finding on each host, and sees the finding go."""
+
+    def findings():
+        return [found for found in whole(primacy)["assessment"]["findings"] if found["code"] == code]
+
+    command = wait_for(code, findings)[0]["remedies"][0]["command"]
+    assert command in primacy("status").stdout
+    for host in HOSTS:
+        on(host, command)
+    wait_for(f"{code} to go", lambda: not findings())
+
+
+def cut_power():
+    """No process saves anything. The page cache survives, unlike in a real power cut."""
+    sh("podman kill east north west; podman wait east north west; podman start east north west")
+    for host in HOSTS:
+        boots(host)
+    whole(primacy)
+
+
 class Hosts(unittest.TestCase):
     def setUp(self):
         self.addCleanup(sh, "podman rm --force --time 0 east north west")
         self.dir = self.enterContext(tempfile.TemporaryDirectory())
-        for host, address in HOSTS.items():
-            # The hardening of the units needs both capabilities.
-            sh(
-                f"podman run -d --name {host} --hostname {host} --network sites --ip {address} "
-                "--systemd always --cap-add SYS_ADMIN,SYS_PTRACE localhost/debian:12 /sbin/init"
-            )
-            sh(f"podman cp {DEB} {host}:/root/")
+        for host in HOSTS:
+            new_host(host)
         for host in HOSTS:
             boots(host)
         sh(f"tar -xf {package('primacy-*-linux-*.tar.gz')} -C {self.dir} bin")
@@ -127,6 +152,32 @@ class Hosts(unittest.TestCase):
         self.assertEqual(on("east", "pgrep -x primacy", check=False).stdout, "")
         on("east", "apt purge -y primacy; test ! -e /etc/primacy -a ! -e /var/lib/primacy")
 
+    def test_a_former_snapshot_a_power_cut_a_memory_limit_and_a_lost_disk(self):
+        on("east", "redis-cli set former 1; systemctl stop redis-server")
+        for host in HOSTS:
+            on(host, f"dpkg -i {DEB.name}; {host}/setup")
+        whole(primacy)
+        writer = self.writer()
+        self.assertEqual(writer.gate.get("former"), b"1")
+        writer.finish("the installation")
+        cut_power()
+        self.assertGreaterEqual(wait_for("a read", lambda: writer.gate.scard(writer.key)), len(writer.acknowledged))
+
+        on("north", "systemctl set-property redis-server MemoryMax=1G")
+        follow_remedy("memory_unbounded")
+        on("north", f"grep -x 'maxmemory {496 << 20}' /etc/redis/redis.conf")
+
+        sh("podman rm --force --time 0 north")
+        new_host("north")
+        boots("north")
+        sh(f"podman cp {self.dir}/north north:/root/")
+        said = on("north", f"dpkg -i {DEB.name}; north/setup", check=False)
+        self.assertEqual(said.returncode, 1)
+        print(f"\n{said.stderr}")
+        on("north", re.search("primacy cluster rejoin .*", said.stderr)[0])
+        on("north", "north/setup; systemctl is-enabled primacy; primacy redis-set features --maxmemory 496mb")
+        whole(primacy)
+
     def test_the_last_site_serves_alone_and_survives_a_reboot(self):
         for host in HOSTS:
             on(host, f"dpkg -i {DEB.name}; {host}/setup")
@@ -155,7 +206,7 @@ class Hosts(unittest.TestCase):
                 f"""install released/primacy /usr/local/bin; cp released/primacy.service /etc/systemd/system
                 useradd --system -G redis primacy; cp -r {host} /etc/primacy; chown -R primacy /etc/primacy
                 cd /etc/primacy; sed -i -e /groups_file/d -e /on_missed_messages/d node.toml
-                sed -i /^users/d groups.toml
+                sed -i /^users/d groups.toml; sed -i /^appendonly/d redis.conf
                 primacy redis-conf --group features --member {host}-a -f groups.toml -c node.toml >lines
                 cat redis.conf lines >>/etc/redis/redis.conf
                 systemctl restart redis-server; systemctl enable --now primacy""",
@@ -172,6 +223,9 @@ class Hosts(unittest.TestCase):
             writer.goes_on()
         whole(primacy)
         self.assertNotIn("0.4.0", primacy("cluster status").stdout)
+        follow_remedy("power_cut_loses")
         writer.finish("the upgrade from 0.4.0, with a switchover after each host")
+        cut_power()
+        self.assertGreaterEqual(wait_for("a read", lambda: writer.gate.scard(writer.key)), len(writer.acknowledged))
         on("north", "rpm -e primacy; test ! -e /usr/bin/primacy -a -f /etc/primacy/node.toml")
         self.assertEqual(on("north", "pgrep -x primacy", check=False).stdout, "")

@@ -120,7 +120,11 @@ async fn lower_settings_of_a_standby_are_findings_whose_lines_end_them() {
     let remedies = findings.filter_map(|finding| finding["remedies"][0]["text"].as_str());
     let lines: Vec<&str> =
         remedies.filter_map(|text| text.strip_prefix("append `")?.split('`').next()).collect();
-    assert_eq!(lines.len(), lower.len(), "{status}");
+    assert_eq!(lines.len(), lower.len() - 1, "the append-only file has a command: {status}");
+    let command = remedy::command(&d, "minor_difference").await;
+    let on_host = format!("cd {} && {command}", d.cluster.nodes()[0].dir().display());
+    remedy::run_as_printed(&d, &on_host).await.success().unwrap();
+    remedy::gone(&d, "minor_difference").await;
     restart_with(&mut d, "north-a", &lines).await;
     let checks = ok(&d, &format!("switchover {GROUP} --dry-run")).await;
     says(&checks, "every user of east-a is admitted by north-a");

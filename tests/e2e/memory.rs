@@ -35,4 +35,11 @@ async fn the_backlog_gives_way_to_data_that_grows() {
     }
     let status = ok(&d, &format!("status {GROUP}")).await;
     assert!(status.contains("its backlog is fitted to") && status.contains("maxmemory"), "{status}");
+
+    let config = d.cluster.nodes()[0].dir().join("node.toml");
+    let set = |size| d.cli(["redis-set", GROUP, "--maxmemory", size, "-c", config.to_str().unwrap()]);
+    let refused = set("20mb").await.unwrap();
+    assert!(refused.status == Some(1) && refused.stderr.contains("would evict keys"), "{refused:?}");
+    set("400mb").await.unwrap().success().unwrap();
+    backlogs_become(&d, 64..=64).await;
 }

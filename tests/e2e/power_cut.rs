@@ -2,6 +2,7 @@
 
 use crate::harness::{GROUP, PATIENCE, at_rest, last_transition, manual_placement, ok, options};
 use crate::leader_faults::arm;
+use crate::remedy;
 use primacy_testbed::{Deployment, RedisAddress, wait_for};
 use redis::aio::MultiplexedConnection;
 
@@ -81,6 +82,52 @@ async fn after_a_power_cut_the_primary_has_all_writes() {
     assert_eq!((primary.as_str(), found(&d, &primary).await), ("north-a", KEYS));
     let restarted = last_transition(&d, 3).await;
     assert_eq!(restarted["lost"]["bytes"], 0, "{restarted}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_remedy_for_a_group_with_only_snapshots_outlasts_a_power_cut() {
+    let mut options = options();
+    options.member_lines = vec!["save 3600 1".to_owned(), "appendfsync always".to_owned()];
+    let mut d = Deployment::start_serving(options).await.unwrap();
+    at_rest(&d).await;
+    ok(&d, &format!("switchover {GROUP} --to north-a")).await;
+    at_rest(&d).await;
+    write(&d).await;
+    remedy::follow(&d, "power_cut_loses").await;
+    marked(&d).await;
+    cut_power(&mut d);
+    for member in ["east-a", "west-a", "north-a"] {
+        d.group.member_mut(member).unwrap().restart().await.unwrap();
+    }
+    let primary = d.wait_settled(PATIENCE).await.unwrap().member.unwrap();
+    assert_eq!(found(&d, &primary).await, KEYS);
+}
+
+/// A node reads the files of a server every 30 s.
+#[tokio::test(flavor = "multi_thread")]
+async fn long_appendonly_only_in_the_file_or_only_in_force_is_named() {
+    let d = Deployment::start_serving(options()).await.unwrap();
+    at_rest(&d).await;
+    let conf = d.group.member("west-a").unwrap().log().with_file_name("redis.conf");
+    std::fs::write(&conf, std::fs::read_to_string(&conf).unwrap() + "\nappendonly yes\n").unwrap();
+    let mut north = d.group.member("north-a").unwrap().connection().await.unwrap();
+    redis::cmd("CONFIG").arg(&["SET", "appendonly", "yes"]).exec_async(&mut north).await.unwrap();
+    wait_for("both findings", 3 * PATIENCE, async || {
+        let status = d.cli(["status"]).await?.stdout;
+        let findings = ["west-a would ignore the snapshot", "north-a would ignore the append-only file"];
+        anyhow::ensure!(findings.iter().all(|words| status.contains(words)), "{status}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    remedy::follow(&d, "wrong_restart").await;
+    wait_for("the files to be read again", 3 * PATIENCE, async || {
+        let status = d.cli(["status", GROUP]).await?.success()?.stdout;
+        anyhow::ensure!(!status.contains("appendonly"), "{status}");
+        Ok(())
+    })
+    .await
+    .unwrap();
 }
 
 /// Writes a key and kills the primary. Everything else stops when the failover has come to `point`, and starts again.

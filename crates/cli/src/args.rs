@@ -2,8 +2,9 @@
 
 use crate::command::{
     access, adopt, apply, approve, audit, cert, check, clients, cluster, completions, demo, failback,
-    failover, groups, history, import_sentinel, init, kafka, man, pause, primary, redis_conf, release,
-    reload, report, resume, runs, serve, site, status, switchover, users, watch,
+    failover, groups, history, import_sentinel, init, kafka, man, pause, primary, redis_conf, redis_prepare,
+    redis_set, redis_try, release, reload, report, resume, runs, serve, site, status, switchover, users,
+    watch,
 };
 use crate::screen::Format;
 use clap::{ArgAction, Args, Parser, Subcommand};
@@ -131,6 +132,9 @@ pub(crate) enum Command {
     Cert(cert::CertCommand),
     Check(check::CheckArgs),
     RedisConf(redis_conf::RedisConfArgs),
+    RedisSet(redis_set::RedisSetArgs),
+    RedisPrepare(redis_prepare::RedisPrepareArgs),
+    RedisTry(redis_try::RedisTryArgs),
     ImportSentinel(import_sentinel::ImportSentinelArgs),
     Serve(serve::ServeArgs),
     Reload(reload::ReloadArgs),

@@ -5,7 +5,7 @@
 //! overrides what the operator chose. The idea: the leader sets these values at run time, from what each server
 //! reports, and takes them back when the data grows (ADR 0054).
 
-const MIB: u64 = 1 << 20;
+pub(crate) const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
 
 /// The backlog where memory is no concern. Version 0.3.0 printed this size for redis.conf.
@@ -18,6 +18,8 @@ const SHRINKS_AT_PART: u64 = 3;
 const LARGE_BUFFER_FROM_BYTES: u64 = 4 * GIB;
 /// A server that may use less memory loses the large buffer: the buffer could outgrow the data.
 const LARGE_BUFFER_KEPT_BYTES: u64 = GIB;
+/// What a server needs besides its data: the program, and the buffers of clients.
+const OVERHEAD_BYTES: u64 = 32 * MIB;
 
 /// The settings that the leader fits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +38,8 @@ pub struct Tuning {
 pub struct Resources {
     /// `maxmemory`; without one, the memory of the host.
     pub limit_bytes: u64,
+    /// Whether it is known to have no `maxmemory`.
+    pub unbounded: bool,
     /// What the data leaves of that, if there were no backlog.
     pub free_bytes: u64,
     /// Whether its last snapshot failed.
@@ -47,6 +51,17 @@ pub struct Resources {
 }
 
 impl Resources {
+    /// What the data takes, up to the limit.
+    pub fn data_bytes(&self) -> u64 {
+        self.limit_bytes.saturating_sub(self.free_bytes)
+    }
+
+    /// The same in a container with this limit. A server reports the memory of the host there too.
+    pub fn within(self, container_bytes: u64) -> Resources {
+        let limit_bytes = self.limit_bytes.min(container_bytes);
+        Resources { limit_bytes, free_bytes: limit_bytes.saturating_sub(self.data_bytes()), ..self }
+    }
+
     /// The settings that fit.
     pub fn fitted(&self) -> Tuning {
         let large = |is_large| {
@@ -92,6 +107,12 @@ impl Resources {
     }
 }
 
+/// The `maxmemory` for a server that may use this much memory. The backlog is part of it, and a fork may need as much
+/// again. The Helm chart has the same rule.
+pub fn maxmemory_for(memory_bytes: u64) -> u64 {
+    (memory_bytes.saturating_sub(OVERHEAD_BYTES) / 2).max(memory_bytes / 4) / MIB * MIB
+}
+
 /// The size that a backlog had before the leader fitted it; none for a size that the leader leaves alone.
 ///
 /// A fitted size is a whole number of MiB, plus one byte for each MiB of the earlier size. So every leader can
@@ -113,7 +134,14 @@ mod tests {
     fn server(backlog_bytes: u64, free_mib: u64) -> Resources {
         let tuning = Tuning { backlog_bytes, large_buffer: Some(false), diskless_sync: false };
         let (limit_bytes, free_bytes) = (GIB, free_mib * MIB);
-        Resources { limit_bytes, free_bytes, save_failed: false, diskless_load: false, tuning }
+        Resources {
+            limit_bytes,
+            unbounded: false,
+            free_bytes,
+            save_failed: false,
+            diskless_load: false,
+            tuning,
+        }
     }
 
     #[test]
@@ -133,6 +161,14 @@ mod tests {
         for (free_mib, mib) in [(900, 64), (55, 8), (0, 1)] {
             assert_eq!(server(64 * MIB, free_mib).fitted().backlog_bytes / MIB, mib);
         }
+    }
+
+    #[test]
+    fn a_container_bounds_the_backlog_and_maxmemory() {
+        let with_24_mib = server(MIB, 1_000);
+        assert_eq!(with_24_mib.within(128 * MIB).fitted().backlog_bytes / MIB, 16);
+        assert_eq!(with_24_mib.within(2 * GIB), with_24_mib);
+        assert_eq!([32, 128, 1_024].map(|mib| maxmemory_for(mib * MIB) / MIB), [8, 48, 496]);
     }
 
     #[test]

@@ -20,7 +20,7 @@ mod unlinked;
 pub use boot_fault::BootFault;
 pub use busy::BusyReport;
 pub use canary::{CanaryFailure, CanaryMeasure, CanaryPath, CanaryReport};
-pub use condition::{Condition, DataMark, Persistence};
+pub use condition::{Condition, DataMark, LocalFacts, LogAtStart, Persistence};
 pub use current::{IDLE_EVERY, PROBE_EVERY};
 pub use growth::Growth;
 pub use home::HealthyHome;

@@ -25,6 +25,9 @@ pub(crate) mod pause;
 pub(crate) mod primary;
 mod records;
 pub(crate) mod redis_conf;
+pub(crate) mod redis_prepare;
+pub(crate) mod redis_set;
+pub(crate) mod redis_try;
 mod refound;
 mod rejoin;
 pub(crate) mod release;
@@ -118,6 +121,9 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Access(command) => access::run(command, &ask()?).await,
         Command::Cert(command) => cert::run(command, screen),
         Command::RedisConf(args) => redis_conf::run(args, global, screen).await,
+        Command::RedisSet(args) => redis_set::run(args, global, screen).await,
+        Command::RedisPrepare(args) => redis_prepare::run(&args, screen),
+        Command::RedisTry(args) => redis_try::run(args, global.timeout, screen).await,
         Command::ImportSentinel(args) => import_sentinel::run(args, global, screen).await,
         Command::Cluster(command) => cluster::run(command, global, screen).await,
         Command::Kafka(command) => kafka::run(command, global, screen).await,

@@ -87,6 +87,12 @@ impl Standby<'_> {
                         "give {member} the module of {primary} and its line `loadmodule`, and restart it"
                     ));
                 }
+                // After that line and a restart it would ignore its snapshot.
+                Difference::Setting { setting: Setting::AppendOnly, .. } => {
+                    let purpose = format!("run as root on the host of {member}");
+                    let command = format!("redis-set {} --appendonly", self.group);
+                    all.extend(self.finding(&[difference], || vec![Remedy::run(&purpose, &command)]));
+                }
                 Difference::Setting { setting, wanted, .. } => {
                     // Redis lowers the setting to what its limit of open files allows.
                     let files = if *setting == Setting::MaxClients {

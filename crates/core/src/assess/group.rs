@@ -3,7 +3,7 @@
 use super::writes::{self, Service};
 use super::{
     Finding, FindingKind, GROUP_RULES, Remedy, Severity, SiteLoss, Source, Surroundings, WriteAccess,
-    finding, kafka, objectives, orphans, own_view, restarts, site_loss, standbys,
+    finding, kafka, objectives, orphans, own_view, restarts, servers, site_loss, standbys,
 };
 use crate::record::{Outlook, PresentOutage};
 use crate::view::Facts;
@@ -57,6 +57,7 @@ pub(super) fn assemble(
     let following = standbys::following(facts, around, group);
     findings.extend(GROUP_RULES.iter().flat_map(|rule| rule(facts, group)));
     findings.extend(restarts::findings(facts, around, group));
+    findings.extend(servers::findings(facts, around, group));
     findings.extend(kafka::findings(facts, around, group));
     findings.extend(standbys::findings(facts, group, &following, &findings));
     findings.extend(orphans::findings(facts, &around.orphan_files, group));

@@ -61,11 +61,13 @@ kinds! {
     WouldBlock = "would_block", Risk, "The loss of the primary's host would leave the group waiting for an operator.";
     WouldMiss = "would_miss", Risk, "A fault would miss `rto` or `rpo`.";
     WeakFence = "weak_fence", Risk, "The primary could go on accepting writes when it is cut off.";
-    WrongRestart = "wrong_restart", Risk, "A server would restart without its fence, with wrong passwords, or not at all.";
+    WrongRestart = "wrong_restart", Risk, "A server would restart without its fence or its data, with wrong passwords, or not at all.";
     CanaryFails = "canary_fails", Risk, "The canary cannot write or read.";
     HookFails = "hook_fails", Risk, "A hook fails.";
 
     WritesSaved = "writes_saved", Warning, "A node has a file of writes that a failover has lost.";
+    PowerCutLoses = "power_cut_loses", Warning, "A power cut at all sites would lose every write since the last snapshot.";
+    MemoryUnbounded = "memory_unbounded", Warning, "A server has no `maxmemory` that keeps it from being killed for its memory.";
     FailoverPauses = "failover_pauses", Warning, "After repeated failovers the next one would pause.";
     MinorDifference = "minor_difference", Warning, "A standby admits more than the primary, persists less, or has an earlier module.";
     DrillFailed = "drill_failed", Warning, "The last drill has failed.";

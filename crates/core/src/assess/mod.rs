@@ -21,6 +21,7 @@ mod refusals;
 mod remedy;
 mod restarts;
 mod schedule;
+mod servers;
 mod site_loss;
 mod standbys;
 mod surroundings;

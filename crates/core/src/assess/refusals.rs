@@ -19,7 +19,7 @@ pub(super) fn findings(facts: &Facts<'_>, group: &Group) -> Vec<Finding> {
                 refuses_writes(group, member, status),
                 cannot_attach(facts, group, member, status),
                 refuses_mark(group, member, status),
-                small_backlog(group, member, status),
+                small_backlog(facts, group, member, status),
             ]
         });
         let all = refuses_nodes(facts, group, member).into_iter().chain(of_answer.flatten());
@@ -95,7 +95,13 @@ fn refuses_mark(group: &Group, member: &MemberName, status: &MemberStatus) -> Op
 }
 
 /// Little free memory keeps the backlog of the primary small. The standbys hold the same data.
-fn small_backlog(group: &Group, member: &MemberName, status: &MemberStatus) -> Option<Finding> {
-    let note = status.condition.resources.filter(|_| is_primary(group, member))?.backlog_note()?;
+fn small_backlog(
+    facts: &Facts<'_>,
+    group: &Group,
+    member: &MemberName,
+    status: &MemberStatus,
+) -> Option<Finding> {
+    let resources = facts.view.resources(&group.spec.name, member, status);
+    let note = resources.filter(|_| is_primary(group, member))?.backlog_note()?;
     Some(Finding::new(FindingKind::Replication, format!("{member}: {note}")))
 }

@@ -4,8 +4,9 @@
 //! lost its data or hold all of it. The idea: each server reports what decides these two questions, and the
 //! rules compare members by it.
 
+use super::{MemberStatus, View};
 use crate::tuning::Resources;
-use crate::{Epoch, Primary, WriteObstacle};
+use crate::{Epoch, GroupName, MemberName, Primary, WriteObstacle};
 
 /// The condition of one Redis server. The default is that of a server about which nothing is known.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,11 +33,56 @@ pub struct Condition {
     pub resources: Option<Resources>,
     /// Whether a write of the node that reports has had no answer within [`Condition::WRITE_WITHIN`], and still waits.
     pub writes_wait: bool,
+    /// What only a node that sees its process can tell.
+    pub local: LocalFacts,
+}
+
+/// What a node reads from the process and the files of a server on its own host.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LocalFacts {
+    /// The memory limit of its container or its unit.
+    pub container_bytes: Option<u64>,
+    /// How `appendonly` in its files differs from the setting in force.
+    pub log_at_start: Option<LogAtStart>,
+}
+
+/// What a server's next start would do to its append-only file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogAtStart {
+    /// It keeps none now, and would ignore its snapshot.
+    SwitchedOn,
+    /// It keeps one now, and would ignore it.
+    SwitchedOff,
 }
 
 impl Condition {
     /// The time in which a primary that serves answers a write.
     pub const WRITE_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
+}
+
+impl View {
+    /// What the nodes beside a member have read of the process that gave `status`.
+    pub fn local_facts(&self, group: &GroupName, member: &MemberName, status: &MemberStatus) -> LocalFacts {
+        let answers = self.of(group, member).filter_map(|(_, _, seen)| seen.last_answer());
+        let local = answers
+            .filter(|(_, of)| of.run_id == status.run_id && of.condition.local != LocalFacts::default());
+        local.max_by_key(|(at, _)| *at).map(|(_, of)| of.condition.local).unwrap_or_default()
+    }
+
+    /// The resources in `status`, within the limit of the member's container.
+    pub fn resources(
+        &self,
+        group: &GroupName,
+        member: &MemberName,
+        status: &MemberStatus,
+    ) -> Option<Resources> {
+        let resources = status.condition.resources?;
+        Some(
+            self.local_facts(group, member, status)
+                .container_bytes
+                .map_or(resources, |bytes| resources.within(bytes)),
+        )
+    }
 }
 
 /// How much of a server's data survives its process, in rising order.

@@ -176,6 +176,7 @@ fn growing_data_is_no_event_and_a_new_memory_limit_is() {
         let resources = Resources {
             limit_bytes: limit_mib << 20,
             free_bytes: free_mib << 20,
+            unbounded: false,
             save_failed: false,
             diskless_load: false,
             tuning: Tuning { backlog_bytes: 1 << 20, large_buffer: Some(true), diskless_sync: true },

@@ -11,12 +11,12 @@
 pub(crate) mod faults;
 pub(crate) mod files;
 
-use crate::probe::{Claim, age_of, is_here, runs_here};
+use crate::probe::{Claim, age_of, is_here, locate, runs_here};
 use crate::users::{User, hash};
-use crate::{Link, info, next_tick, sentinels};
+use crate::{Link, cgroup, info, next_tick, reply, sentinels};
 use faults::{Logins, is_nowhere};
 use files::Files;
-use primacy_core::view::{BootFence, FENCED_MIN_REPLICAS, MemberRole};
+use primacy_core::view::{BootFence, FENCED_MIN_REPLICAS, LocalFacts, LogAtStart, MemberRole};
 use primacy_core::{Address, GroupName};
 use primacy_runtime::{Task, now, sleep_until, spawn, watch};
 use std::cell::Cell;
@@ -26,7 +26,7 @@ use std::time::Duration;
 
 /// An operator may edit the file, and `CONFIG REWRITE` overwrites it with the settings in force.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
-/// How long the verdict waits for the users of the running server.
+/// How long the verdict waits for an answer of the running server.
 const ASK_WITHIN: Duration = Duration::from_secs(1);
 
 /// The verdict before the file was read.
@@ -36,7 +36,7 @@ pub(crate) fn unread() -> BootFence {
 
 /// The verdict on one process, renewed every [`LOOK_EVERY`].
 pub(crate) struct BootWatch {
-    verdict: watch::Receiver<BootFence>,
+    verdict: watch::Receiver<(BootFence, LocalFacts)>,
     _task: Task<()>,
 }
 
@@ -44,7 +44,7 @@ impl BootWatch {
     /// Starts to read the configuration of the server behind `link`. A file system that hangs delays nothing
     /// else. Later readings are spread over the period: all at once they would take a thread each, and delay probes.
     pub(crate) fn start(server: info::Server, group: GroupName, link: Arc<Link>) -> Self {
-        let (tell, verdict) = watch::channel(unread());
+        let (tell, verdict) = watch::channel((unread(), LocalFacts::default()));
         let started = now();
         let task = spawn(async move {
             let mut server = server;
@@ -59,26 +59,47 @@ impl BootWatch {
     }
 
     /// The latest verdict.
-    pub(crate) fn verdict(&self) -> BootFence {
+    pub(crate) fn verdict(&self) -> (BootFence, LocalFacts) {
         self.verdict.borrow().clone()
     }
 }
 
 /// The verdict on the files of a member, which must also have the passwords that work now.
-async fn look(server: &info::Server, link: &Link) -> BootFence {
+async fn look(server: &info::Server, link: &Link) -> (BootFence, LocalFacts) {
+    let claim = claim_of(server, link.address());
+    let limit = primacy_runtime::blocking(move || cgroup::memory_limit(Path::new("/proc"), locate(&claim)?));
+    let mut local = LocalFacts { container_bytes: limit.await.ok().flatten(), log_at_start: None };
     let files = match load(server, link.address()).await {
         Ok((files, _)) => files,
-        Err(verdict) => return verdict,
+        Err(verdict) => return (verdict, local),
     };
     let access = link.access();
     let hashes = access.password.iter().flat_map(|passwords| passwords.all().map(hash)).collect();
-    let default = async { sentinels::ask(&*link.live()?, &["ACL", "GETUSER", "default"]).await };
-    let default = primacy_runtime::timeout(ASK_WITHIN, default).await.ok().flatten();
+    let default = ask(link, &["ACL", "GETUSER", "default"]).await;
     let logins = Logins {
         control: access.own_user().map(|name| (name.to_owned(), hashes)),
         default: default.as_ref().and_then(User::of_reply),
     };
-    faults::verdict(&files, &logins)
+    let in_force = ask(link, &["CONFIG", "GET", "appendonly"]).await;
+    local.log_at_start = match (in_force.as_ref().and_then(reply::setting), files.has_log()) {
+        (Some("no"), true) => Some(LogAtStart::SwitchedOn),
+        (Some("yes"), false) => Some(LogAtStart::SwitchedOff),
+        _ => None,
+    };
+    (faults::verdict(&files, &logins), local)
+}
+
+async fn ask(link: &Link, words: &[&str]) -> Option<redis::Value> {
+    primacy_runtime::timeout(ASK_WITHIN, sentinels::ask(&*link.live()?, words)).await.ok().flatten()
+}
+
+fn claim_of(server: &info::Server, address: &Address) -> Claim {
+    Claim {
+        address: address.clone(),
+        pid: server.pid,
+        uptime_s: server.uptime_s,
+        executable: server.executable.clone(),
+    }
 }
 
 /// The verdict on the files of the server at `address`, and whether it was started with them as they are now.
@@ -99,12 +120,7 @@ pub(crate) async fn load(server: &info::Server, address: &Address) -> Result<(Fi
             "it was started without a configuration file, so nothing fences it after a restart",
         ));
     }
-    let claim = Claim {
-        address: address.clone(),
-        pid: server.pid,
-        uptime_s: server.uptime_s,
-        executable: server.executable.clone(),
-    };
+    let claim = claim_of(server, address);
     let path = PathBuf::from(&server.config_file);
     let loaded = primacy_runtime::blocking(move || {
         if !runs_here(&claim) {

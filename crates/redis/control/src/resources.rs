@@ -40,6 +40,7 @@ pub(crate) fn read(memory: &str, persistence: &str, repl: &Value, buffers: &Valu
     let free_bytes = limit_bytes.saturating_sub(data_bytes);
     Some(Resources {
         limit_bytes,
+        unbounded: number("maxmemory") == 0,
         free_bytes: free_bytes - free_bytes % FREE_STEP_BYTES,
         save_failed: info::field(persistence, "rdb_last_bgsave_status") == Some("err"),
         diskless_load: reply::setting_named(repl, "repl-diskless-load")? != "disabled",

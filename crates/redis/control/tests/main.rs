@@ -4,6 +4,7 @@
 mod acks;
 mod common;
 mod conf;
+mod first_log;
 mod inspect;
 mod probe;
 mod profile;

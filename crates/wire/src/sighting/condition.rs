@@ -5,7 +5,7 @@ use crate::convert::hindrance::obstacle;
 use crate::v1;
 use primacy_core::Epoch;
 use primacy_core::tuning::{Resources, Tuning};
-use primacy_core::view::{Condition, DataMark, Persistence};
+use primacy_core::view::{Condition, DataMark, LocalFacts, LogAtStart, Persistence};
 
 fn persistence(value: i32) -> Persistence {
     match v1::Persistence::try_from(value) {
@@ -37,6 +37,8 @@ impl From<&Condition> for v1::Condition {
             obstacle: condition.obstacle.map(|o| v1::WriteObstacle::from(o).into()),
             persistence: v1::Persistence::from(condition.persistence).into(),
             mark: condition.mark.as_ref().map(mark),
+            container_bytes: condition.local.container_bytes,
+            log_at_start: condition.local.log_at_start.map(|change| change == LogAtStart::SwitchedOn),
             markable: condition.markable,
             from_disk: condition.from_disk,
             mark_collides: condition.mark_collides,
@@ -49,7 +51,11 @@ impl From<&Condition> for v1::Condition {
 
 impl From<v1::Condition> for Condition {
     fn from(condition: v1::Condition) -> Self {
+        let log_at_start = condition
+            .log_at_start
+            .map(|on| if on { LogAtStart::SwitchedOn } else { LogAtStart::SwitchedOff });
         Self {
+            local: LocalFacts { container_bytes: condition.container_bytes, log_at_start },
             syncing: condition.syncing,
             obstacle: condition.obstacle.and_then(obstacle),
             persistence: persistence(condition.persistence),
@@ -66,10 +72,11 @@ impl From<v1::Condition> for Condition {
 
 impl From<Resources> for v1::ServerResources {
     fn from(resources: Resources) -> Self {
-        let Resources { limit_bytes, free_bytes, save_failed, diskless_load, tuning } = resources;
+        let Resources { limit_bytes, unbounded, free_bytes, save_failed, diskless_load, tuning } = resources;
         let Tuning { backlog_bytes, large_buffer, diskless_sync } = tuning;
         Self {
             limit_bytes,
+            unbounded,
             free_bytes,
             save_failed,
             diskless_load,
@@ -82,9 +89,9 @@ impl From<Resources> for v1::ServerResources {
 
 impl From<v1::ServerResources> for Resources {
     fn from(sent: v1::ServerResources) -> Self {
-        let v1::ServerResources { limit_bytes, free_bytes, save_failed, diskless_load, .. } = sent;
+        let v1::ServerResources { limit_bytes, unbounded, free_bytes, save_failed, diskless_load, .. } = sent;
         let v1::ServerResources { backlog_bytes, large_buffer, diskless_sync, .. } = sent;
         let tuning = Tuning { backlog_bytes, large_buffer, diskless_sync };
-        Self { limit_bytes, free_bytes, save_failed, diskless_load, tuning }
+        Self { limit_bytes, unbounded, free_bytes, save_failed, diskless_load, tuning }
     }
 }

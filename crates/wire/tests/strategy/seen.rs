@@ -5,7 +5,8 @@ use primacy_core::Moment;
 use primacy_core::tuning::{Resources, Tuning};
 use primacy_core::view::{
     AppliedRevision, AttachedReplica, BootFence, Condition, ConnectFailure, DataMark, GateReport,
-    GateRequests, LinkEnd, MemberRole, MemberStatus, Observation, Persistence, Reach, WitnessReport,
+    GateRequests, LinkEnd, LocalFacts, LogAtStart, MemberRole, MemberStatus, Observation, Persistence, Reach,
+    WitnessReport,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -47,20 +48,28 @@ fn condition() -> impl Strategy<Value = Condition> {
         Persistence::EveryWrite,
     ]);
     let mark = option::of((epoch(), text()).prop_map(|(epoch, replid)| DataMark { epoch, replid }));
-    let resources = any::<([u64; 3], [bool; 3], Option<bool>)>().prop_map(|(sizes, flags, large_buffer)| {
-        let ([limit_bytes, free_bytes, backlog_bytes], [save_failed, diskless_load, diskless_sync]) =
-            (sizes, flags);
+    let resources = any::<([u64; 3], [bool; 4], Option<bool>)>().prop_map(|(sizes, flags, large_buffer)| {
+        let (
+            [limit_bytes, free_bytes, backlog_bytes],
+            [unbounded, save_failed, diskless_load, diskless_sync],
+        ) = (sizes, flags);
         let tuning = Tuning { backlog_bytes, large_buffer, diskless_sync };
-        Resources { limit_bytes, free_bytes, save_failed, diskless_load, tuning }
+        Resources { limit_bytes, unbounded, free_bytes, save_failed, diskless_load, tuning }
     });
-    (any::<[bool; 6]>(), option::of(obstacle()), persistence, mark, option::of(resources)).prop_map(
+    let log_at_start =
+        option::of(proptest::sample::select(vec![LogAtStart::SwitchedOn, LogAtStart::SwitchedOff]));
+    let local = (any::<Option<u64>>(), log_at_start)
+        .prop_map(|(container_bytes, log_at_start)| LocalFacts { container_bytes, log_at_start });
+    (any::<[bool; 6]>(), option::of(obstacle()), persistence, mark, option::of(resources), local).prop_map(
         |(
             [syncing, markable, from_disk, mark_collides, process_unseen, writes_wait],
             obstacle,
             persistence,
             mark,
             resources,
+            local,
         )| Condition {
+            local,
             mark_collides,
             process_unseen,
             writes_wait,

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 /// As the defaults of `primacy cert`.
 const YEAR: Duration = Duration::from_hours(365 * 24);
+const APPEND_ONLY: &str = "\n# A power cut at all sites loses only the last second or two.\nappendonly yes\n";
 pub(in crate::command) const PUBLIC: u32 = 0o644;
 pub(in crate::command) const SECRET: u32 = 0o600;
 
@@ -58,6 +59,8 @@ pub(in crate::command) fn servers(
     secrets: &ConfSecrets,
     common: &str,
 ) -> Result<Vec<File>, Failure> {
+    // A line of the operator in `common` comes later, and wins.
+    let common = &format!("{APPEND_ONLY}{}", common.replace(APPEND_ONLY, ""));
     let mut files = vec![
         file(&format!("{site}/setup"), include_str!("setup.sh"), 0o755),
         file(&format!("{site}/redis.conf"), common, SECRET),

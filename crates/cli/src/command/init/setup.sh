@@ -91,11 +91,15 @@ fi
 # In the server's group the node can read its configuration, and tell how it would restart.
 usermod -aG "$server" primacy
 
+# With `appendonly yes` a server would ignore a snapshot that it has. So its data is prepared before it gets that line.
 if ! grep -qxF "include $included" "$conf"; then
     install -m 640 -g "$server" primacy.conf "$included"
     chmod o= "$conf"
+    systemctl stop "$unit"
+    (umask 077 && cat "$conf" redis.conf >"$conf.next")
+    primacy redis-prepare "$conf.next" >/dev/null
+    rm "$conf.next"
     { cat redis.conf && echo "include $included"; } >>"$conf"
-    systemctl restart "$unit"
 fi
 
 # add_drop_in UNIT CONF: lets the unit move the primary of the group in CONF away before its server stops.
@@ -111,7 +115,10 @@ set -- "$unit"
 for file in servers/*.conf; do
     [ -e "$file" ] || continue
     name=$server-$(basename "$file" .conf)
-    [ -e "/etc/$server/$name.conf" ] || install -m 640 -g "$server" "$file" "/etc/$server/$name.conf"
+    if [ ! -e "/etc/$server/$name.conf" ]; then
+        [ ! -d "/var/lib/$name" ] || env -C "/var/lib/$name" primacy redis-prepare "$PWD/$file" >/dev/null
+        install -m 640 -g "$server" "$file" "/etc/$server/$name.conf"
+    fi
     cat >"/etc/systemd/system/$name.service" <<EOF
 [Unit]
 Description=$name, a member of a group of Primacy

@@ -16,7 +16,8 @@ fn step(c: &Context<'_>, member: &MemberSpec) -> Option<Step> {
     let epoch = c.group.primary.as_ref()?.epoch;
     let (_, status) = c.view.answer(&c.group.spec.name, &member.name, c.now)?;
     // A server that loads its data does not show yet how much memory the data needs.
-    let resources = status.condition.resources.filter(|_| !status.loading && !status.condition.syncing)?;
+    let resources = c.view.resources(&c.group.spec.name, &member.name, status);
+    let resources = resources.filter(|_| !status.loading && !status.condition.syncing)?;
     let (from, to) = (resources.tuning, resources.fitted());
     if from == to {
         return None;

@@ -70,7 +70,7 @@ pub(super) fn value_in(line: &Line, name: &str) -> Option<String> {
     (line.directive == name).then(|| normal(name, &line.value()))?
 }
 
-fn bytes(size: &str) -> String {
+pub(crate) fn bytes(size: &str) -> String {
     let size = size.to_lowercase();
     let (number, unit) = size.split_at(size.find(|c: char| !c.is_ascii_digit()).unwrap_or(size.len()));
     let units = [

@@ -17,8 +17,10 @@ mod server;
 
 pub use adopt::Adoption;
 pub use edits::{FileCheck, FileState};
+pub(crate) use lines::bytes;
 pub use record::Record;
 pub use renew::Renewal;
+pub(crate) use server::send;
 
 use crate::{Access, InspectError};
 use futures::future::BoxFuture;

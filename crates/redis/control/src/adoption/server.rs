@@ -270,7 +270,7 @@ pub(super) fn is_own(user: &str, control: &str) -> bool {
 }
 
 /// The error names the first command that is refused, without its values.
-pub(super) async fn send(
+pub(crate) async fn send(
     session: &Session,
     commands: &[Words],
     within: Duration,

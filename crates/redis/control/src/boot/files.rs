@@ -105,6 +105,11 @@ impl Files {
         self.lines.iter().rfind(|line| line.directive == directive)
     }
 
+    /// Whether the server starts from an append-only file, and not from its snapshot.
+    pub(crate) fn has_log(&self) -> bool {
+        self.last("appendonly").is_some_and(|line| line.value().eq_ignore_ascii_case("yes"))
+    }
+
     /// The lines from which the server takes its users; none if they cannot be read.
     pub(crate) fn users(&self) -> Option<Vec<&Line>> {
         let lines = self.acl.as_ref().map_or(Some(&self.lines), |(_, lines)| lines.as_ref())?;

@@ -71,7 +71,7 @@ pub(crate) fn runs_here(claim: &Claim) -> bool {
 }
 
 /// The id that the server's process has for this node.
-pub(super) fn locate(claim: &Claim) -> Option<u32> {
+pub(crate) fn locate(claim: &Claim) -> Option<u32> {
     open(claim).map(|(pid, _)| pid)
 }
 

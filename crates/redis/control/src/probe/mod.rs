@@ -18,7 +18,7 @@ mod rate;
 mod waits;
 mod watcher;
 
-pub(crate) use exit::{Claim, age_of, is_here, runs_here};
+pub(crate) use exit::{Claim, age_of, is_here, locate, runs_here};
 pub use exit::{ServerProcess, end_process};
 
 use crate::Links;

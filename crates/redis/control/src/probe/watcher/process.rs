@@ -2,7 +2,7 @@
 //! process has the id of the last one.
 
 use crate::Link;
-use crate::boot::{self, BootWatch};
+use crate::boot::BootWatch;
 use crate::probe::ask::FullProbeValues;
 use crate::probe::exit::{self, Claim};
 use crate::probe::waits::{Rare, Wait, Waits};
@@ -63,7 +63,9 @@ impl ProcessWatch {
     /// Adds the verdict on the configuration, and whether the process is watched.
     pub(super) fn completed(&self, waits: &Waits, mut status: MemberStatus) -> MemberStatus {
         status.condition.process_unseen = self.pid.is_some() && !waits.has(Wait::ProcessWatched);
-        let verdict = self.boot.as_ref().map(|(_, watch)| watch.verdict());
-        MemberStatus { boot: verdict.unwrap_or_else(boot::unread), ..status }
+        if let Some((_, watch)) = &self.boot {
+            (status.boot, status.condition.local) = watch.verdict();
+        }
+        status
     }
 }

@@ -1,0 +1,161 @@
+//! Settings of Redis that no failover makes up for, because the fault hits all members together: a power cut, and
+//! data that outgrows the memory.
+
+use super::{Finding, FindingKind, Remedy, Surroundings};
+use crate::tuning::{MIB, maxmemory_for};
+use crate::view::{Condition, Facts, LocalFacts, LogAtStart, Persistence};
+use crate::{Group, MemberSpec};
+
+/// A `maxmemory` above this share of a container's limit leaves no room for buffers and a fork.
+const CONTAINER_PERCENT_MAX: u64 = 80;
+
+/// A member that answers, and has loaded its data.
+struct LoadedServer<'a> {
+    member: &'a MemberSpec,
+    condition: &'a Condition,
+    local: LocalFacts,
+    /// The node.toml of a node that sees its process.
+    node_file: Option<String>,
+}
+
+pub(super) fn findings(
+    &Facts { view, now, .. }: &Facts<'_>,
+    around: &Surroundings,
+    group: &Group,
+) -> Vec<Finding> {
+    let name = &group.spec.name;
+    let members = group.spec.members.iter().filter(|_| group.spec.is_redis());
+    let servers = members.filter_map(|member| {
+        let (_, status) = view.answer(name, &member.name, now)?;
+        let beside = view.of(name, &member.name).find(|(_, site, seen)| {
+            **site == member.site && seen.status().is_some_and(|status| !status.condition.process_unseen)
+        });
+        // A full copy suspends the append-only file.
+        (!status.loading && !status.condition.syncing).then(|| LoadedServer {
+            member,
+            condition: &status.condition,
+            local: view.local_facts(name, &member.name, status),
+            node_file: beside.map(|(node, ..)| around.config_file(node)),
+        })
+    });
+    let servers: Vec<LoadedServer<'_>> = servers.collect();
+    [without_log, ignored_snapshot, ignored_log, memory]
+        .iter()
+        .filter_map(|rule| rule(group, &servers))
+        .collect()
+}
+
+/// Standbys that persist less than their primary are a difference. A primary that saves nothing is a cache by choice.
+fn without_log(group: &Group, servers: &[LoadedServer<'_>]) -> Option<Finding> {
+    let primary = &group.primary.as_ref()?.member;
+    let (kind, lost) =
+        match servers.iter().find(|server| server.member.name == *primary)?.condition.persistence {
+            Persistence::Snapshots => (FindingKind::PowerCutLoses, "every write since the last snapshot"),
+            Persistence::Nothing => (FindingKind::WeakSetting, "the data"),
+            Persistence::Unknown | Persistence::Log | Persistence::EveryWrite => return None,
+        };
+    let affected = ServerSet::of(servers, LoadedServer::lacks_log)?;
+    let detail =
+        format!("a power cut at all sites would lose {lost}: appendonly is off at {}", affected.names);
+    let finding = Finding::new(kind, detail).remedy(affected.switch_log_on(group));
+    Some(finding.remedy(Remedy::repair("with the Helm chart, set redis.appendonly=true")))
+}
+
+fn ignored_snapshot(group: &Group, servers: &[LoadedServer<'_>]) -> Option<Finding> {
+    let affected = ServerSet::of(servers, |server| {
+        server.local.log_at_start == Some(LogAtStart::SwitchedOn) && server.lacks_log()
+    })?;
+    let detail = format!(
+        "{} would ignore the snapshot at the next start: appendonly is on in redis.conf, but not in force",
+        affected.names
+    );
+    Some(Finding::new(FindingKind::WrongRestart, detail).remedy(affected.switch_log_on(group)))
+}
+
+fn ignored_log(group: &Group, servers: &[LoadedServer<'_>]) -> Option<Finding> {
+    let affected =
+        ServerSet::of(servers, |server| server.local.log_at_start == Some(LogAtStart::SwitchedOff))?;
+    let detail = format!(
+        "{} would ignore the append-only file after a power cut: appendonly is in force, but not in redis.conf",
+        affected.names
+    );
+    Some(Finding::new(FindingKind::PowerCutLoses, detail).remedy(affected.switch_log_on(group)))
+}
+
+/// All members get the size that fits the smallest, because a standby with less than its primary could not lead.
+fn memory(group: &Group, servers: &[LoadedServer<'_>]) -> Option<Finding> {
+    let memory_bytes = servers.iter().filter_map(LoadedServer::memory_at_risk).min()?;
+    let affected = ServerSet::of(servers, |server| server.memory_at_risk().is_some())?;
+    let detail = format!(
+        "no maxmemory keeps {} well below the memory limit of {} MiB, at which a server is killed",
+        affected.names,
+        memory_bytes / MIB
+    );
+    let finding = Finding::new(FindingKind::MemoryUnbounded, detail);
+    let fitting_bytes = maxmemory_for(memory_bytes);
+    let data_bytes =
+        servers.iter().filter_map(|server| Some(server.condition.resources?.data_bytes())).max()?;
+    if data_bytes >= fitting_bytes {
+        let work = format!(
+            "raise that limit well above {} MiB, and set maxmemory to half of it",
+            data_bytes / MIB * 2
+        );
+        return Some(finding.remedy(Remedy::repair(work)));
+    }
+    let setting = format!("maxmemory {}mb", fitting_bytes / MIB);
+    let all = ServerSet::of(servers, |_| true)?;
+    let by_hand =
+        || Remedy::repair(format!("give {} `{setting}`, by CONFIG SET and in redis.conf", all.names));
+    let finding = finding.remedy(all.command(group, &setting).unwrap_or_else(by_hand));
+    Some(finding.remedy(Remedy::repair("with the Helm chart, set redis.maxmemory=auto")))
+}
+
+impl LoadedServer<'_> {
+    fn lacks_log(&self) -> bool {
+        matches!(self.condition.persistence, Persistence::Nothing | Persistence::Snapshots)
+    }
+
+    /// The memory that it could outgrow. That of a whole host counts once the data fills a quarter.
+    fn memory_at_risk(&self) -> Option<u64> {
+        let resources = self.condition.resources?;
+        match self
+            .local
+            .container_bytes
+            .filter(|bytes| !resources.unbounded || *bytes < resources.limit_bytes)
+        {
+            Some(bytes) => (resources.limit_bytes / CONTAINER_PERCENT_MAX > bytes / 100).then_some(bytes),
+            None => (resources.unbounded && resources.data_bytes() > resources.limit_bytes / 4)
+                .then_some(resources.limit_bytes),
+        }
+    }
+}
+
+/// One server or more.
+struct ServerSet<'a> {
+    names: String,
+    /// None unless each has a node on its host.
+    node_file: Option<&'a str>,
+}
+
+impl<'a> ServerSet<'a> {
+    fn of<'b>(servers: &'a [LoadedServer<'b>], is: impl Fn(&LoadedServer<'b>) -> bool) -> Option<Self> {
+        let chosen: Vec<_> = servers.iter().filter(|server| is(server)).collect();
+        let node_file = chosen.iter().map(|server| server.node_file.as_deref()).reduce(Option::and)?;
+        let names: Vec<_> = chosen.iter().map(|server| server.member.name.as_str()).collect();
+        Some(ServerSet { names: names.join(", "), node_file })
+    }
+
+    fn command(&self, group: &Group, setting: &str) -> Option<Remedy> {
+        let command = format!("redis-set {} --{setting} -c {}", group.spec.name, self.node_file?);
+        Some(Remedy::run(format!("on hosts, run as root beside {}", self.names), command))
+    }
+
+    fn switch_log_on(&self, group: &Group) -> Remedy {
+        self.command(group, "appendonly").unwrap_or_else(|| {
+            Remedy::repair(format!(
+                "send {} `CONFIG SET appendonly yes`, and put that line into redis.conf when the file is written",
+                self.names
+            ))
+        })
+    }
+}

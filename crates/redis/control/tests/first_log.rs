@@ -1,0 +1,56 @@
+//! A server that starts with `appendonly yes` loads its newest data.
+
+use primacy_redis::keep_snapshot;
+use primacy_testbed::{RedisOptions, RedisServer, Workdir};
+use std::fs::{self, File};
+use std::time::{Duration, SystemTime};
+
+async fn count(server: &RedisServer) -> u64 {
+    redis::cmd("INCR").arg("starts").query_async(&mut server.connection().await.unwrap()).await.unwrap()
+}
+
+async fn save(server: &RedisServer) {
+    redis::cmd("SAVE").exec_async(&mut server.connection().await.unwrap()).await.unwrap();
+}
+
+/// The append-only file looks an hour old by then, as after a step of the clock.
+async fn restart(server: &mut RedisServer, appendonly: &str) {
+    server.kill().unwrap();
+    let conf = server.log().with_file_name("redis.conf");
+    let lines = format!("\nappendonly {appendonly}\nappendfsync always\n");
+    fs::write(&conf, fs::read_to_string(&conf).unwrap() + &lines).unwrap();
+    for part in fs::read_dir(conf.with_file_name("appendonlydir")).into_iter().flatten() {
+        File::open(part.unwrap().path())
+            .unwrap()
+            .set_modified(SystemTime::now() - Duration::from_hours(1))
+            .unwrap();
+    }
+    keep_snapshot(&conf).unwrap();
+    server.restart().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_snapshot_replaces_a_missing_or_outdated_log_and_no_other() {
+    let dir = Workdir::create().unwrap();
+    let mut server = RedisServer::start(RedisOptions::new("a", dir.subdir("a").unwrap())).await.unwrap();
+    count(&server).await;
+    save(&server).await;
+    restart(&mut server, "yes").await;
+    assert_eq!(count(&server).await, 2, "from the snapshot");
+
+    let conf = server.log().with_file_name("redis.conf");
+    fs::remove_file(conf.with_file_name("primacy-appendonly")).unwrap();
+    assert!(
+        keep_snapshot(&conf).unwrap().is_empty(),
+        "a log from before an upgrade is newer than the snapshot"
+    );
+    restart(&mut server, "yes").await;
+    assert_eq!(count(&server).await, 3, "from the log");
+
+    save(&server).await;
+    restart(&mut server, "no").await;
+    assert_eq!(count(&server).await, 4);
+    save(&server).await;
+    restart(&mut server, "yes").await;
+    assert_eq!(count(&server).await, 5, "from the snapshot again");
+}
