@@ -335,20 +335,25 @@ fn the_page_has_every_finding() {
     );
 }
 
-/// A command that follows a colon in a message is meant to be typed. Each value that the message fills in becomes `1`.
+/// A command that follows a colon in a message is meant to be typed. So is a quoted one that follows "run", or has a
+/// flag or a value. Each value that the message fills in becomes `1`.
 #[test]
 fn no_command_in_a_message_lacks_an_argument_or_has_an_unknown_one() {
     let crates = [
         "cli",
         "config",
         "core",
+        "kafka/gate",
         "kafka/mirror",
         "node/api",
         "node/engine",
         "raft/consensus",
         "redis/control",
+        "redis/gate",
         "redis/sentinel",
+        "tls",
         "ui/show",
+        "ui/web",
     ];
     let sources = crates.map(|name| sources(&format!("crates/{name}/src"))).concat().concat();
     let code: Vec<&str> =
@@ -358,8 +363,12 @@ fn no_command_in_a_message_lacks_an_argument_or_has_an_unknown_one() {
         .split(": primacy ")
         .skip(1)
         .filter_map(|rest| rest.split(['"', '\\', ';', ',', ')', '\n']).next());
-    let lines: Vec<&str> = lines.filter(|line| !line.is_empty()).collect();
-    assert!(lines.contains(&"cluster rejoin"), "{lines:?}");
+    let in_quotes = code.match_indices("`primacy ").filter_map(|(at, start)| {
+        let (line, _) = code[at + start.len()..].split_once('`')?;
+        (code[..at].ends_with("run ") || line.contains(" -") || line.contains('{')).then_some(line)
+    });
+    let lines: Vec<&str> = lines.chain(in_quotes).filter(|line| !line.is_empty()).collect();
+    assert!(lines.contains(&"approve {id}") && lines.contains(&"cert create-ca"), "{lines:?}");
     for line in lines {
         let words = line.split_whitespace().map(|word| match word.split_once('{') {
             Some((flag, _)) if flag.starts_with('-') => flag,

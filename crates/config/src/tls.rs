@@ -154,7 +154,7 @@ pub(super) fn openness(section: Option<&TlsSection>) -> Option<Problem> {
         }
         None => (
             "tls",
-            "run `primacy cert create-ca` and `primacy cert create-node`, and add [tls]: deploy/manual/security.md",
+            "run `primacy cert create-ca` and `primacy cert create-node -c node.toml`, and add [tls]: deploy/manual/security.md",
         ),
     };
     let reason = "the cluster is open: a program that reaches this node can do everything".to_owned();

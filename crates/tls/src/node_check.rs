@@ -65,7 +65,7 @@ fn wrong_name(own: &Certificate, node: NodeId, names: &NodeNames) -> Unusable {
         ([], None) => format!("it is for {}, and none of these marks a node", own.hosts.join(", ")),
     };
     let remedy = format!(
-        "it needs the DNS name {name}, and no other node's: run `primacy cert create-node`, or set tls.node_name"
+        "it needs the DNS name {name}, and no other node's: run `primacy cert create-node -c node.toml`, or set tls.node_name"
     );
     Unusable::new("cert_file", reason, remedy)
 }

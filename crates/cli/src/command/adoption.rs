@@ -84,7 +84,7 @@ impl GroupArgs {
                 "group {} is of kind {}, and has no Redis servers",
                 spec.name, spec.kind
             ))
-            .remedy("`primacy apply` creates it, and removes it with --prune"));
+            .remedy("`primacy apply -f groups.toml` creates it, and removes it with --prune"));
         }
         let path = self.node_path();
         let config = NodeConfig::load(&path).map_err(|problems| invalid_file(&path, &problems))?;
@@ -248,7 +248,7 @@ pub(super) fn after_undo(
     if errors.is_empty() {
         report.outcome = AdoptionOutcome::Undone;
         let remedy =
-            cause.remedy.unwrap_or_else(|| format!("remove the cause, and run `primacy {command}` again"));
+            cause.remedy.unwrap_or_else(|| "remove the cause, and run this command again".to_owned());
         return Failure::failed(format!("{command} failed, and has undone its work: {why}")).remedy(remedy);
     }
     report.outcome = AdoptionOutcome::Failed;

@@ -81,7 +81,14 @@ pub(super) async fn run(args: &RefoundArgs, global: &Global, screen: Screen) -> 
     match survey_patiently(&config).await {
         Err(RefoundError::Storage(StorageError::InUse { .. })) => beside_node(args, &config, screen).await,
         found => {
-            conclude(args, &config, found.map_err(|error| failure(&error))?, NodeState::Stopped, screen).await
+            conclude(
+                args,
+                &config,
+                found.map_err(|error| failure(&error, &config))?,
+                NodeState::Stopped,
+                screen,
+            )
+            .await
         }
     }
 }
@@ -104,11 +111,11 @@ async fn survey_patiently(config: &NodeConfig) -> Result<(Survivor, Survey), Ref
 
 /// The gates of the node may still serve. So it is stopped only when a copy of its data has passed every check.
 async fn beside_node(args: &RefoundArgs, config: &NodeConfig, screen: Screen) -> Result<(), Failure> {
-    let preview = Preview::of(&config.node.data_dir).map_err(|error| failure(&error.into()))?;
+    let preview = Preview::of(&config.node.data_dir).map_err(|error| failure(&error.into(), config))?;
     let mut of_copy = config.clone();
     preview.dir().clone_into(&mut of_copy.node.data_dir);
-    let (copy, seen) = survey_patiently(&of_copy).await.map_err(|error| failure(&error))?;
-    if args.dry_run || check(args, &copy, &seen, &args.request(&seen)?).is_err() {
+    let (copy, seen) = survey_patiently(&of_copy).await.map_err(|error| failure(&error, config))?;
+    if args.dry_run || check(args, config, &copy, &seen, &args.request(&seen)?).is_err() {
         return conclude(args, config, (copy, seen), NodeState::Running, screen).await;
     }
     drop((copy, preview));
@@ -120,7 +127,7 @@ async fn beside_node(args: &RefoundArgs, config: &NodeConfig, screen: Screen) ->
             return conclude(
                 args,
                 config,
-                found.map_err(|error| failure(&error))?,
+                found.map_err(|error| failure(&error, config))?,
                 NodeState::Running,
                 screen,
             )
@@ -141,12 +148,13 @@ async fn conclude(
 ) -> Result<(), Failure> {
     let request = args.request(&survey)?;
     let mut report = RefoundReport::new(config, &survivor, &survey, &request);
-    let mut outcome = check(args, &survivor, &survey, &request).map(|index| report.first_index = Some(index));
+    let mut outcome =
+        check(args, config, &survivor, &survey, &request).map(|index| report.first_index = Some(index));
     if outcome.is_ok() && !args.dry_run {
         // The old cluster may have granted a lease until a moment before the survey.
         let committed = survivor.state().leadership.map_or(0, |leadership| leadership.lease_ttl_us);
         tokio::time::sleep(config.cluster.timings.lease_ttl.max(Duration::from_micros(committed))).await;
-        let kept = survivor.refound(&survey.nodes, &request).await.map_err(|error| failure(&error));
+        let kept = survivor.refound(&survey.nodes, &request).await.map_err(|error| failure(&error, config));
         outcome = kept.map(|kept| report.kept_copy = Some(kept.display().to_string()));
     }
     if screen.json() { screen.object(&report) } else { screen.write(&report.text(screen, node_state)) }?;
@@ -176,11 +184,12 @@ impl RefoundArgs {
 /// Returns the log index at which the new cluster begins.
 fn check(
     args: &RefoundArgs,
+    config: &NodeConfig,
     survivor: &Survivor,
     survey: &Survey,
     request: &RefoundRequest,
 ) -> Result<u64, Failure> {
-    let index = survivor.check(&survey.nodes, request).map_err(|error| failure(&error))?;
+    let index = survivor.check(&survey.nodes, request).map_err(|error| failure(&error, config))?;
     check_connections(survivor, survey)?;
     if !args.dry_run && !args.others_are_stopped {
         return Err(Failure::refused(
@@ -224,7 +233,7 @@ fn become_owner(dir: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-fn failure(error: &RefoundError) -> Failure {
+fn failure(error: &RefoundError, config: &NodeConfig) -> Failure {
     let message = error.to_string();
     match error {
         RefoundError::Storage(_) | RefoundError::Unreadable(_) | RefoundError::Empty(_) => {
@@ -232,7 +241,7 @@ fn failure(error: &RefoundError) -> Failure {
         }
         RefoundError::Naming(_) => Failure::usage(message),
         RefoundError::ShutOut(_) | RefoundError::FoundedElsewhere { .. } => {
-            Failure::refused("shut_out", message)
+            Failure::refused("shut_out", message).remedy(rejoin::after_refounding(config))
         }
         RefoundError::OnlyVoter => Failure::refused("only_voter", message),
         RefoundError::MajorityAnswers { .. } => Failure::refused("majority_answers", message),

@@ -13,6 +13,7 @@ use clap::Args;
 use primacy_client::{Client, ClientError};
 use primacy_config::NodeConfig;
 use primacy_core::NodeId;
+use primacy_core::assess::shell_word;
 use primacy_wire::refusal::FORMER_NODE;
 use primacy_wire::v1;
 use std::io::Write;
@@ -36,6 +37,17 @@ pub(crate) struct RejoinArgs {
     #[arg(short, long, value_name = "FILE", env = "PRIMACY_AS_NODE", hide_env_values = true)]
     #[arg(default_value = "/etc/primacy/node.toml")]
     config: PathBuf,
+}
+
+/// The command for the node of this configuration. It works from any directory.
+pub(super) fn command(config: &NodeConfig) -> String {
+    let flag = config.file.as_ref().map(|file| format!(" -c {}", shell_word(&file.to_string_lossy())));
+    format!("primacy cluster rejoin{}", flag.unwrap_or_default())
+}
+
+/// The remedy for a node that the cluster was founded anew without.
+pub(super) fn after_refounding(config: &NodeConfig) -> String {
+    format!("move its data directory away, and run: {}", command(config))
 }
 
 pub(super) async fn run(args: &RejoinArgs, timeout: Duration, screen: Screen) -> Result<(), Failure> {

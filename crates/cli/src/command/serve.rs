@@ -103,9 +103,9 @@ pub(crate) async fn run(args: ServeArgs, global: &Global) -> Result<(), Failure>
         return Err(failure);
     }
     if !(is_permitted && may_be_empty) {
-        let (dir, file) = (config.node.data_dir.display(), args.config.display());
+        let (dir, command) = (config.node.data_dir.display(), rejoin::command(&config));
         return Err(failure.remedy(format!(
-            "mount the node's own data directory at {dir}; or empty that, and run: primacy cluster rejoin -c {file}"
+            "mount the node's own data directory at {dir}; or empty that, and run: {command}"
         )));
     }
     rejoin::permit(&config)?;
@@ -123,7 +123,10 @@ async fn serve(args: &ServeArgs, config: &NodeConfig, hang_up: Signal) -> Result
     let mut stop = Stop::listen()?;
     let (node, reloader) = Node::start(config.clone()).await.map_err(|error| Ending {
         is_known_elsewhere: error.is_known_elsewhere(),
-        failure: Failure::failed(format!("the node cannot start: {error}")),
+        failure: Failure {
+            remedy: error.is_shut_out().then(|| rejoin::after_refounding(config)),
+            ..Failure::failed(format!("the node cannot start: {error}"))
+        },
     })?;
     let requests = Requests::listen(&config.node.data_dir);
     notify(&NotifyState::Ready);
@@ -153,7 +156,7 @@ async fn serve(args: &ServeArgs, config: &NodeConfig, hang_up: Signal) -> Result
     let ended = tokio::select! {
         ended = node.run_until(Box::pin(asked)) => ended.map_err(|error| Ending {
             is_known_elsewhere: error.is_known_elsewhere(),
-            failure: Failure::failed(format!("the node has ended: {error}")),
+            failure: Failure { remedy: error.is_shut_out().then(|| rejoin::after_refounding(config)), ..Failure::failed(format!("the node has ended: {error}")) },
         }),
         () = async { stop_again.asked().await; stop_again.asked().await } => {
             Err(Failure::failed("stopped at once by a second signal, without transferring leadership").into())

@@ -38,6 +38,11 @@ pub enum RunError {
 }
 
 impl RunError {
+    /// As [`StartError::is_shut_out`].
+    pub fn is_shut_out(&self) -> bool {
+        matches!(self, Self::Halted(HaltReason::ShutOut { .. }))
+    }
+
     /// As [`StartError::is_known_elsewhere`].
     pub fn is_known_elsewhere(&self) -> bool {
         matches!(self, Self::Halted(HaltReason::KnownElsewhere { .. }))

@@ -35,6 +35,11 @@ pub enum StartError {
 }
 
 impl StartError {
+    /// Whether the cluster was founded anew without this node.
+    pub fn is_shut_out(&self) -> bool {
+        matches!(self, Self::Consensus(primacy_consensus::StartError::Halted(HaltReason::ShutOut { .. })))
+    }
+
     /// Whether the cluster knows this node with another data directory.
     pub fn is_known_elsewhere(&self) -> bool {
         matches!(

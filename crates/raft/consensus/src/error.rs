@@ -49,9 +49,7 @@ pub enum HaltReason {
         node: NodeId,
     },
     /// The cluster was founded anew from another node.
-    #[error(
-        "the cluster was founded anew without node {node}; move its data directory away, and run: primacy cluster rejoin"
-    )]
+    #[error("the cluster was founded anew without node {node}")]
     ShutOut {
         /// The former node.
         node: NodeId,

@@ -157,7 +157,7 @@ fn other_cluster(group: &GroupSpec, member: &MemberSpec, address: &str) -> Probl
         key: format!("redis.{}.member.{}", group.name, member.name),
         reason: format!("another Primacy cluster manages this server: its node at {address} is connected to it"),
         remedy: "stop the nodes of that cluster, or remove the group there: take its section out of that cluster's \
-                 groups.toml, and run `primacy apply --prune`"
+                 groups.toml, and run `primacy apply -f groups.toml --prune`"
             .to_owned(),
     }
 }

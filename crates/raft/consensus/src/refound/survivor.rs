@@ -41,10 +41,7 @@ pub enum RefoundError {
     )]
     OnlyVoter,
     /// Another survivor was used.
-    #[error(
-        "node {node} belongs to a cluster that was founded anew already; move this node's data directory away, and run: \
-         primacy cluster rejoin"
-    )]
+    #[error("node {node} belongs to a cluster that was founded anew already")]
     FoundedElsewhere {
         /// A node of the new cluster.
         node: NodeId,

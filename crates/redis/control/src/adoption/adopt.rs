@@ -97,7 +97,7 @@ impl Servers {
         {
             let reason =
                 format!("a node of Primacy at {} controls it for another group or cluster", node.address);
-            return Err(problem(member, reason, "run `primacy release` for that group first"));
+            return Err(problem(member, reason, "run `primacy release GROUP` for that group first"));
         }
         match &server.files {
             Err(BootFence::Open { why }) if self.spec.fence() == FencePolicy::Witness => {
