@@ -1,6 +1,7 @@
 //! A command that did nothing says so, in its exit code or its output, and in the audit trail.
 
 use crate::harness::{self, BINARY, PATIENCE, ok, refused};
+use crate::remedy::follow_hint;
 use crate::security::objects;
 use anyhow::ensure;
 use primacy_testbed::{Deployment, wait_for};
@@ -47,6 +48,23 @@ async fn a_command_that_did_nothing_reports_no_success() {
     assert!(refused(&d, &replay, 1).await.contains("nothing was replayed"));
 
     ok(&d, "access grant on-call operator").await;
+    for (words, shown) in [
+        ("return East", "east"),
+        ("status featurs", "features"),
+        ("pause featurs", "features"),
+        ("drill featurs", "features"),
+        ("report featurs", "features"),
+        ("switchover featurs", "features"),
+        ("switchover features --to south-a", "west-a"),
+        ("users features --from south-a", "west-a"),
+        ("cluster promote 9", "n3"),
+        ("cluster transfer --to 9", "n3"),
+        ("access revoke oncall", "on-call"),
+        ("approve 5f0c93a1", "no request"),
+    ] {
+        let refusal = harness::run(&d, words).await.stderr;
+        assert!(follow_hint(&d, &refusal, "primacy ").await.contains(shown), "{refusal}");
+    }
     for words in ["access revoke oncall", "access revoke on-call viewer"] {
         assert!(refused(&d, words, 2).await.contains("has no such grant"));
     }
@@ -55,11 +73,11 @@ async fn a_command_that_did_nothing_reports_no_success() {
     assert!(ok(&d, "resume features").await.contains("was not paused"));
     trail_has(&d, "resume", "done", "nothing changed").await;
     ok(&d, "pause features --reason disks").await;
-    ok(&d, "pause features --reason fans").await;
+    let paused = ok(&d, "pause features --reason fans").await;
     trail_has(&d, "pause", "done", "nothing changed (fans)").await;
     refused(&d, "drill features", 3).await;
     trail_has(&d, "drill", "refused", "has paused the group").await;
-    assert!(ok(&d, "resume features").await.contains("is no longer paused"));
+    assert!(follow_hint(&d, &paused, "primacy resume").await.contains("is no longer paused"));
 
     let file = d.groups_toml().unwrap();
     let prune = format!("apply -f {} --prune", file.display());

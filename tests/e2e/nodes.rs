@@ -199,8 +199,10 @@ async fn long_all_nodes_can_be_replaced_one_by_one() {
     for (old, new, site) in replaced {
         let address = d.cluster.node(new).unwrap().address().to_owned();
         ok(&d, &format!("--timeout 30s cluster add {new} --site {site} --address {address}")).await;
+        let refusal = refused(&d, &format!("cluster transfer --to {new}"), 3).await;
+        let promote = crate::remedy::printed(&refusal, "primacy cluster promote");
         wait_for("the new node to catch up", PATIENCE, async || {
-            d.cli(["cluster", "promote", &new.to_string()]).await?.success()
+            crate::remedy::run_as_printed(&d, promote).await.success()
         })
         .await
         .unwrap();

@@ -1,9 +1,10 @@
-//! Runs the commands that `status` prints as remedies, as they are printed.
+//! Runs the commands that `status`, refusals and errors print as remedies, as they are printed.
 
 use crate::harness::PATIENCE;
 use anyhow::{Context, Result, ensure};
-use primacy_testbed::{CliOutput, Deployment, wait_for};
+use primacy_testbed::{Cli, CliOutput, Deployment, wait_for};
 use serde_json::Value;
+use std::path::Path;
 use std::process::Stdio;
 
 /// Waits for a finding, runs its first command, and waits until the finding has gone.
@@ -47,9 +48,29 @@ pub async fn gone(d: &Deployment, code: &str) {
     .unwrap();
 }
 
+/// The command in `text` that begins with `start`, up to the end of its clause.
+pub fn printed<'a>(text: &'a str, start: &str) -> &'a str {
+    text[text.find(start).expect(text)..].split(['`', ';', '"', '\n']).next().unwrap()
+}
+
+/// Runs that command, which must succeed, and returns what it prints.
+pub async fn follow_hint(d: &Deployment, text: &str, start: &str) -> String {
+    run_as_printed(d, printed(text, start)).await.success().unwrap().stdout
+}
+
+/// Gives the line to a shell on the host of the node in `dir`, set up as the manual says.
+pub async fn run_on_host(cli: &Cli, dir: &Path, line: &str) -> CliOutput {
+    let login = vec!["--as-node".into(), dir.join("node.toml").into()];
+    run_with(&Cli { login, ..cli.clone() }, dir, line).await
+}
+
 /// Gives the line to the shell of an operator, whose environment names the nodes and the identity.
 pub async fn run_as_printed(d: &Deployment, line: &str) -> CliOutput {
-    let cli = d.cluster.cli();
+    run_with(&d.cluster.cli(), d.cluster.dir(), line).await
+}
+
+/// The same with the nodes and the identity of `cli`.
+pub async fn run_with(cli: &Cli, dir: &Path, line: &str) -> CliOutput {
     let login = cli.login.chunks(2).map(|pair| {
         let flag = pair[0].to_str().unwrap().trim_start_matches('-');
         (format!("PRIMACY_{}", flag.replace('-', "_").to_uppercase()), &pair[1])
@@ -57,7 +78,7 @@ pub async fn run_as_printed(d: &Deployment, line: &str) -> CliOutput {
     let path = format!("{}:{}", cli.binary.parent().unwrap().display(), std::env::var("PATH").unwrap());
     let mut shell = tokio::process::Command::new("sh");
     shell.args(["-c", line]).env("PATH", path).env("PRIMACY_ENDPOINTS", cli.endpoints.join(",")).envs(login);
-    let running = shell.current_dir(d.cluster.dir()).stdin(Stdio::null()).kill_on_drop(true).output();
+    let running = shell.current_dir(dir).stdin(Stdio::null()).kill_on_drop(true).output();
     let output = tokio::time::timeout(2 * PATIENCE, running).await.unwrap().unwrap();
     let [stdout, stderr] =
         [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());

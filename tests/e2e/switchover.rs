@@ -23,7 +23,7 @@ async fn switchovers_under_load_lose_nothing() {
         writes_go_on(&load, 200).await;
     }
     can_go_to(&d, "east-a").await;
-    ok(&d, &format!("failback {GROUP}")).await;
+    crate::remedy::follow_hint(&d, &ok(&d, &format!("status {GROUP}")).await, "primacy failback").await;
     assert_eq!(d.primary().await.unwrap().member.as_deref(), Some("east-a"));
     writes_go_on(&load, 200).await;
     let t = last_transition(&d, 4).await;

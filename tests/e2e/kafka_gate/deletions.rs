@@ -46,10 +46,8 @@ async fn deleted_topics_and_groups_do_not_come_back_and_a_mistake_can_be_undone(
     create(&gates, "accident").await;
     let mut restored = Vec::new();
     for node in d.nodes.nodes() {
-        let mut on_host = tokio::process::Command::new(BINARY);
-        on_host.args(remedy.split(' ').skip(1)).env("PRIMACY_AS_NODE", node.dir().join("node.toml"));
-        let told = on_host.output().await.unwrap();
-        restored.extend(told.status.success().then(|| String::from_utf8(told.stdout).unwrap()));
+        let told = crate::remedy::run_on_host(&d.nodes.cli(), node.dir(), &remedy).await;
+        restored.extend(told.success().ok().map(|told| told.stdout));
     }
     assert_eq!(restored, ["records written to accident now: 30\n"]);
 

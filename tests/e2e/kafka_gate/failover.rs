@@ -46,7 +46,8 @@ async fn what_a_failover_lost_is_counted_exported_and_replayed() {
     let refused = cli.run(["failover", GROUP]).await.unwrap();
     let words = ["records from a lag of", "(max_lag 0 records)"];
     assert!(refused.status == Some(3) && words.iter().all(|w| refused.stderr.contains(w)), "{refused:?}");
-    cli.run(["failover", GROUP, "--allow-data-loss"]).await.unwrap().success().unwrap();
+    let accept = crate::remedy::printed(&refused.stderr, "primacy failover");
+    crate::remedy::run_with(&cli, d.nodes.dir(), accept).await.success().unwrap();
     let (_length, correlation_id) = (early.read_i32().await.unwrap(), early.read_i32().await.unwrap());
     assert_eq!(correlation_id, 7);
     let written_since = send_all(&producer, TOPIC, "since", 30).await;

@@ -1,6 +1,7 @@
 //! A record has the same offset on every cluster, also behind markers, aborted records and compaction.
 
 use super::*;
+use crate::remedy;
 use primacy_testbed::kafka::GROUP;
 use rdkafka::consumer::CommitMode;
 
@@ -70,10 +71,10 @@ async fn a_translated_topic_needs_a_flag_until_it_is_copied_anew() {
                 refused.status == Some(3) && words.iter().all(|w| refused.stderr.contains(w)),
                 "{refused:?}"
             );
-            Ok(())
+            Ok(refused.stderr)
         })
         .await
-        .unwrap();
+        .unwrap()
     };
     is_refused_at("west").await;
     let stale = assigned(&gates, TOPIC);
@@ -93,9 +94,9 @@ async fn a_translated_topic_needs_a_flag_until_it_is_copied_anew() {
     stale.commit(&old_offsets, CommitMode::Sync).unwrap();
 
     d.apply("topics = [\".*\"]").await.unwrap();
-    is_refused_at("east").await;
-    let config = d.nodes.node(2).unwrap().dir().join("node.toml").display().to_string();
-    let told = cli.run(["kafka", "recopy", GROUP, "-c", &config]).await.unwrap().success().unwrap();
+    let refusal = is_refused_at("east").await;
+    let recopy = remedy::printed(&refusal, "primacy kafka recopy");
+    let told = remedy::run_on_host(&cli, d.nodes.node(2).unwrap().dir(), recopy).await.success().unwrap();
     assert!(told.stdout.contains("east gets a new copy of orders"), "{told:?}");
     let before = read_all(&gates, TOPIC).await;
     d.switch_to("east").await.unwrap();

@@ -2,11 +2,32 @@
 
 use super::{items, json, report_when};
 use crate::harness::{self, PATIENCE};
+use crate::remedy;
 use anyhow::ensure;
 use primacy_testbed::{Deployment, Workdir, ports, wait_for};
 use ring::hmac;
 use serde_json::Value;
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+
+/// Schedules drills in a window that has just ended, until one was due in it.
+async fn miss_a_drill(d: &Deployment) {
+    let file = d.cluster.dir().join("drills.toml");
+    wait_for("a drill to be overdue", PATIENCE, async || {
+        let [from, to] = [60, 0].map(|ago| {
+            humantime::format_rfc3339(SystemTime::now() - Duration::from_secs(ago)).to_string()[11..19]
+                .to_owned()
+        });
+        let plan = format!("groups = ['*']\nevery = '30d'\nnotice = '1s'\nwindow = 'daily {from}-{to} UTC'");
+        std::fs::write(&file, format!("[[drill]]\n{plan}\n"))?;
+        d.cli(["apply", "-f", file.to_str().unwrap()]).await?.success()?;
+        let status = d.cli(["status", "features"]).await?.stdout;
+        ensure!(status.contains("a drill is overdue"), "{status}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_drill_goes_away_and_back_by_hand_and_by_schedule_and_changes_nothing_beside_a_broken_standby() {
@@ -15,9 +36,12 @@ async fn a_drill_goes_away_and_back_by_hand_and_by_schedule_and_changes_nothing_
     let mut d = Deployment::start_serving(options).await.unwrap();
     harness::place_leader(&d).await;
     let (cli, load) = (d.cluster.cli(), harness::load(&d));
+    miss_a_drill(&d).await;
     wait_for("a rehearsal to pass", PATIENCE, || json(&cli, "drill features --rehearse")).await.unwrap();
     assert_eq!(harness::transitions(&d, 1).await.len(), 1);
-    let drill = harness::ok(&d, "drill features").await;
+    let command = remedy::command(&d, "drill_overdue").await;
+    let drill = remedy::run_as_printed(&d, &command).await.success().unwrap().stdout;
+    remedy::gone(&d, "drill_overdue").await;
     assert!(
         drill.contains("2 of 2 steps done") && drill.matches("answers a read and a write").count() == 2,
         "{drill}"

@@ -2,9 +2,12 @@
 
 use super::{certificates, channel, closed, now, objects, ok, person, refused, run, term, tls};
 use crate::harness::{self, BINARY, PATIENCE};
+use crate::remedy;
 use anyhow::ensure;
 use primacy_client::v1;
-use primacy_testbed::{Certificates, Cli, Deployment, Load, LoadOptions, load::StaticLocate, wait_for};
+use primacy_testbed::{
+    Certificates, Cli, Cluster, ClusterOptions, Deployment, Load, LoadOptions, load::StaticLocate, wait_for,
+};
 use primacy_tls::issue::Authority;
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
 use std::time::Duration;
@@ -116,18 +119,44 @@ async fn persons_of_a_directory_are_told_apart(d: &Deployment) {
     ok(&admin, "access grant Users viewer").await;
     let refusal = refused(&below("Users"), "groups", "the grant for Users does not count").await;
     assert!(refusal.contains("primacy access grant 'Jo Smith' viewer"), "{refusal}");
-    admin.run(["access", "grant", "Jo Smith", "viewer"]).await.unwrap().success().unwrap();
+    remedy::follow_hint(&d, &refusal, "primacy access grant").await;
     ok(&below("Guests"), "groups").await;
-    wait_for("the warnings of `status`", PATIENCE, async || {
+    let status = wait_for("the warnings of `status`", PATIENCE, async || {
         let status = ok(&admin, "status -o json").await;
         ensure!(
             status.contains("share the identity Jo Smith") && status.contains("access revoke Users"),
             "{status}"
         );
-        Ok(())
+        Ok(status)
     })
     .await
     .unwrap();
+    remedy::follow_hint(&d, &status, "primacy access revoke Users").await;
+    assert!(!ok(&admin, "status -o json").await.contains("access revoke Users"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_closed_cluster_gets_its_first_admin_as_status_says() {
+    let options = ClusterOptions { sites: vec!["east".to_owned()], ..ClusterOptions::new(BINARY) };
+    let mut cluster = Cluster::start(options).await.unwrap();
+    let ours = Certificates::create(BINARY.as_ref(), cluster.dir().join("certs")).unwrap();
+    let file = cluster.node(1).unwrap().dir().join("node.toml");
+    ours.run(["create-node", "-c", file.to_str().unwrap()]).unwrap();
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + &ours.section(1, "require")).unwrap();
+    cluster.node_mut(1).unwrap().respawn().unwrap();
+
+    let root = Cli { login: vec!["--as-node".into(), file.into()], ..cluster.cli() };
+    wait_for("the remedy to work", PATIENCE, async || {
+        let status = run(&root, "status").await.stdout;
+        ensure!(status.contains("no identity has the role admin"), "{status}");
+        remedy::run_with(&cluster.cli(), cluster.dir(), remedy::printed(&status, "primacy access grant"))
+            .await
+            .success()
+    })
+    .await
+    .unwrap();
+    let admin = Cli { login: ours.login("client-admin"), ..cluster.cli() };
+    assert!(!ok(&admin, "status -o json").await.contains("no_admin"));
 }
 
 /// Gives each node a new section `[tls]`. The leader hands over before its restart, as the manual says.

@@ -238,7 +238,8 @@ async fn grants_and_tokens_reach_as_far_as_they_say_and_the_trail_has_every_chan
         (d.cluster.node(d.cluster.leader().await.unwrap()).unwrap(), tls(certificates(&d), None));
     let (status, metrics) = get(node.http(), &nameless, "/metrics", Some(&token)).await.unwrap();
     assert!(status == 200 && metrics.contains("primacy_cluster_open 0"), "{status} {metrics}");
-    ok(&admin, "access revoke token:prometheus").await;
+    let taken = refused(&admin, "access token prometheus viewer", "prometheus exists").await;
+    crate::remedy::follow_hint(&d, &taken, "primacy access revoke").await;
     refused(&prometheus, "status", "the token is unknown, revoked or has ended").await;
 
     harness::at_rest(&d).await;

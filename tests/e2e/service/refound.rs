@@ -1,8 +1,9 @@
 //! The steps of `deploy/manual/refound.md`, on a survivor that has missed a switchover.
 
-use super::rejoin::{lose_data, voters_are};
+use super::rejoin::{lose_data, start_when_permitted, voters_are};
 use super::*;
 use crate::harness::{ok, refused};
+use crate::remedy;
 use serde_json::Value;
 use tokio::net::TcpListener;
 
@@ -101,13 +102,21 @@ async fn a_survivor_that_has_missed_a_switchover_founds_the_cluster_anew() {
         let node = d.cluster.node(id).unwrap();
         assert_eq!(node.process().wait_exit(PATIENCE).await.unwrap().code(), Some(1));
         assert!(node.process().log_tail(5).contains("founded anew without"));
-        edit(node, |text| text.replace("[node]\n", "[node]\nrejoin = \"automatic\"\n"));
     }
+    // One rejoins by itself, and one by the command that it has printed.
+    edit(d.cluster.node(1).unwrap(), |text| text.replace("[node]\n", "[node]\nrejoin = \"automatic\"\n"));
     lose_data(&mut d, 1);
-    lose_data(&mut d, 2);
-    for id in [1, 2] {
-        admit(&d, id).await;
-    }
+    let node = d.cluster.node(2).unwrap();
+    let (cli, dir, log) = (d.cluster.cli(), node.dir().to_owned(), node.process().log_tail(5));
+    std::fs::rename(dir.join("data"), dir.join("former")).unwrap();
+    let admin = async {
+        start_when_permitted(&mut d, 2).await;
+        for id in [1, 2] {
+            admit(&d, id).await;
+        }
+    };
+    let command = remedy::printed(&log, "primacy cluster rejoin -c");
+    tokio::join!(remedy::run_with(&cli, &dir, command), admin).0.success().unwrap();
     voters_are(&d, [3, 1_000_001, 1_000_002]).await;
 
     // The new nodes have the record, and go on without the survivor.

@@ -1,4 +1,5 @@
 use super::*;
+use crate::remedy;
 use serde_json::Value;
 
 pub(super) fn lose_data(d: &mut Deployment, id: u64) {
@@ -6,6 +7,13 @@ pub(super) fn lose_data(d: &mut Deployment, id: u64) {
     node.kill().unwrap();
     std::fs::remove_dir_all(node.dir().join("data")).unwrap();
     node.respawn().unwrap();
+}
+
+/// Stands in for the service manager of a node that has ended.
+pub(super) async fn start_when_permitted(d: &mut Deployment, id: u64) {
+    let permission = d.cluster.node(id).unwrap().dir().join("data/rejoin");
+    wait_for("the permission", PATIENCE, async || Ok(permission.metadata()?)).await.unwrap();
+    d.cluster.node_mut(id).unwrap().respawn().unwrap();
 }
 
 pub(super) async fn voters_are(d: &Deployment, ids: [u64; 3]) {
@@ -30,19 +38,13 @@ async fn a_node_without_its_data_rejoins_with_its_certificate_by_a_command_or_by
     lose_data(&mut d, 3);
     let node = d.cluster.node(3).unwrap();
     assert_eq!(node.process().wait_exit(PATIENCE).await.unwrap().code(), Some(1));
-    assert!(node.process().log_tail(5).contains("primacy cluster rejoin -c"));
-
-    let (cli, dir) = (d.cluster.cli(), node.dir().to_owned());
-    let file = dir.join("node.toml").display().to_string();
-    let service_manager = async {
-        wait_for("the permission", PATIENCE, async || Ok(dir.join("data/rejoin").metadata()?)).await.unwrap();
-        d.cluster.node_mut(3).unwrap().respawn().unwrap();
-    };
-    let (rejoined, ()) = tokio::join!(cli.run(["cluster", "rejoin", "-c", &file]), service_manager);
-    assert!(rejoined.unwrap().success().unwrap().stdout.contains("n1000003"));
+    let (cli, dir, log) = (d.cluster.cli(), node.dir().to_owned(), node.process().log_tail(5));
+    let command = remedy::printed(&log, "primacy cluster rejoin -c");
+    let (rejoined, ()) = tokio::join!(remedy::run_with(&cli, &dir, command), start_when_permitted(&mut d, 3));
+    assert!(rejoined.success().unwrap().stdout.contains("n1000003"));
     voters_are(&d, [1, 2, 1_000_003]).await;
     // Once more changes nothing.
-    cli.run(["cluster", "rejoin", "-c", &file]).await.unwrap().success().unwrap();
+    remedy::run_on_host(&cli, &dir, "primacy cluster rejoin").await.success().unwrap();
     d.cluster.node_mut(3).unwrap().restart(PATIENCE).await.unwrap();
 
     for node in d.cluster.nodes() {

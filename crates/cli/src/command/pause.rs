@@ -43,7 +43,7 @@ pub(crate) async fn run(args: PauseArgs, ask: &Ask) -> Result<(), Failure> {
             || "is paused".to_owned(),
             |already| format!("was paused before and stays as it was: {already}"),
         );
-        ask.screen.line(&format!("{group} {how}{primary}. primacy resume {group} ends it."))?;
+        ask.screen.line(&format!("{group} {how}{primary}. `primacy resume {group}` ends it."))?;
     }
     Ok(())
 }
