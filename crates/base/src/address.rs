@@ -1,6 +1,7 @@
 //! The address of a member: `HOST:PORT`, `redis://HOST:PORT` or `rediss://HOST:PORT` (TLS).
 
 use std::fmt;
+use std::net::IpAddr;
 use std::str::FromStr;
 
 /// Why an address was refused.
@@ -25,6 +26,11 @@ pub struct Address {
 }
 
 impl Address {
+    /// None if the host is a name.
+    pub fn ip(&self) -> Option<IpAddr> {
+        self.host.parse().ok()
+    }
+
     /// `HOST:PORT`, an IPv6 host in brackets: what a socket is opened to.
     pub fn authority(&self) -> String {
         if self.host.contains(':') {

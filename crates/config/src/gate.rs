@@ -67,6 +67,8 @@ pub struct GateConfig {
     pub standby_commands: Vec<String>,
     /// What happens to subscribers in a failover.
     pub on_missed_messages: OnMissedMessages,
+    /// Where clients of Sentinel reach this gate, if not at the host of that listener.
+    pub sentinel_announce: Option<Address>,
     /// TLS towards clients.
     pub tls: Option<Arc<rustls::ServerConfig>>,
     /// Whether clients speak no TLS although the Redis servers may. The gate then speaks it for them.
@@ -211,6 +213,7 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
     let on_missed_messages = section.optional("on_missed_messages", |v| word(v, &reactions));
     let (ports, announce) = (section.optional("ports", ports), section.optional("announce", host));
     let announce_peers = section.optional("announce_peers", boolean).unwrap_or(true);
+    let sentinel_announce = section.optional("sentinel_announce", super::sentinel::announced);
     let (tls, upstream_certificate) = read_tls(&section, base, warned);
     let has_plain_clients = section.optional("plain_clients", boolean).unwrap_or(false);
     if has_plain_clients && tls.is_some() {
@@ -248,13 +251,17 @@ fn check_keys(section: &Section<'_>, relays_bytes: bool) {
         section.wrong(lacks, ValueError::new(format!("it is missing, and {has} is set"), remedy));
     }
     let (further, reason, other) = match (given("ports"), relays_bytes) {
-        (true, _) => ("relay", "it is for gates to Redis, and ports makes this a gate to Kafka", "ports"),
+        (true, _) => (
+            &["relay", "sentinel_announce"][..],
+            "it is for gates to Redis, and ports makes this a gate to Kafka",
+            "ports",
+        ),
         (false, true) => {
-            ("cert_file", "with relay = \"bytes\" the gate reads nothing that it passes on", "relay")
+            (&["cert_file"][..], "with relay = \"bytes\" the gate reads nothing that it passes on", "relay")
         }
         (false, false) => return,
     };
-    for key in REDIS_KEYS.into_iter().chain([further]).filter(|key| given(key)) {
+    for key in REDIS_KEYS.into_iter().chain(further.iter().copied()).filter(|key| given(key)) {
         section.wrong(key, ValueError::new(reason, format!("remove {key}, or {other}")));
     }
 }

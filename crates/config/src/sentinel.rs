@@ -2,7 +2,7 @@
 
 use super::credentials::{self, Secret, read_certificate, read_password, read_username};
 use super::node::NodeSection;
-use super::section::{Findings, Section, ValueError, boolean, duration, plain_address, string};
+use super::section::{Findings, Section, ValueError, boolean, duration, plain_address, string, word};
 use super::tls::{TlsMode, TlsSection};
 use primacy_core::Address;
 use std::path::Path;
@@ -28,6 +28,17 @@ pub struct SentinelSection {
     pub own_tls: Option<Arc<rustls::ServerConfig>>,
     /// How long the node answers without contact to the leader.
     pub stale_max: Duration,
+    /// What clients are given as the primary.
+    pub primary: SentinelPrimary,
+}
+
+/// What clients of Sentinel are given as the primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SentinelPrimary {
+    /// The Redis server.
+    Server,
+    /// A gate, if the group has one.
+    Gate,
 }
 
 /// None if the node has no such listener.
@@ -38,7 +49,11 @@ pub(super) fn read(
     base: &Path,
     warned: &Findings,
 ) -> Option<SentinelSection> {
-    let is_given = section.names().next().is_some();
+    // `primacy init` writes this key for the day on which the port is opened.
+    let is_given = section.names().any(|key| key != "primary");
+    let primary = section.optional("primary", |v| {
+        word(v, &[("server", SentinelPrimary::Server), ("gate", SentinelPrimary::Gate)])
+    });
     let announce = section.optional("announce", announced);
     let (username, password) = (read_username(&section), read_password(&section, base, warned));
     let own_tls = read_own_tls(&section, base, warned);
@@ -72,6 +87,7 @@ pub(super) fn read(
         needs_tls,
         own_tls,
         stale_max,
+        primary: primary.unwrap_or(SentinelPrimary::Server),
     })
 }
 

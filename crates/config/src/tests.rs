@@ -216,7 +216,7 @@ fn every_bad_key_of_a_node_file_is_named() {
             (
                 "http =",
                 "qqq =",
-                "node.qqq: there is no such key; remove it; known here: advertise, data_dir, directory, groups_file, http, id, listen, rejoin, sentinel, site, witness",
+                "node.qqq: there is no such key; remove it; known here: advertise, data_dir, directory, groups_file, http, id, listen, rejoin, replicate_by, sentinel, site, witness",
             ),
             (
                 "http =",

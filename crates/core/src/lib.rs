@@ -8,6 +8,7 @@
 //!
 //! This crate must not know IO, clocks, randomness or async. Time is an argument, maps are ordered.
 
+pub mod address_book;
 pub mod apply;
 pub mod approval;
 pub mod archive;
@@ -24,6 +25,7 @@ pub mod placement;
 pub mod plan;
 pub mod record;
 pub mod run;
+pub mod sentinel_gate;
 pub mod series;
 pub mod shared_clusters;
 pub mod stale_replicas;

@@ -11,7 +11,7 @@
 
 mod backend;
 mod inbox;
-mod names;
+pub mod names;
 mod network;
 mod task;
 mod time;

@@ -89,6 +89,9 @@ pub async fn connect_tcp(authority: &str) -> io::Result<TcpStream> {
         let words = format!("{error} (at {last}, its last address: the name service has no answer now)");
         io::Error::new(error.kind(), words)
     })?;
+    if let Ok(peer) = stream.peer_addr() {
+        names::note_reached(authority, peer);
+    }
     keep_alive(&stream)?;
     Ok(stream)
 }

@@ -3,7 +3,7 @@
 use primacy_core::view::View;
 use primacy_core::{Address, GroupName, Moment, NodeId, Revision, State};
 use primacy_runtime::watch;
-use primacy_sentinel::{Cluster, Events, Login, Nodes, SwitchoverRefusal};
+use primacy_sentinel::{Cluster, Events, Login, NamedGates, Nodes, SwitchoverRefusal};
 
 /// A node without groups that serves every caller.
 struct Empty;
@@ -27,6 +27,10 @@ impl Cluster for Empty {
 
     fn revisions(&self) -> watch::Receiver<Revision> {
         watch::channel(Revision(0)).1
+    }
+
+    fn gates(&self) -> watch::Receiver<NamedGates> {
+        watch::channel(NamedGates::default()).1
     }
 
     fn nodes(&self) -> Nodes {

@@ -76,8 +76,12 @@ fn cannot_attach(
         && now.since(*since).min(Duration::from_secs(status.uptime_s)) >= ATTACHES_WITHIN;
     fails.then(|| {
         let detail = format!("{member} does not replicate from {}, and its log says why", primary.name);
+        let by_name = match primary.address.ip() {
+            Some(_) => "",
+            None => "; if that name leads it elsewhere than its node, set replicate_by = \"name\" under [node] in node.toml",
+        };
         Finding::new(FindingKind::CannotAttach, detail)
-            .remedy(Remedy::repair(format!("see that it reaches {}", primary.address)))
+            .remedy(Remedy::repair(format!("see that it reaches {}{by_name}", primary.address)))
             .remedy(Remedy::renew_users("after WRONGPASS or NOPERM", name))
     })
 }

@@ -33,6 +33,9 @@ pub struct Condition {
     pub resources: Option<Resources>,
     /// Whether a write of the node that reports has had no answer within [`Condition::WRITE_WITHIN`], and still waits.
     pub writes_wait: bool,
+    /// Whether it looks its source up by name, although this node has an IP address for it. No node reports that to
+    /// another one: only what the leader can give counts.
+    pub follows_name: bool,
     /// What only a node that sees its process can tell.
     pub local: LocalFacts,
 }

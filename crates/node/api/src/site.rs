@@ -13,6 +13,7 @@ use primacy_core::{
 };
 use primacy_node::observe::LeaseAsk;
 use primacy_node::site::{self, ClientFilter, RescueRequest, TailError};
+use primacy_node_grpc::Origin;
 use primacy_redis::Tail;
 use primacy_runtime::{now, spawn, timeout};
 use primacy_wire::v1::seal_tail_response::Part;
@@ -430,6 +431,22 @@ impl Site for SiteService {
 
     async fn list_kafka_gates(&self, _: Request<v1::Nothing>) -> Result<Response<v1::KafkaGates>, Status> {
         Ok(Response::new(self.0.services.kafka_gates()))
+    }
+
+    async fn list_sentinel_gates(
+        &self,
+        _: Request<v1::Nothing>,
+    ) -> Result<Response<v1::SentinelGates>, Status> {
+        Ok(Response::new(self.0.services.sentinel_gates()))
+    }
+
+    async fn exchange_addresses(
+        &self,
+        request: Request<v1::NodeAddresses>,
+    ) -> Result<Response<v1::NodeAddresses>, Status> {
+        ProvenNode::check(request.extensions().get().copied(), request.get_ref().node_id)?;
+        let source = request.extensions().get::<Arc<Origin>>().map(|origin| origin.address.ip());
+        Ok(Response::new(self.0.services.exchange_addresses(request.into_inner(), source)))
     }
 
     async fn list_clients(

@@ -63,6 +63,7 @@ impl Engine {
             let gates = Gates::default();
             gates.replace(&config).await?;
             let (latest, of_latest) = watch::channel(config.clone());
+            let addresses = crate::site::SavedAddresses::load(&config.node.data_dir);
             let founding = || config.founding_sites().into_keys().collect();
             let dialer =
                 |consensus| Arc::new(Dialer { tls: config.tls.clone(), founding: founding(), consensus });
@@ -78,6 +79,8 @@ impl Engine {
                 crate::observe::probe_threads::handle(),
             );
             let (site, neighbours) = (engine.services.clone(), engine.neighbours.clone());
+            addresses.restore(&config.node, &mut site.links.address_book());
+            engine.tasks.add("addresses", spawn(site.clone().keep_addresses(addresses)));
             let reloader = Reloader { services: site.clone(), neighbours: neighbours.clone(), latest };
             let tail_server = engine.tails().clone();
             engine.tasks.add("tail", spawn(serve_tails(tail_server, tails)));

@@ -17,7 +17,7 @@ use primacy_core::tuning::Resources;
 use primacy_core::view::{BootFence, MemberRole};
 use redis::{Pipeline, Value};
 use std::collections::BTreeSet;
-use std::net::{IpAddr, ToSocketAddrs};
+use std::net::IpAddr;
 use std::time::Duration;
 
 const NAME_INSPECT: &str = "primacy-inspect";
@@ -163,7 +163,13 @@ async fn look_over(
     {
         inspection.boot = open;
     }
-    check_source(&inspection.role, group).await?;
+    // The IP address that a standby was given may be valid only at its own site. Its login shows its group.
+    let has_login_of_group = access.own_user().is_some()
+        && inspection.unknown_as.is_none()
+        && setting(&answers, "masteruser")?.starts_with(REPLICATION_USER_PREFIX);
+    if !has_login_of_group || !group.iter().any(|member| may_be_ip_of(&inspection.role, member)) {
+        check_source(&inspection.role, group).await?;
+    }
     let clients = session.ask(&clients()).await.map_err(gone)?;
     let clients = clients.first().and_then(reply::text).unwrap_or_default();
     let by_sentinel = sentinels::armed(&session, clients).await.map(|watcher| watcher.refusal(address));
@@ -376,6 +382,12 @@ fn clients() -> Pipeline {
     pipeline
 }
 
+/// Whether the source of a replica may be an IP address of that name.
+pub(crate) fn may_be_ip_of(role: &MemberRole, member: &Address) -> bool {
+    member.ip().is_none()
+        && matches!(role, MemberRole::Replica { host, port, .. } if *port == member.port && host.parse::<IpAddr>().is_ok())
+}
+
 /// A replica of a server outside the group has the data of that server.
 async fn check_source(role: &MemberRole, group: &[Address]) -> Result<(), Finding> {
     let MemberRole::Replica { host, port, .. } = role else { return Ok(()) };
@@ -405,6 +417,5 @@ fn unknown_as(answers: &[Value], tails: &TailAccess) -> Result<Option<String>, F
 }
 
 fn resolve(target: &(String, u16)) -> BTreeSet<IpAddr> {
-    let resolved = (target.0.as_str(), target.1).to_socket_addrs();
-    resolved.map(|addresses| addresses.map(|a| a.ip()).collect()).unwrap_or_default()
+    primacy_runtime::addresses_of(&target.0, target.1).into_iter().collect()
 }

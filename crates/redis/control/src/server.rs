@@ -91,8 +91,9 @@ impl Server {
                     .into();
                 *self.process.lock() = (Arc::downgrade(&session), run_id.clone());
             }
-            let found =
+            let mut found =
                 reply::text(&answer).and_then(Replication::parse).ok_or_else(|| unexpected(&answer))?;
+            self.link.name_source(&mut found.role);
             Ok(ServerPosition {
                 role: found.role,
                 replid: found.replid,

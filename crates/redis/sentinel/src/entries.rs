@@ -1,6 +1,6 @@
 //! Primaries, replicas and nodes as Sentinel describes them.
 
-use crate::{Node, Nodes, reversed};
+use crate::{NamedGates, Node, Nodes, reversed};
 use primacy_core::view::{MemberRole, MemberStatus, View};
 use primacy_core::{Address, BlockReason, Group, MemberSpec, Moment, NodeId, WallTime};
 use primacy_resp::Value;
@@ -16,18 +16,20 @@ pub(crate) struct SentinelGroup<'a> {
     pub(crate) primary: &'a MemberSpec,
     pub(crate) epoch: u64,
     since: WallTime,
+    gate: Option<&'a Address>,
 }
 
 type Fields = Vec<(&'static str, String)>;
 
 impl<'a> SentinelGroup<'a> {
-    pub(crate) fn of(group: &'a Group) -> Option<SentinelGroup<'a>> {
+    pub(crate) fn of(group: &'a Group, gates: &'a NamedGates) -> Option<SentinelGroup<'a>> {
         let primary = group.primary.as_ref().filter(|_| group.spec.is_redis())?;
         Some(SentinelGroup {
             group,
             primary: group.spec.member(&primary.member)?,
             epoch: primary.epoch.0,
             since: primary.since,
+            gate: gates.get(&group.spec.name),
         })
     }
 
@@ -37,12 +39,15 @@ impl<'a> SentinelGroup<'a> {
 
     /// Where clients reach a member.
     pub(crate) fn address(self, member: &'a MemberSpec) -> &'a Address {
-        self.group.spec.announced(member)
+        self.gate
+            .filter(|_| member.name == self.primary.name)
+            .unwrap_or_else(|| self.group.spec.announced(member))
     }
 
-    /// Whether no member accepts writes because of a transition.
+    /// Whether no member accepts writes because of a transition. A gate keeps them meanwhile.
     pub(crate) fn is_switching(self) -> bool {
-        self.group.transition.as_ref().is_some_and(|transition| transition.phase.refuses_writes())
+        self.gate.is_none()
+            && self.group.transition.as_ref().is_some_and(|transition| transition.phase.refuses_writes())
     }
 
     /// Whether the primary is lost, and waits for an operator.

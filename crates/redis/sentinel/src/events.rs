@@ -4,7 +4,7 @@
 //! say nothing during a transition. When the new primary accepts writes, publish all events of a failover together.
 
 use crate::entries::{SentinelGroup, run_id};
-use crate::{Cluster, Nodes};
+use crate::{Cluster, NamedGates, Nodes};
 use primacy_core::{Address, GroupName};
 use primacy_runtime::{interval, now};
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,12 +44,15 @@ impl Events {
     pub async fn publish(&self, cluster: &impl Cluster) {
         let (mut revisions, mut ticks) = (cluster.revisions(), interval(LOOK_EVERY));
         let mut told: BTreeMap<GroupName, PublishedState> = BTreeMap::new();
+        let mut named = cluster.gates();
         loop {
             let is_tick = tokio::select! {
                 biased;
                 () = ticks.tick() => true,
                 changed = revisions.changed() => if changed.is_ok() { false } else { return },
+                Ok(()) = named.changed() => false,
             };
+            let gates = named.borrow().clone();
             let mut changes = cluster.state(|state| {
                 let gone = told.extract_if(.., |name, _| !state.groups.contains_key(name));
                 let mut changes: Vec<_> =
@@ -57,7 +60,7 @@ impl Events {
                 for served in state
                     .groups
                     .values()
-                    .filter_map(SentinelGroup::of)
+                    .filter_map(|group| SentinelGroup::of(group, &gates))
                     .filter(|served| !served.is_switching() || served.is_down())
                 {
                     let name = &served.group.spec.name;
@@ -71,7 +74,9 @@ impl Events {
                 let nodes = cluster.nodes();
                 cluster.state(|state| {
                     for (name, messages) in &mut changes {
-                        let Some(served) = state.groups.get(name).and_then(SentinelGroup::of) else {
+                        let Some(served) =
+                            state.groups.get(name).and_then(|group| SentinelGroup::of(group, &gates))
+                        else {
                             continue;
                         };
                         if !served.is_switching() || served.is_down() {
@@ -81,7 +86,7 @@ impl Events {
                 });
             }
             if is_tick {
-                changes.extend(standbys(cluster, &mut told));
+                changes.extend(standbys(cluster, &gates, &mut told));
             }
             changes.retain(|(_, messages)| !messages.is_empty());
             let changes = (!changes.is_empty()).then(|| News::Changes(changes.into()));
@@ -103,6 +108,7 @@ fn doubt(cluster: &impl Cluster, told: &BTreeMap<GroupName, PublishedState>) -> 
 /// The events of standbys that have become usable or unusable.
 fn standbys(
     cluster: &impl Cluster,
+    gates: &NamedGates,
     told: &mut BTreeMap<GroupName, PublishedState>,
 ) -> Vec<(GroupName, Vec<Message>)> {
     let at = now();
@@ -117,7 +123,13 @@ fn standbys(
                 served.usable(view, at).map(|m| served.address(m).clone()).collect(),
             )
         };
-        state.groups.values().filter_map(SentinelGroup::of).filter(is_calm).map(of_group).collect()
+        state
+            .groups
+            .values()
+            .filter_map(|group| SentinelGroup::of(group, gates))
+            .filter(is_calm)
+            .map(of_group)
+            .collect()
     });
     let change = |(name, usable): (GroupName, BTreeSet<Address>)| {
         let told = told.get_mut(&name)?;

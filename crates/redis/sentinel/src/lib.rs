@@ -21,7 +21,12 @@ pub use events::Events;
 use primacy_core::view::View;
 use primacy_core::{Address, GroupName, Moment, NodeId, Revision, State};
 use primacy_runtime::watch;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
+
+/// The groups whose clients are given a gate as the primary, with its address.
+pub type NamedGates = Arc<BTreeMap<GroupName, Address>>;
 
 /// What a node knows.
 pub trait Cluster: Send + Sync {
@@ -40,6 +45,9 @@ pub trait Cluster: Send + Sync {
 
     /// Changes after each change of the state.
     fn revisions(&self) -> watch::Receiver<Revision>;
+
+    /// The gates that stand for primaries.
+    fn gates(&self) -> watch::Receiver<NamedGates>;
 
     /// This node and the others.
     fn nodes(&self) -> Nodes;

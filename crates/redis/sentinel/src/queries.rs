@@ -2,7 +2,7 @@
 
 use crate::entries::{SentinelGroup, run_id};
 use crate::resp;
-use crate::{Cluster, Login, SwitchoverRefusal};
+use crate::{Cluster, Login, NamedGates, SwitchoverRefusal};
 use primacy_core::{Group, GroupName, State};
 use primacy_resp::Value;
 use primacy_runtime::{now, timeout};
@@ -28,6 +28,7 @@ const HELP: [&str; 7] = [
 pub(crate) struct Queries<'a, C, L> {
     pub(crate) cluster: &'a C,
     pub(crate) login: &'a L,
+    pub(crate) gates: NamedGates,
 }
 
 impl<C: Cluster, L: Login> Queries<'_, C, L> {
@@ -100,19 +101,19 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
         }
     }
 
-    fn one<'s>(&self, state: &'s State, name: &str) -> Option<SentinelGroup<'s>> {
+    fn one<'s>(&'s self, state: &'s State, name: &str) -> Option<SentinelGroup<'s>> {
         let is_meant = |group: &&Group| group.spec.is_redis() && group.spec.sentinel_name() == name;
         let of_that_name = GroupName::new(name).ok().and_then(|name| state.groups.get(&name));
         let group = of_that_name.into_iter().chain(state.groups.values()).find(is_meant)?;
-        SentinelGroup::of(group).filter(|_| self.login.sees(state, &group.spec.name))
+        SentinelGroup::of(group, &self.gates).filter(|_| self.login.sees(state, &group.spec.name))
     }
 
-    fn all<'s>(&self, state: &'s State) -> impl Iterator<Item = SentinelGroup<'s>> {
+    fn all<'s>(&'s self, state: &'s State) -> impl Iterator<Item = SentinelGroup<'s>> {
         state
             .groups
             .values()
             .filter(|group| self.login.sees(state, &group.spec.name))
-            .filter_map(SentinelGroup::of)
+            .filter_map(|group| SentinelGroup::of(group, &self.gates))
     }
 
     fn read(&self, subcommand: &str, words: &[&str]) -> Value {
@@ -167,7 +168,7 @@ impl<C: Cluster, L: Login> Queries<'_, C, L> {
     }
 
     fn about<'s>(
-        &self,
+        &'s self,
         state: &'s State,
         name: &str,
         answer: impl FnOnce(SentinelGroup<'s>) -> Value,

@@ -73,6 +73,7 @@ fn condition() -> impl Strategy<Value = Condition> {
             mark_collides,
             process_unseen,
             writes_wait,
+            follows_name: false,
             resources,
             syncing,
             obstacle,

@@ -6,7 +6,7 @@
 mod leave;
 
 use super::write_access::{may_reopen, others};
-use super::{fence_quorum, mark, tune};
+use super::{fence_quorum, follow_ip, mark, tune};
 use crate::ActionVerb;
 use crate::detect::{self, Health};
 use crate::plan::{Context, Step, StepKind};
@@ -29,6 +29,7 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     if steps.is_empty() {
         steps.extend(mark::step(c));
         steps.extend(tune::steps(c));
+        steps.extend(follow_ip::step(c));
     }
     steps
 }

@@ -4,6 +4,7 @@ mod conclude;
 mod fail_over;
 mod fence_quorum;
 mod first_primary;
+mod follow_ip;
 mod maintain;
 mod mark;
 mod new_members;

@@ -208,6 +208,7 @@ impl Observer {
             // First, because the pace of each depends on their number.
             groups.active.extend(changed.iter().cloned());
             for name in changed {
+                self.links.address_book().set_group(&name, state.groups.get(&name).map(|group| &group.spec));
                 let members = if let Some(group) = state.groups.get(&name) {
                     groups.all.entry(name.clone()).or_default().follow(self, group, sink, at)
                 } else {

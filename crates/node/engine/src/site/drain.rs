@@ -29,7 +29,11 @@ impl SiteServices {
                 let _ = self.consensus.transfer(None, HAND_OVER_WITHIN).await;
             }
         };
-        tokio::join!(self.remove_gates(self.gates.all()), hand_over);
+        let close = async {
+            self.withdraw_gates().await;
+            self.remove_gates(self.gates.all()).await;
+        };
+        tokio::join!(close, hand_over);
     }
 
     /// Waits until other nodes are the witnesses and keep the remote copies, while a majority can decide that.

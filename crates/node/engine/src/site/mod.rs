@@ -11,6 +11,7 @@
 //! the gates for which the standbys do not confirm. It never tells Redis to refuse writes: a failure of the
 //! coordinator nodes must not stop Redis.
 
+mod addresses;
 mod ask;
 pub(crate) mod canary;
 mod comparisons;
@@ -25,11 +26,13 @@ mod leases;
 mod mirrors;
 pub(crate) mod orphans;
 mod remote_copy;
+mod sentinel_gates;
 mod spares;
 mod tails;
 mod users;
 mod witness_session;
 
+pub(crate) use addresses::SavedAddresses;
 pub use gates::ClientFilter;
 pub(crate) use gates::{Gates, sample_gates};
 pub use remote_copy::watch_remote_copy;
@@ -82,6 +85,8 @@ pub struct SiteServices {
     /// The address at which replicas fetch tails from this node, and under which a primary lists its witness.
     pub(crate) announce: (String, u16),
     pub(crate) gates: Gates,
+    /// Locked alone.
+    gate_offers: sentinel_gates::GateOffers,
     /// Lock order: witness sessions, remote copies, cluster view.
     witness_sessions: Mutex<BTreeMap<GroupName, WitnessSession>>,
     /// The remote copies: streams of primaries at other sites.
@@ -134,6 +139,7 @@ impl SiteServices {
             tails: TailServer::new(),
             announce,
             gates,
+            gate_offers: Mutex::default(),
             witness_sessions: Mutex::default(),
             remote_copies: Mutex::default(),
             comparisons: comparisons::Comparisons::default(),

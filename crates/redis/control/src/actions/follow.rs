@@ -17,6 +17,7 @@ pub(super) async fn perform(attempt: &Attempt<'_>, primary: &Address, evict: boo
     if *primary == attempt.action.address {
         return Err(Fault::permanent("it cannot follow itself", "correct the addresses in groups.toml"));
     }
+    let primary = &attempt.link.source_for(primary);
     let mut commands = Commands::default();
     commands.shut().set(READ_ONLY, "yes").notice_silence(REPL_TIMEOUT_STANDBY).acknowledge_each_second();
     commands.speak_like(primary, &attempt.link.access());

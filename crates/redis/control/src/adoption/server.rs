@@ -109,6 +109,17 @@ impl Servers {
             }
         }
         all.sort_by_key(|survey| !survey.replication.is_primary());
+        // The nodes give a standby the IP address of a primary that has a name. No file may keep that address.
+        if let [primary, standbys @ ..] = &mut all[..] {
+            for Survey { replication, .. } in standbys {
+                if replication.replid == primary.replication.replid
+                    && crate::inspect::may_be_ip_of(&replication.role, &primary.member.address)
+                    && let MemberRole::Replica { host, .. } = &mut replication.role
+                {
+                    host.clone_from(&primary.member.address.host);
+                }
+            }
+        }
         if problems.is_empty() { Ok(all) } else { Err(problems) }
     }
 

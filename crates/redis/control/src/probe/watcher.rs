@@ -362,7 +362,9 @@ impl Watcher {
     fn on_replies(&mut self, replies: &[Value], asked_at: Moment, at: Moment) {
         match self.questions.status(replies, at) {
             // The status is dated by the question: the network may have delayed the answer.
-            Ok(status) => {
+            Ok(mut status) => {
+                status.condition.follows_name = self.link.follows_name(&status.role);
+                self.link.name_source(&mut status.role);
                 let status = self.completed(status);
                 self.on_status(status, asked_at);
             }
