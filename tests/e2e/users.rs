@@ -1,5 +1,7 @@
 //! The users of Redis servers: copies, repairs, and the two commands.
 
+mod passwords;
+
 use crate::harness::{
     GROUP, PATIENCE, at_rest, can_go_to, load, loss_is_known, ok, options, reckon, refused, wait_other,
     writes_go_on,

@@ -56,15 +56,18 @@ pub struct Credentials {
     /// Used when a server refuses the first one: during a change of the password, each server accepts one or
     /// both.
     pub second_password: Option<Secret>,
+    /// Those that the files have named before, with `[passwords]`.
+    pub former_passwords: Vec<Secret>,
     /// Settings for `rediss://` addresses.
     pub tls: Option<Tls>,
 }
 
 impl Credentials {
-    /// Both passwords, in the order in which they are tried.
+    /// All passwords, in the order in which they are tried.
     pub fn passwords(&self) -> Option<Passwords> {
         let second = self.second_password.as_ref().map(|secret| secret.expose().to_owned());
-        self.password.as_ref().map(|secret| Passwords::from(secret.expose()).or(second))
+        let former = self.former_passwords.iter().map(|secret| secret.expose().to_owned()).collect();
+        self.password.as_ref().map(|secret| Passwords::from(secret.expose()).or(second).formerly(former))
     }
 }
 
@@ -203,7 +206,7 @@ fn read_one(section: Section<'_>, base: &Path, warned: &Findings) -> Credentials
         both.map(|(server, client)| Tls { client: Arc::new(client), server: server.map(Arc::new), cert_file })
     });
     section.finish();
-    Credentials { username, password, second_password, tls }
+    Credentials { username, password, second_password, former_passwords: vec![], tls }
 }
 
 /// Reads a certificate and its key from the files that these two keys name.

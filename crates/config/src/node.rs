@@ -40,6 +40,8 @@ pub struct NodeConfig {
     pub web: super::WebSection,
     /// `[redis.*]`.
     pub redis: RedisAccess,
+    /// `[passwords]`.
+    pub passwords: super::PasswordsSection,
     /// `[kafka.*]`.
     pub kafka: KafkaAccess,
     /// Changes with each `[kafka.*]`, and with the files that it names.
@@ -157,7 +159,7 @@ impl NodeConfig {
         NodeConfig::from_table(&table, base)
     }
 
-    fn from_table(table: &Table, base: &Path) -> Result<NodeConfig, Problems> {
+    pub(super) fn from_table(table: &Table, base: &Path) -> Result<NodeConfig, Problems> {
         let (findings, warned) = (Findings::default(), Findings::default());
         let root = Section::new("", table, &findings);
         let node = table_of(&root, "node").and_then(|section| read_node(section, base));
@@ -167,7 +169,11 @@ impl NodeConfig {
         let none = Table::new();
         let sentinel = root.section("sentinel").unwrap_or_else(|| Section::new("sentinel", &none, &findings));
         let sentinel = sentinel::read(sentinel, node.as_ref(), tls.as_ref(), base, &warned);
-        let redis = root.section("redis").map(|section| credentials::read(&section, base, &warned));
+        let mut redis = root
+            .section("redis")
+            .map(|section| credentials::read(&section, base, &warned))
+            .unwrap_or_default();
+        let passwords = super::passwords::read(&root, table, base, &mut redis, &warned);
         // Before the files are read: if one changes in between, the next digest differs.
         let kafka_digests = kafka::digests(table.get("kafka"), base);
         let kafka = root.section("kafka").map(|section| kafka::read(&section, base, &warned));
@@ -189,7 +195,7 @@ impl NodeConfig {
         check_listeners(&findings, node.as_ref(), &gates);
         let (node, cluster) = findings.conclude(node.zip(cluster))?;
         let gates = gates.into_iter().flatten().collect();
-        let (redis, kafka) = (redis.unwrap_or_default(), kafka.unwrap_or_default());
+        let kafka = kafka.unwrap_or_default();
         Ok(NodeConfig {
             file: None,
             node,
@@ -198,6 +204,7 @@ impl NodeConfig {
             sentinel,
             web,
             redis,
+            passwords,
             kafka,
             kafka_digests,
             gates,

@@ -314,6 +314,10 @@ impl InitArgs {
             }
         };
         let gates: String = redis.chain([more]).collect();
+        let passwords = self.redis_groups().into_iter().map(|group| {
+            format!("\n[[passwords.{group}.user]]\nname          = \"default\"\npassword_file = \"app.password\"\n")
+        });
+        let passwords = passwords.collect::<Vec<_>>().concat();
         let tls = if self.no_tls {
             String::new()
         } else {
@@ -326,7 +330,7 @@ impl InitArgs {
             "[node]\nid        = {id}\nsite      = \"{site}\"\ndata_dir  = \"/var/lib/primacy\"\nlisten    = \"{any}:7101\"\nadvertise = \"{at}\"\n\
              witness   = \"{any}:7102\"\nhttp      = \"{any}:7103\"\ngroups_file = \"groups.toml\"  # applied when it changes\n\n\
              [cluster]\nname    = \"prod\"\nprofile = \"{profile}\"  # for round trips of {} ms\n{}\n\
-             [redis.default]\nusername      = \"primacy\"\npassword_file = \"redis.password\"\n{tls}{gates}",
+             [redis.default]\nusername      = \"primacy\"\npassword_file = \"redis.password\"\n{passwords}{tls}{gates}",
             self.rtt.as_millis(),
             peers.collect::<Vec<_>>().concat()
         )

@@ -6,14 +6,14 @@ use crate::exit::Failure;
 use crate::screen::Screen;
 use clap::{Args, ValueEnum};
 use primacy_config::{Credentials, GroupsFile, NodeConfig, Secret};
-use primacy_core::{GroupSpec, MemberName, MemberSpec};
-use primacy_redis::{ConfSecrets, backup_user};
+use primacy_core::{GroupName, GroupSpec, MemberName, MemberSpec};
+use primacy_redis::{ConfSecrets, backup_user, require_password, with_passwords};
 use std::path::{Path, PathBuf};
 
 /// Prints the lines that a member's redis.conf needs
 ///
 /// With these lines, a server that boots refuses writes until Primacy opens it at run time. Primacy never
-/// rewrites the file. Append the lines to redis.conf, or include them from it. With --apply, the running servers
+/// rewrites that fence. Append the lines to redis.conf, or include them from it. With --apply, the running servers
 /// get the users and passwords of these lines, while they serve.
 #[derive(Debug, Args)]
 #[command(after_long_help = "Examples:
@@ -58,6 +58,11 @@ pub(crate) struct RedisConfArgs {
     #[arg(long, value_name = "FILE")]
     write: Option<PathBuf>,
 
+    /// Replace only the passwords in this file of a server, by those that --config names for the group
+    #[arg(long, value_name = "FILE", requires_all = ["group", "config"])]
+    #[arg(conflicts_with_all = ["apply", "systemd", "write", "only", "app_password_file", "backup_password_file"])]
+    renew: Option<PathBuf>,
+
     /// For a server with an aclfile: print only the lines for redis.conf, or only those for the aclfile
     #[arg(long, value_name = "PART")]
     only: Option<Part>,
@@ -99,6 +104,10 @@ pub(crate) async fn run(args: RedisConfArgs, global: &Global, screen: Screen) ->
     }
     let load = |path: &PathBuf| NodeConfig::load(path).map_err(|problems| invalid_file(path, &problems));
     let config = args.config.as_ref().map(load).transpose()?;
+    if let (Some(file), Some(group), Some(config)) = (&args.renew, &args.group, &config) {
+        let group = group.parse().map_err(|error| Failure::usage(format!("--group: {error}")))?;
+        return renew_passwords(file, &group, config);
+    }
     let file = args.file.as_ref().or(config.as_ref().and_then(|config| config.node.groups_file.as_ref()));
     let spec = match (file, &args.group) {
         (Some(path), group) => from_file(path, group.as_deref())?,
@@ -161,18 +170,29 @@ fn lines(
     if let Some(password) = args.app_password_file.as_ref().map(load).transpose()? {
         lines.push_str(&require_password(password.expose()));
     }
+    if let Some((control, section)) = config.and_then(|config| config.passwords_of(&spec.name)) {
+        let defined = section.users.iter().filter(|user| !user.rules.is_empty());
+        lines.extend(defined.map(|user| format!("user {} on {}\n", user.name, user.rules.join(" "))));
+        let mut users = section.users.clone();
+        users.retain(|user| user.name != "default" || args.app_password_file.is_none());
+        lines = with_passwords(&lines, &spec.name, &control, &users);
+    }
     // An aclfile takes no comments.
     let belongs =
         |line: &&str| args.only.is_none_or(|part| line.starts_with("user ") == (part == Part::Users));
     Ok(lines.split_inclusive('\n').filter(belongs).collect())
 }
 
-/// The line that gives the user `default` a password.
-pub(super) fn require_password(password: &str) -> String {
-    format!(
-        "\n# The password of applications.\nrequirepass \"{}\"\n",
-        password.replace('\\', "\\\\").replace('"', "\\\"")
-    )
+/// Replaces the passwords in the file of a server by those of `[passwords.GROUP]`.
+pub(super) fn renew_passwords(file: &Path, group: &GroupName, config: &NodeConfig) -> Result<(), Failure> {
+    let (control, section) = config.passwords_of(group).ok_or_else(|| {
+        Failure::usage(format!("node.toml has no [passwords.{group}]"))
+            .remedy("add that section on every node")
+    })?;
+    let before = std::fs::read_to_string(file)
+        .map_err(|error| Failure::usage(format!("{} cannot be read: {error}", file.display())))?;
+    let after = with_passwords(&before, group, &control, &section.users);
+    if after == before { Ok(()) } else { write(file, &after) }
 }
 
 /// A server that stops saves its data first, however long that takes, and serves no client meanwhile. So the

@@ -1,6 +1,7 @@
 mod changed_sites;
 mod changed_tls;
 mod groups_file;
+mod passwords;
 
 use super::refound::suspension;
 use super::reload::Requests;
@@ -9,6 +10,7 @@ use crate::args::Global;
 use crate::exit::Failure;
 use crate::screen::Format;
 use clap::Args;
+use passwords::PasswordFiles;
 use primacy_config::{NodeConfig, OwnEntry, Rejoin};
 use primacy_node::Reloader;
 use primacy_node::telemetry::{LogFormat, init_logging};
@@ -88,7 +90,8 @@ pub(crate) async fn run(args: ServeArgs, global: &Global) -> Result<(), Failure>
         () = async { feed_watchdog().await; std::future::pending().await } => {}
     }
     let may_be_empty = rejoin::take_id(&mut config)?;
-    let Ending { failure, is_known_elsewhere } = match serve(&args, &config, hang_up).await {
+    let passwords = PasswordFiles::open(&mut config);
+    let Ending { failure, is_known_elsewhere } = match serve(&args, &config, passwords, hang_up).await {
         Ok(StopCause::Signal) => return Ok(()),
         Ok(StopCause::Suspension) => {
             tracing::warn!("this node starts again when `primacy cluster refound` has ended");
@@ -119,7 +122,12 @@ fn start_again() -> Result<(), Failure> {
     Err(std::process::Command::new(std::env::current_exe()?).args(std::env::args_os().skip(1)).exec().into())
 }
 
-async fn serve(args: &ServeArgs, config: &NodeConfig, hang_up: Signal) -> Result<StopCause, Ending> {
+async fn serve(
+    args: &ServeArgs,
+    config: &NodeConfig,
+    passwords: PasswordFiles,
+    hang_up: Signal,
+) -> Result<StopCause, Ending> {
     let mut stop = Stop::listen()?;
     let (node, reloader) = Node::start(config.clone()).await.map_err(|error| Ending {
         is_known_elsewhere: error.is_known_elsewhere(),
@@ -137,7 +145,7 @@ async fn serve(args: &ServeArgs, config: &NodeConfig, hang_up: Signal) -> Result
         let certificates = reloader.server_certificates();
         tokio::join!(
             certificates,
-            reload(args, reloader, hang_up, requests),
+            reload(args, config, Loader { reloader, passwords }, hang_up, requests),
             groups,
             rejoin::join(config),
             feed_watchdog()
@@ -167,18 +175,64 @@ async fn serve(args: &ServeArgs, config: &NodeConfig, hang_up: Signal) -> Result
     Ok(if futures::FutureExt::now_or_never(stop.asked()).is_some() { StopCause::Signal } else { cause })
 }
 
-/// Reloads node.toml at each SIGHUP, and for each `primacy reload`.
-async fn reload(args: &ServeArgs, mut reloader: Reloader, mut hang_up: Signal, requests: Requests) {
-    let note_problem = reloader.problems();
+/// Puts a configuration in force, with its passwords.
+struct Loader {
+    reloader: Reloader,
+    passwords: PasswordFiles,
+}
+
+impl Loader {
+    async fn reload(&mut self, mut config: NodeConfig) -> Result<Vec<&'static str>, String> {
+        let passwords = self.passwords.with(&mut config);
+        let sections = self.reloader.reload(config.clone()).await?;
+        self.passwords = passwords;
+        self.note(self.passwords.store(config).await);
+        Ok(sections)
+    }
+
+    async fn take_files(&mut self, loaded: Result<NodeConfig, Failure>) {
+        let outcome = match loaded {
+            Ok(config) => self.reload(config).await,
+            Err(failure) => Err(in_one_line(&failure)),
+        };
+        match outcome {
+            Ok(_) => tracing::info!("the password files are loaded"),
+            Err(why) => self.note(Some(format!("the passwords from before stay in force: {why}"))),
+        }
+    }
+
+    fn note(&self, problem: Option<String>) {
+        if let Some(problem) = &problem {
+            tracing::warn!("{problem}");
+        }
+        self.reloader.problems()("password files", problem);
+    }
+}
+
+/// Reloads node.toml at each SIGHUP and for each `primacy reload`, and the password files when they change.
+async fn reload(
+    args: &ServeArgs,
+    first: &NodeConfig,
+    mut loader: Loader,
+    mut hang_up: Signal,
+    requests: Requests,
+) {
+    let note_problem = loader.reloader.problems();
+    loader.note(loader.passwords.store(first.clone()).await);
     loop {
         let request = tokio::select! {
             Some(()) = hang_up.recv() => None,
             request = requests.next() => Some(request),
+            files = loader.passwords.changed() => {
+                let loaded = files.load().map(|config| NodeConfig { file: first.file.clone(), ..config });
+                loader.take_files(loaded.map_err(|problems| invalid_file(&args.config, &problems))).await;
+                continue;
+            }
         };
         let outcome = match args.load() {
             Ok(config) => {
                 log_warnings(&config);
-                reloader.reload(config).await
+                loader.reload(config).await
             }
             Err(failure) => Err(in_one_line(&failure)),
         };

@@ -2,7 +2,7 @@
 
 use super::rights::{Gap, RightsRule};
 use super::{Difference, Extent, Login, Profile, User};
-use crate::users::{LEDGER_USER, REPLICATION_USER_PREFIX};
+use crate::users::{DECLARATION_USER_PREFIX, LEDGER_USER, REPLICATION_USER_PREFIX};
 
 /// Primacy takes these from a `default` with all commands, wholly or in part, and on each member at another moment.
 const TAKEN_FROM_DEFAULT: [&str; 9] =
@@ -30,7 +30,10 @@ pub enum UserDifference {
 /// Whether a user is none of Primacy's own.
 pub fn is_of_applications(name: &str, control_user: Option<&str>) -> bool {
     name == "default"
-        || !(Some(name) == control_user || name == LEDGER_USER || name.starts_with(REPLICATION_USER_PREFIX))
+        || !(Some(name) == control_user
+            || name == LEDGER_USER
+            || name.starts_with(DECLARATION_USER_PREFIX)
+            || name.starts_with(REPLICATION_USER_PREFIX))
 }
 
 /// How `found` differs from `wanted`, whatever the versions of their servers print.

@@ -2,7 +2,7 @@
 
 use super::ledger::{Digest, Entry, Ledger, Stamp, Version};
 use super::round::{Participant, Round};
-use super::{Origin, Takeover, UserChange, fitted, is_equal, is_same};
+use super::{Declaration, Origin, Takeover, UserChange, fitted, is_equal, is_same};
 use crate::compare::{PasswordHash, Profile, User};
 
 /// What a user is to be on all members.
@@ -180,7 +180,9 @@ impl UserCase<'_> {
             if let Some(wanted) = wanted.as_mut().filter(|wanted| !wanted.hashes.is_disjoint(&user.hashes)) {
                 wanted.hashes.retain(|hash| {
                     let digest = Digest::of_password(self.name, hash);
-                    !former.configured.contains(&digest) || self.may_be_configured(digest)
+                    !former.configured.contains(&digest)
+                        || self.may_be_configured(digest)
+                        || self.is_declared(hash)
                 });
             }
         }
@@ -220,6 +222,11 @@ impl UserCase<'_> {
         !(self.round.before.known.contains(&Digest::of_rights(self.name, user))
             || self.has_withdrawn_password(holding)
             || is_same(self.name, (right, self.newest.server.profile), (&rights, holding.server.profile)))
+    }
+
+    fn is_declared(&self, hash: &PasswordHash) -> bool {
+        let mut all = self.round.servers.iter().flat_map(|server| Declaration::all(server.profile));
+        all.any(|(_, declaration)| declaration.names(self.name, hash))
     }
 
     fn may_be_configured(&self, password: Digest) -> bool {

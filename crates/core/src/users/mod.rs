@@ -6,17 +6,22 @@
 //! server keeps its versions in a [`Ledger`] that ends with its process. Where no version is known to be right, the
 //! members stay as they are, and [`crate::compare`] reports the difference (ADR 0095).
 //!
-//! [`copy`] is that rule, and [`copy_from`] the operator's decision. [`repairs`] is about Primacy's own users.
+//! [`copy`] is that rule, and [`copy_from`] the operator's decision. [`repairs`] is about Primacy's own users, and
+//! [`PasswordRound`] about the passwords in the files of the nodes.
 
 mod decide;
+mod declaration;
 mod ledger;
 mod own;
+mod passwords;
 mod round;
 #[cfg(test)]
 mod tests;
 
+pub use declaration::{DECLARATION_USER_PREFIX, Declaration, DeclaredUser};
 pub use ledger::{LEDGER_USER, Ledger};
 pub use own::{OwnPassword, OwnUsers, REPLICATION_USER_PREFIX, Repair, Sweep, UPKEEP_RIGHTS, repairs};
+pub use passwords::PasswordRound;
 pub use round::copy;
 
 use crate::compare::{Extent, Profile, Profiles, User, is_of_applications, user_differences};

@@ -1,13 +1,13 @@
 //! Repairs Primacy's own users.
 //!
 //! The fence switches the user of a member off, so no repair switches a user on: the leader admits members by other
-//! actions. A repair only adds passwords, and only those that go with a password that the primary accepts from the
-//! nodes. So a leader with an outdated node.toml brings no password back, and locks no other node out.
+//! actions. A repair adds only passwords that go with one that the primary accepts from the nodes, and withdraws none
+//! before all nodes agree. So a leader with an outdated node.toml brings no password back, and locks no other node out.
 
-use super::LEDGER_USER;
+use super::{Declaration, LEDGER_USER};
 use crate::compare::{PasswordHash, Profile, Profiles, User};
-use crate::{Group, MemberName, Primary};
-use std::collections::BTreeMap;
+use crate::{Group, MemberName, NodeId, Primary};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The user with which a member replicates has this name, followed by the member's.
 pub const REPLICATION_USER_PREFIX: &str = "primacy-repl-";
@@ -27,6 +27,25 @@ pub struct OwnUsers {
     pub control_user: String,
     /// The preferred one first.
     pub passwords: Vec<OwnPassword>,
+    /// That one, if all nodes are known to name it.
+    pub agreed: Option<PasswordHash>,
+}
+
+impl OwnUsers {
+    /// The passwords that no server accepts from the nodes, and that no member replicates with.
+    pub fn unused(&self, profiles: &Profiles) -> Vec<PasswordHash> {
+        let is_used = |password: &OwnPassword| {
+            profiles.iter().any(|(member, profile)| {
+                profile.users.by_name.get(&self.control_user).is_none_or(|user| accepts(user, &password.hash))
+                    || login(member, profile) == password.derived.get(member)
+            })
+        };
+        self.passwords
+            .iter()
+            .filter(|password| !is_used(password))
+            .map(|password| password.hash.clone())
+            .collect()
+    }
 }
 
 /// A password of the nodes.
@@ -43,16 +62,29 @@ pub struct OwnPassword {
 pub enum Repair {
     /// The control user gets [`UPKEEP_RIGHTS`].
     GrantRights,
-    /// The control user gets this password too.
-    AddControlPassword(PasswordHash),
+    /// That user gets this password too.
+    AddPassword(String, PasswordHash),
+    /// That user loses this password.
+    WithdrawPassword(String, PasswordHash),
+    /// A user of node.toml is created or replaced.
+    DefineUser {
+        /// The name.
+        name: String,
+        /// Its passwords.
+        hashes: BTreeSet<PasswordHash>,
+        /// Its rights.
+        rules: Vec<String>,
+    },
+    /// A node declares its passwords, but only if the repairs before this one have succeeded.
+    Declare(NodeId, Declaration),
     /// The user of that member gets its rights, and this password too. A new user is off.
     SetUpReplicationUser(MemberName, PasswordHash),
     /// The server replicates with the password that is derived from this one of the nodes.
     SetLogin(PasswordHash),
     /// The user of a server that is no member is switched off, and loses its connection.
     SwitchOff(MemberName),
-    /// The group copies no users, so the ledger would become outdated.
-    DeleteLedger,
+    /// That user is deleted.
+    DeleteUser(String),
 }
 
 /// Where the users of servers that are no members are switched off.
@@ -92,6 +124,7 @@ struct RepairRule<'a> {
     profiles: &'a Profiles,
     control_user: &'a str,
     password: &'a OwnPassword,
+    is_agreed: bool,
     sweep: Sweep,
 }
 
@@ -115,6 +148,7 @@ impl<'a> RepairRule<'a> {
             profiles,
             control_user: &own.control_user,
             password,
+            is_agreed: own.agreed.as_ref() == Some(&password.hash),
             sweep,
         })
     }
@@ -128,15 +162,18 @@ impl<'a> RepairRule<'a> {
             all.push(Repair::GrantRights);
         }
         if !accepts(control, &self.password.hash) {
-            all.push(Repair::AddControlPassword(self.password.hash.clone()));
+            all.push(Repair::AddPassword(self.control_user.to_owned(), self.password.hash.clone()));
         }
         for other in self.group.spec.members.iter().map(|other| &other.name) {
             let Some(hash) = self.password_of(other) else { continue };
             if !user_of(other, profile).is_some_and(|user| accepts(user, hash) && may_replicate(user)) {
                 all.push(Repair::SetUpReplicationUser(other.clone(), hash.clone()));
             }
+            all.extend(self.renewals(other, hash, profile));
         }
-        if self.password_of(member).is_some_and(|hash| hash != present) {
+        if self.password_of(member).is_some_and(|hash| hash != present)
+            || self.may_change_login(member, present)
+        {
             all.push(Repair::SetLogin(self.password.hash.clone()));
         }
         if self.sweep == Sweep::Everywhere || *member != self.primary.member {
@@ -149,10 +186,38 @@ impl<'a> RepairRule<'a> {
             };
             all.extend(named.filter(is_gone).map(Repair::SwitchOff));
         }
+        // Without copies the ledger would become outdated.
         if users.contains_key(LEDGER_USER) && !self.group.spec.copies_users() {
-            all.push(Repair::DeleteLedger);
+            all.push(Repair::DeleteUser(LEDGER_USER.to_owned()));
         }
         all
+    }
+
+    /// Leaves the user of a member the agreed password, and the one that the member uses until it has that.
+    fn renewals(&self, member: &MemberName, in_use: &PasswordHash, profile: &Profile) -> Vec<Repair> {
+        let Some((agreed, user)) = self.agreed(member).zip(user_of(member, profile)) else { return vec![] };
+        let name = format!("{REPLICATION_USER_PREFIX}{member}");
+        let added = (agreed != in_use && !accepts(user, agreed))
+            .then(|| Repair::AddPassword(name.clone(), agreed.clone()));
+        let others = user.hashes.iter().filter(|hash| ![agreed, in_use].contains(hash));
+        added
+            .into_iter()
+            .chain(others.map(|hash| Repair::WithdrawPassword(name.clone(), hash.clone())))
+            .collect()
+    }
+
+    fn may_change_login(&self, member: &MemberName, present: &PasswordHash) -> bool {
+        let agreed =
+            self.agreed(member).filter(|agreed| *agreed != present && self.password_of(member).is_some());
+        agreed.is_some_and(|agreed| {
+            self.profiles
+                .values()
+                .all(|profile| user_of(member, profile).is_some_and(|user| accepts(user, agreed)))
+        })
+    }
+
+    fn agreed(&self, member: &MemberName) -> Option<&'a PasswordHash> {
+        self.password.derived.get(member).filter(|_| self.is_agreed)
     }
 
     /// The password with which a member is to replicate: its present one if the primary accepts that. None while a

@@ -181,7 +181,8 @@ impl Login for SentinelSession<'_> {
         let (api, config) = (&self.listener.api, self.listener.login());
         // The time to compare hashes tells nothing about the password.
         let is_right = |own: &str| user == config.username && Token::hash_of(own) == Token::hash_of(password);
-        if config.password.as_ref().is_some_and(|own| is_right(own.expose())) {
+        let old = api.services.latest().passwords.old_of_sentinel.clone();
+        if config.password.iter().chain(&old).any(|own| is_right(own.expose())) {
             self.knows_password = true;
         } else if matches!(api.guard.identify(self.origin, Some(password)), Ok(Some(_))) {
             self.token = Some(password.trim().to_owned());

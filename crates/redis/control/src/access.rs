@@ -1,9 +1,11 @@
 //! The user, password and TLS settings with which Primacy logs in to a server. Secrets appear in no message.
 
+use crate::users::password_hash;
+use primacy_core::compare::PasswordHash;
 use redis::{RedisWrite, ToRedisArgs};
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// A password, and an optional second one that is tried when a server refuses the first. While an operator
 /// changes a password, some servers accept the old one and some the new one. All clones share which one was
@@ -12,8 +14,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 pub struct Passwords {
     first: String,
     second: Option<String>,
-    /// Whether the second password is sent.
-    turned: Arc<AtomicBool>,
+    /// Those that the files have named before. A node logs in with them, but gives them to no server.
+    former: Vec<String>,
+    /// Which of the known ones is sent.
+    present: Arc<AtomicUsize>,
 }
 
 impl Passwords {
@@ -21,6 +25,19 @@ impl Passwords {
     #[must_use]
     pub fn or(self, second: Option<String>) -> Self {
         Passwords { second, ..self }
+    }
+
+    /// Adds the passwords that the files have named before.
+    #[must_use]
+    pub fn formerly(self, former: Vec<String>) -> Self {
+        Passwords { former, ..self }
+    }
+
+    /// Leaves out those of the former passwords that have one of these hashes.
+    #[must_use]
+    pub fn without(mut self, unused: &[PasswordHash]) -> Self {
+        self.former.retain(|password| !unused.contains(&password_hash(password)));
+        self
     }
 
     pub(crate) fn first(&self) -> &str {
@@ -31,10 +48,14 @@ impl Passwords {
         std::iter::once(&self.first).chain(&self.second).map(String::as_str)
     }
 
+    /// With the former ones.
+    pub(crate) fn known(&self) -> impl Iterator<Item = &str> {
+        self.all().chain(self.former.iter().map(String::as_str))
+    }
+
     /// The password to send now.
     fn present(&self) -> &str {
-        let second = self.second.as_ref().filter(|_| self.turned.load(Ordering::Relaxed));
-        second.unwrap_or(&self.first)
+        self.known().nth(self.present.load(Ordering::Relaxed)).unwrap_or(&self.first)
     }
 }
 
@@ -46,7 +67,7 @@ impl ToRedisArgs for Passwords {
 
 impl From<String> for Passwords {
     fn from(first: String) -> Self {
-        Passwords { first, second: None, turned: Arc::default() }
+        Passwords { first, second: None, former: vec![], present: Arc::default() }
     }
 }
 
@@ -74,13 +95,26 @@ pub struct Access {
 }
 
 impl Access {
-    /// Sends the other password from now on. Returns false if there is only one.
-    pub(crate) fn turn_to_other_password(&self) -> bool {
-        let two = self.password.as_ref().filter(|passwords| passwords.second.is_some());
-        two.is_some_and(|passwords| {
-            passwords.turned.fetch_xor(true, Ordering::Relaxed);
-            true
-        })
+    /// One access for each known password, the present one first.
+    pub(crate) fn each_password(&self) -> Vec<Access> {
+        let Some(passwords) = &self.password else { return vec![self.clone()] };
+        let present = passwords.present();
+        let all = std::iter::once(present).chain(passwords.known().filter(|password| *password != present));
+        all.map(|password| Access { password: Some(password.into()), ..self.clone() }).collect()
+    }
+
+    /// From now on sends the first password that a server accepts, if there is one.
+    pub(crate) fn prefer(&self, is_accepted: impl Fn(&str) -> bool) {
+        if let Some(passwords) = &self.password
+            && let Some(index) = passwords.known().position(is_accepted)
+        {
+            passwords.present.store(index, Ordering::Relaxed);
+        }
+    }
+
+    /// From now on sends the password that `other` sends, if it is a known one.
+    pub(crate) fn prefer_that_of(&self, other: &Access) {
+        self.prefer(|password| other.password.as_ref().is_some_and(|other| other.present() == password));
     }
 
     /// Primacy's own ACL user, if it has one. Only nodes log in as that user. Applications log in as

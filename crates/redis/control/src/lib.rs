@@ -27,6 +27,7 @@ mod lasting;
 mod link;
 mod offset;
 mod pace;
+mod password_lines;
 mod probe;
 mod profile;
 mod reply;
@@ -50,12 +51,14 @@ pub use lasting::LastingSetting;
 pub use link::{Controller, Link, Links};
 pub use offset::StreamOffset;
 pub use pace::{Writes, next_tick};
+pub use password_lines::{UserPasswords, require_password, with_passwords};
 pub use primacy_core::view::BootFault;
 pub use probe::{Prober, ProberHandle, ServerProcess, Sighting, end_process};
 pub use profile::CommandTables;
 pub use server::{CommandInfo, Server, ServerPosition, offset_in_role};
 pub use trial_start::try_server;
 pub use user_writer::{UserWriter, WriteReport};
+pub use users::password_hash;
 pub use witness::{
     Read, Replay, Tail, TailAccess, TailGap, TailOffer, TailServer, Witness, WitnessOptions, WitnessStatus,
 };

@@ -7,7 +7,7 @@ use crate::conf::replication_user;
 use crate::link::{Link, Session, log_in};
 use crate::{Links, info, reply, users};
 use futures::future::BoxFuture;
-use primacy_core::compare::{CommandTable, Extent, Login, PasswordHash, Profile, Setting, User, Users};
+use primacy_core::compare::{CommandTable, Extent, Login, Profile, Setting, User, Users};
 use primacy_core::{CollectOrdered, GroupSpec, MemberSpec, Moment};
 use primacy_runtime::{blocking, now, timeout};
 use redis::{Pipeline, Value};
@@ -45,6 +45,13 @@ impl Links {
             let reader = Reader { session: link.session(WITHIN).await.ok()?, link, control_user };
             let (mut profile, version) = reader.settings().await?;
             let (users, names_only) = reader.users(group, before, &version).await?;
+            // A witness tries only one password.
+            if let Some(control) = users.by_name.get(&reader.control_user) {
+                reader
+                    .link
+                    .access()
+                    .prefer(|password| control.hashes.contains(&users::password_hash(password)));
+            }
             let same =
                 before.filter(|before| before.run_id == profile.run_id && before.modules == profile.modules);
             profile.commands = same.and_then(|before| before.commands.clone());
@@ -86,7 +93,7 @@ impl Reader {
             run_id,
             replicates_as: login.map(|(user, password)| Login {
                 user: user.to_owned(),
-                hash: PasswordHash::new(users::hash(password)),
+                hash: users::password_hash(password),
             }),
             modules: reply::text(modules).map(read_modules),
             settings: settings

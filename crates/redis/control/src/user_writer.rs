@@ -8,12 +8,12 @@
 use crate::conf::{DEFAULT_DENIED, REPLICATION_RIGHTS, replication_password, replication_user};
 use crate::link::{Session, log_in};
 use crate::profile::{FEW_USERS_MAX, read_list};
-use crate::users::hash;
+use crate::users::password_hash;
 use crate::{Access, Links, Passwords, info, reply};
 use futures::future::BoxFuture;
-use primacy_core::compare::{PasswordHash, Profiles, User};
+use primacy_core::compare::{Profiles, User};
 use primacy_core::users::{
-    LEDGER_USER, MemberChanges, OwnPassword, OwnUsers, Repair, UPKEEP_RIGHTS, UserChange,
+    Declaration, LEDGER_USER, MemberChanges, OwnPassword, OwnUsers, Repair, UPKEEP_RIGHTS, UserChange,
 };
 use primacy_core::{CollectOrdered, GroupSpec, MemberName};
 use primacy_runtime::{blocking, now};
@@ -56,17 +56,18 @@ impl UserWriter<'_> {
         let of = |password: &str| {
             let derived = self.spec.members.iter().map(|member| {
                 let derived = replication_password(password, &self.spec.name, &member.name);
-                (member.name.clone(), PasswordHash::new(hash(&derived)))
+                (member.name.clone(), password_hash(&derived))
             });
-            OwnPassword { hash: PasswordHash::new(hash(password)), derived: derived.collect_ordered() }
+            OwnPassword { hash: password_hash(password), derived: derived.collect_ordered() }
         };
         Some(OwnUsers {
             control_user: self.access.own_user()?.to_owned(),
-            passwords: self.access.password.as_ref()?.all().map(of).collect(),
+            passwords: self.access.password.as_ref()?.known().map(of).collect(),
+            agreed: None,
         })
     }
 
-    /// Repairs Primacy's own users on a member.
+    /// Makes repairs on a member.
     ///
     /// # Errors
     /// Why not all repairs were made.
@@ -76,13 +77,16 @@ impl UserWriter<'_> {
         repairs: Vec<Repair>,
     ) -> BoxFuture<'_, Result<WriteReport, String>> {
         Box::pin(async move {
-            let mut commands = redis::pipe();
-            let changes = repairs
-                .iter()
-                .map(|repair| format!("{member}: {}", self.add_repair(&mut commands, &member, repair)))
-                .collect();
-            let written = async { accepted(&self.send(&*self.session(&member).await?, &commands).await?) };
-            written.await.map_err(|why| format!("{member}: cannot repair Primacy's users: {why}"))?;
+            let mut changes = Vec::new();
+            for batch in repairs.chunk_by(|_, next| !matches!(next, Repair::Declare(..))) {
+                let mut commands = redis::pipe();
+                let what: Vec<_> =
+                    batch.iter().map(|repair| self.add_repair(&mut commands, &member, repair)).collect();
+                let written =
+                    async { accepted(&self.send(&*self.session(&member).await?, &commands).await?) };
+                written.await.map_err(|why| format!("{member}: cannot {}: {why}", what.join(", and ")))?;
+                changes.extend(what.iter().map(|what| format!("{member}: {what}")));
+            }
             Ok(WriteReport { changes, problems: vec![] })
         })
     }
@@ -121,9 +125,22 @@ impl UserWriter<'_> {
                 set_user(commands, control).arg(&rights);
                 format!("give the user {control} the rights {}", rights.join(" "))
             }
-            Repair::AddControlPassword(password) => {
-                set_user(commands, control).arg(format!("#{}", password.expose()));
-                format!("give the user {control} the password that it has on the primary")
+            Repair::AddPassword(name, password) => {
+                set_user(commands, name).arg(format!("#{}", password.expose()));
+                format!("give the user {name} a password of the nodes' files")
+            }
+            Repair::WithdrawPassword(name, password) => {
+                set_user(commands, name).arg(format!("!{}", password.expose()));
+                format!("withdraw an old password of the user {name}")
+            }
+            Repair::DefineUser { name, hashes, rules } => {
+                let login = User { on: true, hashes: hashes.clone(), ..User::default() }.login_rules();
+                set_user(commands, name).arg("reset").arg(login).arg(rules);
+                format!("give the user {name} the rules of node.toml")
+            }
+            Repair::Declare(node, declaration) => {
+                set_user(commands, &Declaration::user(*node)).arg("reset").arg(declaration.rule());
+                "declare the passwords of this node".to_owned()
             }
             Repair::SetUpReplicationUser(of, password) => {
                 let (user, rights) =
@@ -132,8 +149,8 @@ impl UserWriter<'_> {
                 format!("set up the user {user}")
             }
             Repair::SetLogin(chosen) => {
-                let mut passwords = self.access.password.iter().flat_map(Passwords::all);
-                if let Some(password) = passwords.find(|password| hash(password) == chosen.expose()) {
+                let mut passwords = self.access.password.iter().flat_map(Passwords::known);
+                if let Some(password) = passwords.find(|password| password_hash(password) == *chosen) {
                     commands.cmd("CONFIG").arg(&["SET", "masterauth"]).arg(replication_password(
                         password,
                         &self.spec.name,
@@ -147,9 +164,9 @@ impl UserWriter<'_> {
                 set_user(commands, &user).arg("off").cmd("CLIENT").arg(&["KILL", "USER"]).arg(&user);
                 format!("switch off the user {user}, because {of} is no member")
             }
-            Repair::DeleteLedger => {
-                commands.cmd("ACL").arg(&["DELUSER", LEDGER_USER]);
-                format!("delete the user {LEDGER_USER}")
+            Repair::DeleteUser(name) => {
+                commands.cmd("ACL").arg("DELUSER").arg(name);
+                format!("delete the user {name}")
             }
         }
     }

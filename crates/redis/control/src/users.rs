@@ -4,6 +4,7 @@
 //! compared. The idea: evaluate the rules for the one command in question.
 
 use crate::reply;
+use primacy_core::compare::PasswordHash;
 use redis::Value;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
@@ -78,6 +79,11 @@ pub(crate) fn is_about_commands(rule: &str) -> bool {
 /// The hash under which a server stores a password.
 pub(crate) fn hash(password: &str) -> String {
     Sha256::digest(password).iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
+}
+
+/// The hash by which a server knows a password.
+pub fn password_hash(password: &str) -> PasswordHash {
+    PasswordHash::new(hash(password))
 }
 
 /// The last rule that covers the command decides. A right for a part of the command counts as the whole.

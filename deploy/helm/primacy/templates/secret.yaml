@@ -2,6 +2,9 @@
 {{- if .Values.localSite }}
 {{- fail "existingSecret: it is empty, but the sites must share their passwords and their authority; see deploy/manual/kubernetes.md" }}
 {{- end }}
+{{- if not (or .Values.renderSecret (include "primacy.canLookUp" .)) }}
+{{- fail "existingSecret: it is empty, and this rendering cannot look into the cluster, as with helm template and Argo CD. Each sync would replace the passwords and certificates. Create the Secret once, and name it in existingSecret; see deploy/manual/argo-cd.md. To print a new one, add --set renderSecret=true" }}
+{{- end }}
 {{- $name := include "primacy.name" . }}
 {{- $data := (lookup "v1" "Secret" .Release.Namespace $name).data | default dict }}
 {{- range list "redis.password" "app.password" }}
@@ -30,6 +33,6 @@ metadata:
   name: {{ $name }}
   labels: {{- include "primacy.labels" . | nindent 4 }}
   # The volumes outlast the release, and applications keep their password.
-  annotations: {helm.sh/resource-policy: keep}
+  annotations: {helm.sh/resource-policy: keep, argocd.argoproj.io/sync-options: "Prune=false,Delete=false"}
 data: {{- toYaml $data | nindent 2 }}
 {{- end }}

@@ -1,12 +1,12 @@
 //! The files of `primacy init`: one directory for each host, and one for the administrator.
 
 use super::{InitArgs, SERVER_PORT};
-use crate::command::redis_conf::{USERNAME, require_password};
+use crate::command::redis_conf::USERNAME;
 use crate::command::{cert, invalid_file, now_us};
 use crate::exit::Failure;
 use primacy_config::GroupsFile;
 use primacy_core::{GroupSpec, NodeId, SiteName, WallTime};
-use primacy_redis::{ConfSecrets, redis_conf};
+use primacy_redis::{ConfSecrets, redis_conf, require_password};
 use primacy_tls::issue::{Authority, IssuedCertificate, secret};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -42,6 +42,7 @@ pub(super) fn files(args: &InitArgs, groups: &str, profile: &str) -> Result<Vec<
             file(&format!("{site}/node.toml"), &args.node(id, site, at, profile), PUBLIC),
             file(&format!("{site}/groups.toml"), groups, PUBLIC),
             file(&format!("{site}/redis.password"), &format!("{of_nodes}\n"), SECRET),
+            file(&format!("{site}/app.password"), &format!("{of_applications}\n"), SECRET),
         ]);
         files.extend(servers(site, &at.host, &specs, &secrets, &common)?);
     }

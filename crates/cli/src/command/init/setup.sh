@@ -83,7 +83,10 @@ fi
 
 install -d /etc/primacy
 install -m 644 groups.toml node.toml /etc/primacy/
-install -m 640 -g primacy redis.password /etc/primacy/
+for file in *.password *.password.old; do
+    # A password that was changed on this host stays.
+    [ ! -e "$file" ] || [ -e "/etc/primacy/${file%.old}" ] || echo "$file"
+done | sort | xargs -r install -m 640 -g primacy -t /etc/primacy
 if [ -d certs ] && [ ! -d /etc/primacy/certs ]; then
     install -d /etc/primacy/certs
     install -m 640 -g primacy certs/* /etc/primacy/certs/
@@ -102,10 +105,48 @@ if ! grep -qxF "include $included" "$conf"; then
     { cat redis.conf && echo "include $included"; } >>"$conf"
 fi
 
+# group_of CONF
+group_of() {
+    sed -n '1s/^# Primacy: group \([^,]*\),.*/\1/p' "$1"
+}
+
+# The node may not write the files of a server. So this unit gives them new passwords, for the next start.
+install -d /etc/systemd/system
+renewal=/etc/systemd/system/primacy-passwords
+cat >$renewal.path <<EOF
+[Unit]
+Description=Watches the password files of Primacy
+
+[Path]
+PathChanged=/etc/primacy
+
+[Install]
+WantedBy=primacy.service
+EOF
+cat >$renewal.service <<EOF
+[Unit]
+Description=Puts the passwords of Primacy into the files of its servers
+StartLimitIntervalSec=0
+
+[Service]
+Type=oneshot
+# An operator changes several files at once.
+ExecStart=sleep 1
+EOF
+
+# renew_passwords INSTALLED: does that now, and after each change.
+renew_passwords() {
+    grep -qF "[passwords.$(group_of "$1")" $installed || return 0
+    set -- primacy redis-conf -c $installed --group "$(group_of "$1")" --renew "$1"
+    echo "ExecStart=$*" >>$renewal.service
+    "$@"
+}
+renew_passwords "$included"
+
 # add_drop_in UNIT CONF: lets the unit move the primary of the group in CONF away before its server stops.
 add_drop_in() {
     install -d "/etc/systemd/system/$1.service.d"
-    primacy redis-conf --systemd -c /etc/primacy/node.toml --group "$(sed -n '1s/^# Primacy: group \([^,]*\),.*/\1/p' "$2")" \
+    primacy redis-conf --systemd -c /etc/primacy/node.toml --group "$(group_of "$2")" \
         >"/etc/systemd/system/$1.service.d/primacy.conf"
 }
 add_drop_in "$unit" primacy.conf
@@ -141,6 +182,7 @@ ProtectSystem=strict
 WantedBy=multi-user.target
 EOF
     add_drop_in "$name" "$file"
+    renew_passwords "/etc/$server/$name.conf"
     set -- "$@" "$name"
 done
 systemctl daemon-reload
@@ -155,7 +197,7 @@ start() {
     printf '%s\n' "${cause:-$log}" | tail -n 20 >&2
     fail "$1 does not start; when that is mended, run this script again. Its log: journalctl -u $1"
 }
-for name in "$@" primacy; do
+for name in "$@" primacy-passwords.path primacy; do
     start "$name"
 done
 echo "The node runs. When all hosts are set up: primacy status --as-node /etc/primacy/node.toml"

@@ -152,6 +152,11 @@ fn files(
         file(&format!("{site}/redis.password"), &of_model("redis.password")?, SECRET),
         file(&format!("{site}/{JOINING}"), "", PUBLIC),
     ]);
+    for name in ["app.password", "app.password.old", "redis.password.old"] {
+        if model.path.join(name).exists() {
+            files.push(file(&format!("{site}/{name}"), &of_model(name)?, SECRET));
+        }
+    }
     if model.path.join("certs").exists() {
         let authority = cert::authority_in(directory.admin())
             .map_err(|failure| failure.remedy("put ca.crt and ca.key of `primacy init` back there"))?;

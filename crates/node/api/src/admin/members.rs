@@ -65,7 +65,7 @@ pub(super) async fn inspect_new(
             let tails = match group.fence() {
                 FencePolicy::Witness => {
                     let names = group.members.iter().map(|m| &m.name);
-                    tail_access(redis, &group.name, names, &member.address)
+                    tail_access(redis, &group.name, names, &member.address, &[])
                 }
                 // No node keeps a tail for such a group.
                 FencePolicy::None => TailAccess::any_client(),

@@ -4,9 +4,10 @@
 //! a second at most. So with many groups each waits longer, except those in which something has happened.
 
 use super::SiteServices;
-use super::users::UserUpkeep;
+use super::users::{PasswordUpkeep, UserUpkeep};
 use crate::changes::Changes;
 use crate::credentials::access_for;
+use crate::observe::Neighbours;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{self, FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
@@ -37,6 +38,7 @@ type GroupReadings = Arc<tokio::sync::Mutex<(Readings, UserUpkeep)>>;
 pub(super) struct Comparisons {
     /// A group is locked while it is read.
     pub(super) groups: Mutex<BTreeMap<GroupName, GroupReadings>>,
+    pub(super) passwords: Mutex<PasswordUpkeep>,
     tables: CommandTables,
 }
 
@@ -52,7 +54,7 @@ impl SiteServices {
     }
 
     /// Runs until it is dropped.
-    pub(crate) async fn keep_comparing(self: Arc<Self>) {
+    pub(crate) async fn keep_comparing(self: Arc<Self>, neighbours: Arc<Neighbours>) {
         let (mut ticks, mut changes, mut revision) = (interval(TICK), Changes::default(), None);
         let (mut schedule, mut under_way) = (Schedule::default(), FuturesUnordered::new());
         loop {
@@ -60,6 +62,7 @@ impl SiteServices {
                 biased;
                 Some((name, pause)) = under_way.next() => schedule.end(name, pause),
                 () = ticks.tick() => {
+                    self.comparisons.passwords.lock().exchange(&neighbours);
                     let changed = self.consensus.read(|state| {
                         let is_new = revision.replace(state.revision) != Some(state.revision);
                         if is_new { changes.since_last(state) } else { vec![] }
@@ -79,6 +82,7 @@ impl SiteServices {
             self.comparisons.groups.lock().entry(name.clone()).or_default();
         } else {
             self.comparisons.groups.lock().remove(name);
+            self.comparisons.passwords.lock().forget(name);
         }
     }
 
@@ -105,6 +109,9 @@ impl SiteServices {
 
     async fn renew_comparison(&self, group: &Group, readings: &mut Readings, upkeep: &mut UserUpkeep) {
         let mut fresh = self.read_profiles(group, readings.last()).await;
+        if self.keep_passwords(group, &fresh).await {
+            fresh = self.read_profiles(group, &fresh).await;
+        }
         if self.keep_users(group, &fresh, upkeep).await {
             let repaired = self.read_profiles(group, &fresh).await;
             fresh.extend(repaired);

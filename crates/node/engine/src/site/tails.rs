@@ -227,9 +227,10 @@ impl SiteServices {
 
     fn tail_access(&self, action: &Action) -> TailAccess {
         let Action { group, address, .. } = action;
+        let unused = self.comparisons.passwords.lock().unused(group);
         self.consensus.read(|state| {
             let members = state.groups.get(group).into_iter().flat_map(|g| &g.spec.members);
-            tail_access(&self.latest().redis, group, members.map(|m| &m.name), address)
+            tail_access(&self.latest().redis, group, members.map(|m| &m.name), address, &unused)
         })
     }
 

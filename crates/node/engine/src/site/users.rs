@@ -2,6 +2,10 @@
 //!
 //! [`primacy_core::users`] has the rules. The lock of the group's readings lets one write run at a time.
 
+mod passwords;
+
+pub(super) use passwords::PasswordUpkeep;
+
 use super::SiteServices;
 use crate::credentials::access_for;
 use futures::future::{BoxFuture, join_all};
@@ -70,7 +74,8 @@ impl SiteServices {
             return false;
         };
         let (writer, mut report) = (self.user_writer(group, profiles), WriteReport::default());
-        if let Some(own) = writer.own_users() {
+        if let Some(mut own) = writer.own_users() {
+            self.with_password_round(group, profiles, |round| round.choose_password(&mut own));
             let fence = Some((primary.epoch, primary.fence.replicas.clone()));
             let sweep = if upkeep.swept == fence { Sweep::Standbys } else { Sweep::Everywhere };
             let repairs = users::repairs(group, profiles, &own, sweep);

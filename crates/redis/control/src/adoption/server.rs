@@ -11,7 +11,7 @@ use crate::users::User;
 use crate::{Access, ConfSecrets, InspectError, info, redis_conf, sentinels};
 use futures::future::BoxFuture;
 use futures::future::join_all;
-use primacy_core::users::LEDGER_USER;
+use primacy_core::users::{DECLARATION_USER_PREFIX, LEDGER_USER};
 use primacy_core::view::{BootFence, MemberRole};
 use primacy_core::{MemberName, MemberSpec};
 use primacy_runtime::{now, sleep};
@@ -277,7 +277,9 @@ impl Servers {
 
 /// Whether `primacy redis-conf` prints that user, or the leader creates it.
 pub(super) fn is_own(user: &str, control: &str) -> bool {
-    [control, "primacy-backup", LEDGER_USER].contains(&user) || user.starts_with(REPLICATION_USER_PREFIX)
+    [control, "primacy-backup", LEDGER_USER].contains(&user)
+        || user.starts_with(DECLARATION_USER_PREFIX)
+        || user.starts_with(REPLICATION_USER_PREFIX)
 }
 
 /// The error names the first command that is refused, without its values.

@@ -71,19 +71,21 @@ impl Controller {
     }
 }
 
-/// Opens a session. If the server refuses the password, tries the other one.
+/// Opens a session. If the server refuses the password, tries the other ones.
 pub(crate) async fn log_in(
     address: &Address,
     access: &Access,
     name: &str,
     within: Duration,
 ) -> Result<Session, DialError> {
-    match Session::open(address, access, name, within).await {
-        Err(DialError::WrongPassword(_)) if access.turn_to_other_password() => {
-            Session::open(address, access, name, within).await
+    let mut refusal = DialError::NoPassword;
+    for attempt in access.each_password() {
+        match Session::open(address, &attempt, name, within).await {
+            Err(wrong @ DialError::WrongPassword(_)) => refusal = wrong,
+            opened => return opened.inspect(|_| access.prefer_that_of(&attempt)),
         }
-        opened => opened,
     }
+    Err(refusal)
 }
 
 /// The control connection to one member.
@@ -259,7 +261,10 @@ impl Links {
     pub fn renew_access(&self) {
         for ((group, _), link) in &*self.registry.lock() {
             if let Some(link) = link.upgrade() {
-                *link.access.lock() = Arc::new((self.access_for)(group));
+                let access = (self.access_for)(group);
+                // The server may not have the new password yet.
+                access.prefer_that_of(&link.access());
+                *link.access.lock() = Arc::new(access);
             }
         }
     }

@@ -76,11 +76,11 @@ impl TailAccess {
     ) -> Self {
         let passwords = passwords.into();
         let derived = |m: &MemberName| {
-            let each = passwords.all().map(|password| hash(&replication_password(password, group, m)));
+            let each = passwords.known().map(|password| hash(&replication_password(password, group, m)));
             (replication_user(m), each.collect())
         };
         let users = members.into_iter().map(derived).collect();
-        TailAccess { who: Who::Known { users, passwords: passwords.all().map(hash).collect() }, tls: None }
+        TailAccess { who: Who::Known { users, passwords: passwords.known().map(hash).collect() }, tls: None }
     }
 
     pub(super) fn tls(&self) -> Option<&Arc<rustls::ServerConfig>> {
