@@ -161,7 +161,9 @@ class Hosts(unittest.TestCase):
         self.assertEqual(writer.gate.get("former"), b"1")
         writer.finish("the installation")
         cut_power()
-        self.assertGreaterEqual(wait_for("a read", lambda: writer.gate.scard(writer.key)), len(writer.acknowledged))
+        self.assertGreaterEqual(
+            wait_for("a read", lambda: writer.gate.scard(writer.key)), len(writer.acknowledged)
+        )
 
         on("north", "systemctl set-property redis-server MemoryMax=1G")
         follow_remedy("memory_unbounded")
@@ -226,6 +228,8 @@ class Hosts(unittest.TestCase):
         follow_remedy("power_cut_loses")
         writer.finish("the upgrade from 0.4.0, with a switchover after each host")
         cut_power()
-        self.assertGreaterEqual(wait_for("a read", lambda: writer.gate.scard(writer.key)), len(writer.acknowledged))
+        self.assertGreaterEqual(
+            wait_for("a read", lambda: writer.gate.scard(writer.key)), len(writer.acknowledged)
+        )
         on("north", "rpm -e primacy; test ! -e /usr/bin/primacy -a -f /etc/primacy/node.toml")
         self.assertEqual(on("north", "pgrep -x primacy", check=False).stdout, "")
