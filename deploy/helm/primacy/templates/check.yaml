@@ -1,21 +1,123 @@
-{{- $name := printf "%s-check" (include "primacy.name" .) }}
-# Refuses an upgrade with a wrong groups.toml. The log of the pod names the mistakes.
+{{- /*
+Two pods try the new files before an upgrade: one node.toml and groups.toml, the other redis.conf with a real server.
+The upgrade may be about to create the Secrets, so these pods make passwords and a certificate of their own.
+*/}}
+{{- if ne (toString (.Values.check).enabled) "false" }}
+{{- $node := dict }}
+{{- range include "primacy.nodes" . | fromJsonArray }}
+{{- if and .isLocal (not $node) }}{{ $node = . }}{{ end }}
+{{- end }}
+{{- $files := dict "node.toml" (include "primacy.nodeToml" .) "groups.toml" (include "primacy.groupsToml" .) }}
+{{- $pods := list "check" }}
+{{- if and .Values.redis.enabled (not (hasPrefix "0.4" (toString .Values.image.tag))) }}
+{{- $pods = append $pods "check-redis" }}
+{{- $_ := set $files "redis.conf" (include "primacy.redisConf" .) }}
+{{- end }}
+{{- $standIns := dict `(secret|tls)/ca\.crt` "/run/primacy/certs/ca.crt" }}
+{{- $_ := set $standIns `(secret/node-\{id\}|tls/tls)\.` (printf "/run/primacy/certs/node-%s." $node.id) }}
+{{- $_ := set $standIns `(secret/(redis|app)\.password|users/[-.\w]+)` "/etc/primacy/config/password" }}
+
+{{- $env := list (dict "name" "PRIMACY_SITE" "value" $node.site) }}
+{{- $env = append $env (dict "name" "POD_IP" "valueFrom" (dict "fieldRef" (dict "fieldPath" "status.podIP"))) }}
+{{- range $key, $value := .Values.env }}
+{{- $env = append $env (dict "name" $key "value" (toString $value)) }}
+{{- end }}
+{{- $extraVolumes := and .Values.extraVolumeMounts .Values.extraVolumes | default list | deepCopy }}
+{{- $mounts := .Values.extraVolumeMounts | default list }}
+{{- range $name, $path := dict "config" "/etc/primacy/config" "run" "/run/primacy" "data" "/data" }}
+{{- $mounts = append $mounts (dict "name" $name "mountPath" $path) }}
+{{- end }}
+{{- $shared := printf "resources: %s\nenv: %s" (include "primacy.hookResources" .) (toJson $env) }}
+{{- $extra := compact (list (and .Values.extraSecret (dict "name" "extra" "mountPath" "/etc/primacy/extra"))) }}
+{{- $primacy := printf "%s\n%s\nvolumeMounts: %s" (include "primacy.nodeImage" .) $shared (concat $mounts $extra | toJson) }}
+{{- $config := "--config=/etc/primacy/config/node.toml" }}
+{{- $groups := "--file=/etc/primacy/config/groups.toml" }}
+{{- /* A server that has only TLS gets a plain port besides. */}}
+{{- $port := ternary (list "--port" "6378") list (eq (include "primacy.serverTls" .) "require") }}
+
+{{- range $weight, $pod := $pods }}
+---
 apiVersion: v1
 kind: Pod
 metadata:
-  name: {{ $name }}
+  name: {{ include "primacy.name" $ }}-{{ $pod }}
+  labels: {{ include "primacy.hookLabels" $ }}
   annotations:
     helm.sh/hook: pre-upgrade
+    helm.sh/hook-weight: {{ quote $weight }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-    groups: {{ include "primacy.groupsToml" . | quote }}
+    helm.sh/hook-output-log-policy: hook-failed
+    {{- range $file, $text := $files }}
+    {{- range $pattern, $standIn := $standIns }}
+    {{- $text = regexReplaceAllLiteral (print "/etc/primacy/" $pattern) $text $standIn }}
+    {{- end }}
+    primacy/{{ $file }}: {{ quote $text }}
+    {{- end }}
+    {{- /* Without nodeToml, so that no mistake in that fails an init container, whose log Helm does not print. */}}
+    primacy/names.toml: {{ get $files "node.toml" | splitList "\n[sentinel]" | first | quote }}
+    {{- include "primacy.hookAnnotations" $ | nindent 4 }}
 spec:
-  {{- include "primacy.podSecurity" . | nindent 2 }}
-  restartPolicy: Never
+  {{- include "primacy.hookPod" $ | nindent 2 }}
+  shareProcessNamespace: true
   volumes:
-    - name: groups
-      downwardAPI: {items: [{path: groups.toml, fieldRef: {fieldPath: "metadata.annotations['groups']"}}]}
+    - name: config
+      downwardAPI:
+        defaultMode: 0440
+        items:
+          - {path: password, fieldRef: {fieldPath: metadata.uid}}
+          {{- range append (keys $files | sortAlpha) "names.toml" }}
+          - {path: {{ . }}, fieldRef: {fieldPath: "metadata.annotations['primacy/{{ . }}']"}}
+          {{- end }}
+    {{- /* extraInitContainers may name any volume of a site's pod. */}}
+    {{- range list "run" "data" "secret" "tls" "users" }}
+    {{- if not (contains (printf "\"name\":%q" .) (toJson $extraVolumes)) }}
+    - {name: {{ . }}, emptyDir: {}}
+    {{- end }}
+    {{- end }}
+    {{- with $.Values.extraSecret }}
+    - {name: extra, secret: {secretName: {{ quote . }}, defaultMode: 0440, optional: true}}
+    {{- end }}
+    {{- range $extraVolumes }}
+    {{- with .secret | default .configMap }}{{ $_ := set . "optional" true }}{{ end }}
+    - {{ toJson . }}
+    {{- end }}
+  initContainers:
+    {{- /* They may put a module into a volume of the server. */}}
+    {{- with and $.Values.extraVolumeMounts $.Values.extraInitContainers }}{{ toYaml . | nindent 4 }}{{ end }}
+    - name: authority
+      args: [cert, create-ca, --dir=/run/primacy/certs]
+      {{- $primacy | nindent 6 }}
+    - name: certificate
+      args: [cert, create-node, --dir=/run/primacy/certs, --config=/etc/primacy/config/names.toml]
+      {{- $primacy | nindent 6 }}
+  {{- if eq $pod "check" }}
   containers:
     - name: check
-      {{- include "primacy.image" (dict "image" .Values.image "version" .Chart.AppVersion) | nindent 6 }}
-      args: [check, --file=/etc/primacy/groups.toml]
-      volumeMounts: [{name: groups, mountPath: /etc/primacy}]
+      args: [check, {{ $config }}, {{ $groups }}]
+      terminationMessagePolicy: FallbackToLogsOnError
+      {{- $primacy | nindent 6 }}
+  {{- else }}
+    - name: redis-conf
+      args:
+        - redis-conf
+        - {{ $config }}
+        - {{ $groups }}
+        - --group={{ $.Values.redis.group }}
+        - --member={{ $node.site }}
+        - --app-password-file=/etc/primacy/config/password
+        - --write=/run/primacy/primacy.conf
+      {{- $primacy | nindent 6 }}
+  containers:
+    - name: redis
+      command: {{ concat (list "redis-server" "/etc/primacy/config/redis.conf" "--pidfile" "/data/trial.pid") $port | toJson }}
+      terminationMessagePolicy: FallbackToLogsOnError
+      {{- include "primacy.redisImage" $ | nindent 6 }}
+      {{- $shared | nindent 6 }}
+      volumeMounts: {{ toJson $mounts }}
+    - name: check
+      args: {{ concat (list "redis-try" $.Values.redis.group $config "--host=$(POD_IP)" "--pid-file=/data/trial.pid" "--timeout=20s") $port | toJson }}
+      terminationMessagePolicy: FallbackToLogsOnError
+      {{- $primacy | nindent 6 }}
+  {{- end }}
+{{- end }}
+{{- end }}

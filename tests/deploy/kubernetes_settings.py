@@ -1,0 +1,92 @@
+"""Settings that would harm all servers together: mistakes, a memory limit, a first append-only file."""
+
+import os
+import signal
+import unittest
+
+import redis
+
+from common import wait_for
+from release import Release, SharedRelease
+
+PODS = [f"primacy-{number}" for number in range(3)]
+
+
+def findings(release):
+    return {found["code"]: found for found in release.whole()["assessment"]["findings"]}
+
+
+def restarts(release, pod):
+    status = release.get("pod", pod)["status"]
+    return sum(of["restartCount"] for of in status["initContainerStatuses"] + status["containerStatuses"])
+
+
+class Mistakes(SharedRelease):
+    def test_a_mistake_fails_the_upgrade_and_touches_nothing(self):
+        def state():
+            objects = (("statefulset", "spec"), ("configmap", "data"))
+            return [self.release.get(kind, "primacy")[part] for kind, part in objects]
+
+        before = state()
+        for value, pod, says in (
+            ("nodeToml=[[webhok]]", "check", "did you mean webhook"),
+            ("redis.config=maxmemory-polcy allkeys-lru", "check-redis", "Bad directive"),
+            ("redis.config=bind 127.0.0.1", "check-redis", "refused"),
+        ):
+            with self.assertRaisesRegex(AssertionError, "pre-upgrade"):
+                self.release.install(f"--set-literal '{value}'")
+            self.assertIn(says, self.release.kubectl(f"logs primacy-{pod} --all-containers").stdout)
+            self.assertEqual(state(), before)
+
+    def test_servers_restart_after_a_mistake_that_was_not_checked(self):
+        release, writer = self.release, self.writer()
+        release.install("--no-hooks --set-literal 'redis.config=maxmemory-polcy allkeys-lru'")
+        try:
+            wait_for(
+                "the new pod", lambda: "Bad directive" in release.kubectl("logs primacy-2 -c redis").stdout
+            )
+            # A change of the pod makes the kubelet renew its volumes at once.
+            release.kubectl("annotate pod primacy-1 --overwrite renewed=now")
+            writer.goes_on()
+            before = restarts(release, "primacy-1")
+            os.kill(release.server_pid("primacy-1"), signal.SIGKILL)
+            wait_for("a new server", lambda: restarts(release, "primacy-1") > before)
+            writer.goes_on()
+            self.assertIn("Ready to accept", release.kubectl("logs primacy-1 -c redis").stdout)
+        finally:
+            release.install()
+            release.kubectl("delete pod primacy-2")
+        self.finish(writer, "a server restarts while the rollout hangs")
+
+
+class Limits(unittest.TestCase):
+    def test_the_remedies_keep_the_snapshot_and_bound_the_memory(self):
+        release = Release("limits")
+        limit = "--set redis.resources.limits.memory=128Mi,redis.resources.requests.memory=128Mi"
+        release.install(f"{limit} --set redis.appendonly=no,redis.maxmemory=none --wait")
+        self.addCleanup(release.remove)
+        codes = {"power_cut_loses", "memory_unbounded"}
+        found = wait_for("both warnings", lambda: codes <= (now := findings(release)).keys() and now)
+        self.assertIn("128 MiB", found["memory_unbounded"]["detail"])
+        client = redis.Redis(release.address(), 6379, password=release.password(), socket_timeout=10)
+        wait_for("a write", lambda: client.set("before", "kept"))
+
+        # All servers begin their append-only files together, so none gets the key from another.
+        release.kubectl("scale statefulset primacy --replicas 0")
+        release.kubectl("wait --for delete pod -l app.kubernetes.io/name=primacy --timeout 3m")
+        release.kubectl("delete statefulset primacy")
+        values = ",".join(found[code]["remedies"][-1]["text"].split()[-1] for code in codes)
+        release.install(f"{limit} --set {values} --wait")
+        wait_for("the warnings to go", lambda: not codes & findings(release).keys())
+        self.assertEqual(wait_for("the key", lambda: client.get("before")), b"kept")
+
+        def write(key):
+            try:
+                return client.set(key, os.urandom(1_000_000)) and "written"
+            except redis.OutOfMemoryError:
+                return "refused"
+
+        keys = [key for key in range(200) if wait_for("an answer", lambda key=key: write(key)) == "written"]
+        self.assertIn(len(keys), range(25, 51))
+        self.assertEqual(wait_for("the keys", lambda: client.exists(*keys)), len(keys))
+        self.assertEqual([restarts(release, pod) for pod in PODS], [0] * 3)
