@@ -37,7 +37,7 @@ pub use kafka::KafkaAccess;
 pub use node::{ClusterSection, LeaderPlacement, NodeConfig, NodeSection, Peer, Rejoin};
 pub use passwords::{FollowedFiles, GroupPasswords, PasswordsSection};
 pub use problem::{Problem, Problems};
-pub use sentinel::SentinelSection;
+pub use sentinel::{SentinelPrimary, SentinelSection};
 pub use settings::FileSettings;
 pub use timings::lease_arithmetic;
 pub use tls::RENEW_BEFORE;

@@ -11,6 +11,7 @@ use super::sentinel::{self, SentinelSection};
 use super::timings;
 use super::tls::{self, TlsMode, TlsSection};
 use super::{Problem, Problems};
+use primacy_core::address_book::ReplicateBy;
 use primacy_core::{CollectOrdered, GroupName, GroupSpec, NodeId, SiteName};
 use primacy_core::{Profile, Timings};
 use primacy_tls::NodeNames;
@@ -83,6 +84,8 @@ pub struct NodeSection {
     pub groups_file: Option<PathBuf>,
     /// What this node does when it has lost its data directory.
     pub rejoin: Rejoin,
+    /// What standbys are given for a source that has a name.
+    pub replicate_by: ReplicateBy,
 }
 
 /// When a node without its data directory joins again under a new id.
@@ -297,6 +300,8 @@ fn read_node(section: Section<'_>, base: &Path) -> Option<NodeSection> {
     let witness = section.optional("witness", socket);
     let sentinel = section.optional("sentinel", socket);
     let groups_file = section.optional("groups_file", |v| path(v, base));
+    let replicate_by = section
+        .optional("replicate_by", |v| word(v, &[("ip", ReplicateBy::Ip), ("name", ReplicateBy::Name)]));
     let rejoin = section
         .optional("rejoin", |v| word(v, &[("manual", Rejoin::Manual), ("automatic", Rejoin::Automatic)]));
     if let (Some(listen), None) = (listen.filter(|l| l.ip().is_unspecified()), &advertise) {
@@ -319,6 +324,7 @@ fn read_node(section: Section<'_>, base: &Path) -> Option<NodeSection> {
         sentinel,
         groups_file,
         rejoin: rejoin.unwrap_or(Rejoin::Manual),
+        replicate_by: replicate_by.unwrap_or_default(),
     })
 }
 

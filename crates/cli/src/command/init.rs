@@ -328,7 +328,9 @@ impl InitArgs {
         };
         format!(
             "[node]\nid        = {id}\nsite      = \"{site}\"\ndata_dir  = \"/var/lib/primacy\"\nlisten    = \"{any}:7101\"\nadvertise = \"{at}\"\n\
-             witness   = \"{any}:7102\"\nhttp      = \"{any}:7103\"\ngroups_file = \"groups.toml\"  # applied when it changes\n\n\
+             witness   = \"{any}:7102\"\nhttp      = \"{any}:7103\"\ngroups_file = \"groups.toml\"  # applied when it changes\n\
+             # sentinel = \"{any}:26379\"  # for clients of Redis Sentinel\n\n\
+             [sentinel]\nprimary = \"gate\"  # these clients write through a gate too\n\n\
              [cluster]\nname    = \"prod\"\nprofile = \"{profile}\"  # for round trips of {} ms\n{}\n\
              [redis.default]\nusername      = \"primacy\"\npassword_file = \"redis.password\"\n{passwords}{tls}{gates}",
             self.rtt.as_millis(),

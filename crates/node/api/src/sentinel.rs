@@ -9,14 +9,12 @@ use futures::stream::FuturesUnordered;
 use metrics::gauge;
 use primacy_config::SentinelSection;
 use primacy_core::view::View;
-use primacy_core::{
-    AccessRole, CollectOrdered, GroupName, Moment, Revision, Scope, State, Token, confirmation,
-};
+use primacy_core::{AccessRole, CollectOrdered, GroupName, Moment, Revision, Scope, State, Token};
 use primacy_node::certificates::PortCertificate;
 use primacy_node::observe::voters;
 use primacy_node_grpc::{ClientConnection, Origin, Silence};
-use primacy_runtime::{now, spawn, timeout, watch};
-use primacy_sentinel::{Cluster, Events, Login, Nodes, SwitchoverRefusal};
+use primacy_runtime::{spawn, timeout, watch};
+use primacy_sentinel::{Cluster, Events, Login, NamedGates, Nodes, SwitchoverRefusal};
 use primacy_tls::Protocol;
 use primacy_wire::v1::admin_server::Admin;
 use primacy_wire::v1::transition_progress::News;
@@ -35,6 +33,7 @@ struct Listener {
     api: Arc<Api>,
     config: SentinelSection,
     events: Events,
+    gates: watch::Receiver<NamedGates>,
 }
 
 impl Listener {
@@ -54,7 +53,8 @@ pub(crate) async fn serve(api: Arc<Api>, config: SentinelSection, listener: TcpL
         Silence::AtFirst(FIRST_BYTE_WITHIN),
         PortCertificate::of_sentinel(&api.services),
     );
-    let listener = Arc::new(Listener { api, config, events: Events::default() });
+    let (gates, _naming) = api.services.clone().name_gates().await;
+    let listener = Arc::new(Listener { api, config, events: Events::default(), gates });
     let accept = async {
         let mut clients = FuturesUnordered::new();
         for id in 1.. {
@@ -89,12 +89,11 @@ impl Cluster for Listener {
     }
 
     fn is_confirmed(&self, group: &GroupName) -> bool {
-        let services = &self.api.services;
-        let until = services.cluster_view.with_own_answers(&services.consensus, group, |group, answers| {
-            let is_switching = group.transition.as_ref().is_some_and(|t| t.phase.refuses_writes());
-            confirmation::until(group, answers).filter(|_| !is_switching)
-        });
-        until.flatten().is_some_and(|until| now() < until) && services.may_rely_on_standbys()
+        self.api.services.is_primary_confirmed(group)
+    }
+
+    fn gates(&self) -> watch::Receiver<NamedGates> {
+        self.gates.clone()
     }
 
     fn state<R>(&self, read: impl FnOnce(&State) -> R) -> R {

@@ -136,7 +136,7 @@ impl<C: Cluster, L: Login> Client<'_, C, L> {
         let is_pattern = command.starts_with('p');
         let only_listens = !self.settings.is_resp3 && self.news.is_some();
         let arity = commands::arity(&command);
-        let queries = Queries { cluster: self.cluster, login: &self.login };
+        let queries = Queries::new(self.cluster, &self.login);
         let reply = match (command.as_str(), words) {
             // A web page can make a browser send this.
             ("post" | "host:", _) => return self.is_over = true,
@@ -228,7 +228,7 @@ impl<C: Cluster, L: Login> Client<'_, C, L> {
     }
 
     fn subscribe(&mut self, is_pattern: bool, names: &[&str]) {
-        if let Some(doubt) = (Queries { cluster: self.cluster, login: &self.login }).doubt(None) {
+        if let Some(doubt) = Queries::new(self.cluster, &self.login).doubt(None) {
             return self.end(&Value::error(&format!("ERR {doubt}")));
         }
         for name in names {

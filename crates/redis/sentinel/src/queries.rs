@@ -26,12 +26,16 @@ const HELP: [&str; 7] = [
 
 /// The questions of one connection.
 pub(crate) struct Queries<'a, C, L> {
-    pub(crate) cluster: &'a C,
-    pub(crate) login: &'a L,
-    pub(crate) gates: NamedGates,
+    cluster: &'a C,
+    login: &'a L,
+    gates: NamedGates,
 }
 
-impl<C: Cluster, L: Login> Queries<'_, C, L> {
+impl<'a, C: Cluster, L: Login> Queries<'a, C, L> {
+    pub(crate) fn new(cluster: &'a C, login: &'a L) -> Self {
+        Queries { cluster, login, gates: cluster.gates().borrow().clone() }
+    }
+
     pub(crate) async fn sentinel(&self, subcommand: &str, words: &[&str]) -> Value {
         match (subcommand, words) {
             ("help", []) => Value::texts(HELP),

@@ -4,7 +4,7 @@ use super::SiteServices;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use primacy_config::{GateConfig, SentinelPrimary, SentinelSection};
-use primacy_core::run::evacuated;
+use primacy_core::run::evacuated_sites;
 use primacy_core::sentinel_gate::{self, GateOffer};
 use primacy_core::{Address, CollectOrdered, GroupName, NodeId, SiteName, confirmation};
 use primacy_runtime::{Task, interval, now, sleep, spawn, timeout, watch};
@@ -98,7 +98,7 @@ impl SiteServices {
             groups.entry(group).or_default().push(gate);
         }
         self.consensus.read(|state| {
-            let evacuated = evacuated::sites(state);
+            let evacuated = evacuated_sites(state);
             let chosen = groups.into_iter().filter_map(|(name, gates)| {
                 let members = state.groups.get(name).map_or(&[][..], |group| &group.spec.members);
                 Some((name.clone(), sentinel_gate::choose(&gates, members, &evacuated)?.address.clone()))

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use primacy_core::view::LinkEnd;
 use primacy_core::{
-    Action, Address, Epoch, GroupName, Moment, Outcome, Position, Promotion, PromotionResult, Revision,
+    Action, Epoch, GroupName, Moment, Outcome, Position, Promotion, PromotionResult, Revision,
 };
 use primacy_redis::{ActionExecutor, Read, Tail, TailAccess};
 use primacy_runtime::{Task, now, spawn, timeout};
@@ -180,8 +180,7 @@ impl SiteServices {
                 let (tail, fetching) = kept.tail(&applied, end.offset_bytes - applied.offset_bytes);
                 let access = self.tail_access(action);
                 let _offered = self.tails.offer(&action.group, tail.clone(), access);
-                let from =
-                    Address { host: self.announce.0.clone(), port: self.announce.1, tls: action.address.tls };
+                let from = self.tail_address(action);
                 let read = tokio::select! {
                     read = executor.read_tail(action, &from, &end, deadline.since(now())) => {
                         read.map_err(|e| TailError::Candidate(e.message))

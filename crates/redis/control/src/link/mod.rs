@@ -9,6 +9,7 @@
 //! cluster notices that another one controls the server.
 
 mod dial;
+mod naming;
 mod record;
 mod redials;
 pub(crate) mod replies;
@@ -24,7 +25,9 @@ pub(crate) use session::{AskError, Quiet, Resync, Session};
 
 use crate::Access;
 use futures::future::BoxFuture;
+use naming::Naming;
 use parking_lot::{Mutex, MutexGuard};
+use primacy_core::address_book::AddressBook;
 use primacy_core::{Address, GroupName, MemberName};
 use primacy_runtime::{Inbox, Stream};
 use redials::Redials;
@@ -92,6 +95,7 @@ pub(crate) async fn log_in(
 #[derive(Debug)]
 pub struct Link {
     address: Address,
+    naming: Naming,
     access: Mutex<Arc<Access>>,
     store_id: StoreId,
     pub(crate) redials: Arc<Redials>,
@@ -104,9 +108,16 @@ pub struct Link {
 }
 
 impl Link {
-    fn new(address: Address, access: Access, store_id: StoreId, redials: Arc<Redials>) -> Self {
+    fn new(
+        address: Address,
+        naming: Naming,
+        access: Access,
+        store_id: StoreId,
+        redials: Arc<Redials>,
+    ) -> Self {
         Link {
             address,
+            naming,
             access: Mutex::new(Arc::new(access)),
             store_id,
             redials,
@@ -181,6 +192,7 @@ impl Link {
             None => NAME_CONTROL.to_owned(),
         };
         let session = Arc::new(log_in(&self.address, &self.access(), &name, within).await?);
+        self.identify(&session, within).await?;
         *self.held() = Some(session.clone());
         self.installed.notify_one();
         Ok(session)
@@ -233,6 +245,7 @@ pub struct Links {
     store_id: StoreId,
     redials: Arc<Redials>,
     registry: Arc<Mutex<Registry>>,
+    book: Arc<Mutex<AddressBook>>,
 }
 
 impl Links {
@@ -244,7 +257,13 @@ impl Links {
             store_id: Arc::default(),
             redials: Arc::default(),
             registry: Arc::default(),
+            book: Arc::default(),
         }
+    }
+
+    /// Where the nodes reach the members that have names. Take no other lock while the guard lives.
+    pub fn address_book(&self) -> MutexGuard<'_, AddressBook> {
+        self.book.lock()
     }
 
     /// Shows the store id of this node's data directory on each server that it controls.
@@ -281,7 +300,14 @@ impl Links {
             links.retain(|_, link| link.strong_count() > 0);
         }
         let access = (self.access_for)(group);
-        let link = Arc::new(Link::new(address.clone(), access, self.store_id.clone(), self.redials.clone()));
+        let naming = Naming {
+            book: self.book.clone(),
+            group: group.clone(),
+            member: member.clone(),
+            was_announced: false.into(),
+        };
+        let link =
+            Arc::new(Link::new(address.clone(), naming, access, self.store_id.clone(), self.redials.clone()));
         links.insert(key, Arc::downgrade(&link));
         link
     }
