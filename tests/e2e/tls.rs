@@ -21,6 +21,10 @@ pub struct Certificates {
 
 impl Certificates {
     pub fn create(dir: &Path) -> Certificates {
+        Certificates::for_hosts(dir, vec!["127.0.0.1".to_owned()])
+    }
+
+    pub fn for_hosts(dir: &Path, hosts: Vec<String>) -> Certificates {
         let write = |name: &str, text: String| {
             let path = dir.join(name);
             std::fs::write(&path, text).unwrap();
@@ -31,7 +35,7 @@ impl Certificates {
         let authority_key = KeyPair::generate().unwrap();
         let authority = write("ca.pem", params.self_signed(&authority_key).unwrap().pem());
         let issuer = Issuer::new(params, authority_key);
-        let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
+        let mut params = CertificateParams::new(hosts).unwrap();
         // The name must differ from the authority's. Otherwise OpenSSL takes the certificate for a
         // self-signed one.
         params.distinguished_name.push(DnType::CommonName, "a server");
@@ -41,7 +45,7 @@ impl Certificates {
     }
 
     /// The section of node.toml for Redis.
-    fn node_toml(&self, password: &str) -> String {
+    pub fn node_toml(&self, password: &str) -> String {
         format!(
             "\n[redis.default]\nusername = \"primacy\"\npassword_file = {password:?}\nca_file = {:?}\ncert_file = {:?}\n\
              key_file = {:?}\n",
@@ -58,7 +62,7 @@ impl Certificates {
         )
     }
 
-    fn redis_conf(&self, port: u16) -> String {
+    pub fn redis_conf(&self, port: u16) -> String {
         let Certificates { authority, certificate, key } = self;
         format!(
             "tls-port {port}\ntls-ca-cert-file {authority}\ntls-cert-file {certificate}\ntls-key-file {key}"

@@ -9,7 +9,7 @@ use primacy_testbed::{Deployment, Haproxy, Process, RedisApplication, ports, pro
 use redis::AsyncTypedCommands;
 use std::time::Duration;
 
-async fn go_on(applications: &[RedisApplication]) {
+pub(super) async fn go_on(applications: &[RedisApplication]) {
     try_join_all(applications.iter().map(|application| application.goes_on(PATIENCE))).await.unwrap();
 }
 
@@ -18,7 +18,7 @@ async fn primary(d: &Deployment) -> (String, String) {
     primary.member.zip(primary.address).unwrap()
 }
 
-async fn nothing_is_lost(d: &Deployment, applications: &[RedisApplication]) {
+pub(super) async fn nothing_is_lost(d: &Deployment, applications: &[RedisApplication]) {
     go_on(applications).await;
     for application in applications {
         assert_eq!(application.lost(&primary(d).await.1, 0).await.unwrap(), 0, "{}", application.library);

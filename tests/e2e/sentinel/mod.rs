@@ -2,6 +2,7 @@
 
 mod clients;
 mod former_primary;
+mod gate;
 mod protocol;
 mod without_majority;
 

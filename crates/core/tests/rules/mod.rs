@@ -21,6 +21,7 @@ mod idle;
 mod kafka;
 mod leases;
 mod lost_sites;
+mod names;
 mod outages;
 mod outcomes;
 mod outlook;

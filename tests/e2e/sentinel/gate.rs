@@ -1,0 +1,90 @@
+//! The nodes name a gate as the primary.
+
+use super::clients::{go_on, nothing_is_lost};
+use super::{Entry, ask, deployment};
+use crate::harness::{self, GROUP, PATIENCE};
+use anyhow::ensure;
+use primacy_testbed::{Deployment, RedisApplication, programs, wait_for};
+
+async fn with_gates() -> Deployment {
+    deployment(|options| {
+        options.cluster.gates = vec![GROUP.to_owned()];
+        options.cluster.node_toml.push_str("\n[sentinel]\nprimary = \"gate\"\n");
+        options.group_settings.push("durability = \"site\"".to_owned());
+    })
+    .await
+}
+
+/// Waits until each of these nodes names the gate of the first.
+async fn name_the_first(d: &Deployment, nodes: &[u64]) {
+    let gate = d.cluster.node(nodes[0]).unwrap().gate(GROUP).unwrap();
+    wait_for("the nodes to name one gate", PATIENCE, async || {
+        for id in nodes {
+            let node = d.cluster.node(*id)?.sentinel().unwrap();
+            let address: Vec<String> = ask(node, "SENTINEL GET-MASTER-ADDR-BY-NAME features").await?;
+            let primary: Entry = ask(node, "SENTINEL MASTER features").await?;
+            let replicas: Vec<Entry> = ask(node, "SENTINEL REPLICAS features").await?;
+            ensure!(address.join(":") == gate && primary["port"] == address[1], "n{id}: {primary:?}");
+            ensure!(replicas.iter().all(|replica| replica["master-port"] == address[1]), "{replicas:?}");
+        }
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_nodes_name_one_gate_until_its_node_is_frozen_or_stops() {
+    let d = with_gates().await;
+    name_the_first(&d, &[1, 2, 3]).await;
+    harness::can_go_to(&d, "west-a").await;
+    harness::ok(&d, "switchover features --to west-a").await;
+    name_the_first(&d, &[1, 2, 3]).await;
+
+    let first = d.cluster.node(1).unwrap();
+    first.freeze().unwrap();
+    name_the_first(&d, &[2, 3]).await;
+    first.thaw().unwrap();
+    name_the_first(&d, &[1, 2, 3]).await;
+    first.process().terminate(PATIENCE).await.unwrap();
+    name_the_first(&d, &[2, 3]).await;
+    // The standbys confirm the primary to the last node.
+    d.cluster.node(2).unwrap().kill().unwrap();
+    name_the_first(&d, &[3]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_clients_of_sentinel_lose_nothing_with_a_primary_nor_with_the_site_of_their_gate() {
+    let mut d = with_gates().await;
+    let start =
+        |library| RedisApplication::start(library, &d.cluster.sentinels(), GROUP, d.cluster.dir()).unwrap();
+    let go = Some("redis-go-failover").filter(|name| programs::is_installed_or_report(name));
+    let libraries = ["redis-py", "redis-ioredis", "redis-jedis", "redis-lettuce", "redis-rs"];
+    let applications: Vec<_> = libraries.into_iter().chain(go).map(start).collect();
+    go_on(&applications).await;
+
+    for fault in ["killed primary", "switchover", "lost site"] {
+        harness::at_rest(&d).await;
+        harness::loss_is_known(&d).await;
+        name_the_first(&d, &[1, 2, 3]).await;
+        let (since_ms, old) = (programs::now_ms(), d.primary().await.unwrap().member.unwrap());
+        match fault {
+            "switchover" => drop(harness::ok(&d, "switchover features --to east-a").await),
+            "killed primary" => d.group.member(&old).unwrap().kill().unwrap(),
+            _ => d.cluster.node(1).unwrap().kill().and_then(|()| d.group.member(&old)?.kill()).unwrap(),
+        }
+        harness::wait_other(&d, &old).await;
+        nothing_is_lost(&d, &applications).await;
+        for application in &applications {
+            eprintln!(
+                "{fault}: {} waited {} ms",
+                application.library,
+                application.longest_gap_ms(since_ms).unwrap()
+            );
+        }
+        if fault == "killed primary" {
+            d.group.member_mut(&old).unwrap().restart().await.unwrap();
+            harness::can_go_to(&d, &old).await;
+        }
+    }
+}
