@@ -19,8 +19,7 @@ x-shell: &shell
   image: ${REDIS_IMAGE:-valkey/valkey:9.1}
   entrypoint: [sh]
 
-# The name of a container vanishes with it, and Redis answers no client while it waits for DNS. So the sites have fixed
-# addresses.
+# The name of a container vanishes with it. With fixed addresses, no client waits for DNS while a site is down.
 x-hosts: &hosts ["east:10.213.7.11", "north:10.213.7.12", "west:10.213.7.13"]
 
 # A site is a container that only holds a network and a PID namespace. So its node sees the process of its server, and
