@@ -6,6 +6,7 @@ import os
 import subprocess
 import threading
 import time
+import unittest
 from pathlib import Path
 
 import redis
@@ -24,6 +25,36 @@ def sh(command, check=True, **options):
 
 def package(pattern):
     return max(PACKAGES.glob(pattern), key=os.path.getmtime)
+
+
+def released():
+    """The directory with the program and the unit of 0.4.0."""
+    if not (IMAGES / "released-0.4.0/primacy").exists():
+        raise unittest.SkipTest("there is no program of 0.4.0")
+    return IMAGES / "released-0.4.0"
+
+
+def manual_commands(page, after):
+    """The first block of commands after these words."""
+    return Path("deploy/manual", page).read_text().split(after)[1].split("```\n")[1]
+
+
+def accepts(host, port, user, password):
+    options = {"socket_timeout": 5, "retry": Retry(NoBackoff(), 0)}
+    with redis.Redis(host, port, username=user, password=password, **options) as client:
+        try:
+            return client.ping()
+        except redis.AuthenticationError:
+            return False
+
+
+def wait_for_logins(addresses, valid=(), refused=()):
+    """Each login is a user with a password."""
+    for login, address in itertools.product((*valid, *refused), addresses):
+        wait_for(
+            f"{address} to {'accept' if login in valid else 'refuse'} {login}",
+            lambda login=login, address=address: accepts(*address, *login) == (login in valid),
+        )
 
 
 def wait_for(what, attempt, seconds=120):

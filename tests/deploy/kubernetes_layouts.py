@@ -1,4 +1,4 @@
-"""Releases with one site each, and a release without servers."""
+"""Releases with one site each, one without servers, and one as Argo CD deploys it."""
 
 import http.server
 import tempfile
@@ -6,8 +6,8 @@ import threading
 import unittest
 import urllib.request
 
-from common import Writer, package, sh, wait_for
-from release import UNPLANNED_PAUSE_MAX_S, Release
+from common import Writer, manual_commands, package, sh, wait_for
+from release import CHART, UNPLANNED_PAUSE_MAX_S, VALKEY, Release
 
 
 class ThreeClusters(unittest.TestCase):
@@ -59,3 +59,17 @@ class OtherServers(unittest.TestCase):
         release.helm("test primacy")
         wait_for("the switchover", lambda: release.primacy("switchover model"))
         wait_for("the second endpoint", lambda: urllib.request.urlopen(url, timeout=2).reason == "8002")
+
+
+class Rendered(unittest.TestCase):
+    def test_a_second_sync_changes_nothing(self):
+        release = Release("rendered")
+        sh("kubectl create namespace rendered")
+        commands = manual_commands("argo-cd.md", "Create the Secret once")
+        sh(commands.replace("NAMESPACE", "rendered").replace("CHART", str(CHART)))
+        render = f"template primacy {CHART} {VALKEY} --no-hooks --set existingSecret=primacy"
+        release.helm(f"{render} | kubectl -n rendered apply -f -")
+        self.addCleanup(release.remove)
+        release.rolled_out()
+        release.whole()
+        release.helm(f"{render} | kubectl -n rendered diff -f -")

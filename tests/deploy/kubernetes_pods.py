@@ -45,11 +45,6 @@ class Pods(SharedRelease):
         wait_for("the new setting", lambda: "17" in self.release.primacy("audit").stdout.partition("rto")[2])
         self.assertLessEqual(pause, PLANNED_PAUSE_MAX_S)
 
-    def test_rolling_restart(self):
-        writer = self.writer()
-        self.release.kubectl("rollout restart statefulset/primacy")
-        self.assertLessEqual(self.finish(writer, "a rolling restart"), PLANNED_PAUSE_MAX_S)
-
     def test_forced_deletion(self):
         writer = self.writer()
         self.release.kubectl(f"delete pod {self.primary} --force --grace-period 0")
@@ -92,6 +87,7 @@ class Pods(SharedRelease):
 
     def test_with_a_gigabyte_a_rolling_restart(self):
         client = redis.Redis(self.release.address(), 6379, password=self.release.password())
+        self.addCleanup(wait_for, "an empty server", client.flushall)
         for number in range(1000):
             wait_for("a write", lambda number=number: client.set(f"large-{number}", os.urandom(1_000_000)))
         self.release.whole()

@@ -6,7 +6,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from common import IMAGES, Writer, package, sh, wait_for, whole
+from common import IMAGES, Writer, manual_commands, package, released, sh, wait_for, wait_for_logins, whole
 
 HOSTS = {"east": "10.0.0.1", "north": "10.0.1.1", "west": "10.0.2.1"}
 SITES = ",".join(f"{site}={address}" for site, address in HOSTS.items())
@@ -180,6 +180,28 @@ class Hosts(unittest.TestCase):
         on("north", "north/setup; systemctl is-enabled primacy; primacy redis-set features --maxmemory 496mb")
         whole(primacy)
 
+    def test_passwords_change_in_their_files(self):
+        for host in HOSTS:
+            on(host, f"dpkg -i {DEB.name}; {host}/setup")
+        whole(primacy)
+        writer, servers = self.writer(), [(address, 6379) for address in HOSTS.values()]
+        files = (("default", "app.password"), ("primacy", "east/redis.password"))
+        app, nodes = ((user, Path(self.dir, file).read_text().strip()) for user, file in files)
+        new = [("default", "new-app"), ("primacy", "new-nodes")]
+        for host in HOSTS:
+            on(host, "NEW=new-app\n" + manual_commands("passwords.md", "On each host, in any order"))
+            on(host, "echo new-nodes >/etc/primacy/redis.password")
+            wait_for("the server's file", lambda host=host: on(host, "grep new-app /etc/redis/primacy.conf"))
+            on(host, "systemctl restart redis-server primacy")
+            whole(primacy)
+        wait_for_logins(servers, [*new, app], [nodes])
+        writer.finish("new passwords, with a restart of each host's services")
+        for host in HOSTS:
+            on(host, "rm /etc/primacy/app.password.old")
+        wait_for_logins(servers, new, [app])
+        cut_power()
+        wait_for_logins(servers, new, [app, nodes])
+
     def test_the_last_site_serves_alone_and_survives_a_reboot(self):
         for host in HOSTS:
             on(host, f"dpkg -i {DEB.name}; {host}/setup")
@@ -202,12 +224,13 @@ class Hosts(unittest.TestCase):
 
     def test_upgrade_from_the_released_version_by_deb_and_rpm(self):
         for host in HOSTS:
-            sh(f"podman cp {IMAGES}/released-0.4.0 {host}:/root/released")
+            sh(f"podman cp {released()} {host}:/root/released")
             on(
                 host,
                 f"""install released/primacy /usr/local/bin; cp released/primacy.service /etc/systemd/system
                 useradd --system -G redis primacy; cp -r {host} /etc/primacy; chown -R primacy /etc/primacy
                 cd /etc/primacy; sed -i -e /groups_file/d -e /on_missed_messages/d node.toml
+                sed -i '/^..passwords/,+2d' node.toml
                 sed -i /^users/d groups.toml; sed -i /^appendonly/d redis.conf
                 primacy redis-conf --group features --member {host}-a -f groups.toml -c node.toml >lines
                 cat redis.conf lines >>/etc/redis/redis.conf

@@ -80,9 +80,12 @@ fn compare_keys(page: &str, parse: impl Fn(&str) -> Result<(), Problems>) {
     for (heading, rows) in &sections {
         let section = bare(heading).trim_matches(['[', ']']);
         in_page.extend(rows.iter().map(|row| format!("{section}.{}", bare(&row[0]))));
-        // The parser also names the keys that hold sections. The operator chooses the name `default`.
+        // The parser also names the keys that hold sections. The operator chooses the names `default` and `features`.
         let ends = section.match_indices('.').map(|(end, _)| end).chain([section.len()]);
-        in_page.extend(ends.map(|end| section[..end].to_owned()).filter(|key| !key.ends_with(".default")));
+        in_page.extend(
+            ends.map(|end| section[..end].to_owned())
+                .filter(|key| !key.ends_with(".default") && !key.ends_with(".features")),
+        );
     }
     compare("configuration.md", &in_page, &in_code);
 }

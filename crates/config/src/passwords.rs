@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use toml::{Table, Value};
 
-/// The sections whose files a node follows. Those of `[tls]` and `[[gate]]` are followed where they are used.
-const FOLLOWED: [&str; 6] = ["redis", "kafka", "sentinel", "canary", "webhook", "passwords"];
+/// The sections whose files a node follows. Those of `[tls]` are followed where they are used.
+const FOLLOWED: [&str; 7] = ["gate", "redis", "kafka", "sentinel", "canary", "webhook", "passwords"];
 /// A node remembers so many former passwords of a user.
 const FORMER_MAX: usize = 8;
 
@@ -161,11 +161,11 @@ pub(super) fn read(
             );
             continue;
         };
-        let Some(control) = redis.of(&group).username.as_deref().filter(|name| *name != "default") else {
+        let control = redis.of(&group).username.as_deref().filter(|name| *name != "default");
+        if control.is_none() {
             let remedy = "set username = \"primacy\" and password_file under [redis.default]";
             section.wrong(name, ValueError::new("the nodes have no user of their own in this group", remedy));
-            continue;
-        };
+        }
         groups.insert(group, read_group(child, control, base, warned));
     }
     PasswordsSection {
@@ -179,13 +179,13 @@ fn sections(redis: &mut RedisAccess) -> impl Iterator<Item = (&str, &mut Credent
     redis.groups.iter_mut().map(|(group, of)| (group.as_str(), of)).chain([("default", &mut redis.default)])
 }
 
-fn read_group(section: Section<'_>, control: &str, base: &Path, warned: &Findings) -> GroupPasswords {
+fn read_group(section: Section<'_>, control: Option<&str>, base: &Path, warned: &Findings) -> GroupPasswords {
     let server_file = section.optional("server_file", |v| file_of(v, base));
     let mut users = Vec::<UserPasswords>::new();
     for entry in section.sections("user") {
         let name = entry.required("name", "name = \"default\"", |v| {
             let name = username(v)?;
-            if is_of_applications(&name, Some(control)) && users.iter().all(|user| user.name != name) {
+            if is_of_applications(&name, control) && users.iter().all(|user| user.name != name) {
                 return Ok(name);
             }
             Err(ValueError::new(

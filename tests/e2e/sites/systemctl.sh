@@ -4,6 +4,7 @@ unit=${*: -1}
 unit=${unit%.service}
 log=/var/lib/$unit.log
 [ "${0##*/}" = systemctl ] || { [ "$1" = --sync ] || cat "$log"; exit; }
+[[ $unit != *.path ]] || exit 0
 
 runs() {
     [ -s "/run/$unit.pid" ] && kill -0 "$(cat "/run/$unit.pid")" 2>/dev/null

@@ -116,6 +116,7 @@ renewal=/etc/systemd/system/primacy-passwords
 cat >$renewal.path <<EOF
 [Unit]
 Description=Watches the password files of Primacy
+ConditionPathExists=$installed
 
 [Path]
 PathChanged=/etc/primacy
@@ -126,6 +127,7 @@ EOF
 cat >$renewal.service <<EOF
 [Unit]
 Description=Puts the passwords of Primacy into the files of its servers
+ConditionPathExists=$installed
 StartLimitIntervalSec=0
 
 [Service]

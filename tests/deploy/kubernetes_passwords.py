@@ -1,0 +1,69 @@
+"""Passwords that change in the Secret, and renderings without a look into the cluster."""
+
+import base64
+import json
+import os
+import signal
+import time
+
+from common import manual_commands, sh, wait_for, wait_for_logins
+from release import CHART, PLANNED_PAUSE_MAX_S, SharedRelease
+
+PODS = ("primacy-0", "primacy-1", "primacy-2")
+
+
+class Passwords(SharedRelease):
+    def login_of_nodes(self):
+        data = self.release.get("secret", "primacy")["data"]
+        return "primacy", base64.b64decode(data["redis.password"]).decode()
+
+    def edit(self, keys):
+        self.release.kubectl(f"patch secret primacy -p '{json.dumps({'stringData': keys})}'")
+
+    def follow_manual(self, after):
+        commands = manual_commands("passwords.md", after)
+        sh("set -e; NEW=new-app\n" + commands.replace("kubectl", f"kubectl -n {self.release.namespace}"))
+        # The kubelet looks at the Secret about once a minute, and when a pod changes.
+        self.release.kubectl(f"annotate --overwrite pod {' '.join(PODS)} edited={time.time_ns()}")
+
+    def addresses(self, *ports):
+        return [(self.release.get("pod", pod)["status"]["podIP"], port) for pod in PODS for port in ports]
+
+    def test_old_passwords_are_valid_until_their_keys_are_removed(self):
+        writer, everywhere = self.writer(), self.addresses(6379, 6400, 26379)
+        app, nodes = ("default", self.release.password()), self.login_of_nodes()
+        new_app, new_nodes = ("default", "new-app"), ("primacy", "new-nodes")
+        self.edit({"redis.password": "new-nodes", "redis.password.old": nodes[1]})
+        self.follow_manual("In Kubernetes, with the new")
+        wait_for_logins(everywhere, [new_app, app])
+        wait_for_logins(self.addresses(6379), [new_nodes, nodes])
+        self.assertLessEqual(self.finish(writer, "new passwords"), PLANNED_PAUSE_MAX_S)
+
+        writer = self.writer()
+        self.edit({"redis.password.old": ""})
+        self.follow_manual("The kubelet brings that")
+        wait_for_logins(everywhere, [new_app], [app])
+        wait_for_logins(self.addresses(6379), [new_nodes], [nodes])
+        # The server restarts without its init container.
+        self.assertIn("new-app", self.server_file())
+        os.kill(self.release.server_pid(self.primary), signal.SIGKILL)
+        writer.goes_on()
+        wait_for_logins(self.addresses(6379), [new_app, new_nodes], [app, nodes])
+        self.finish(writer, "the old passwords are removed, and the primary is killed")
+
+    def server_file(self):
+        return self.release.kubectl(f"exec {self.primary} -c redis -- cat /run/primacy/primacy.conf").stdout
+
+    def test_rolling_restart_with_a_new_password_and_without_the_old_key(self):
+        writer, old = self.writer(), self.login_of_nodes()
+        self.edit({"redis.password": "without-the-old-key"})
+        self.release.kubectl("rollout restart statefulset/primacy")
+        self.assertLessEqual(self.finish(writer, "a rolling restart"), PLANNED_PAUSE_MAX_S)
+        wait_for_logins(self.addresses(6379), [self.login_of_nodes()], [old])
+        wait_for("the end of the change", lambda: "password" not in self.release.primacy("status").stdout)
+
+    def test_only_a_rendering_that_sees_the_secret_may_leave_out_its_name(self):
+        with self.assertRaisesRegex(AssertionError, "name it in existingSecret"):
+            self.release.helm(f"template primacy {CHART}")
+        seeing = self.release.helm(f"upgrade primacy {CHART} --dry-run=server").stdout
+        self.assertIn(self.release.get("secret", "primacy")["data"]["redis.password"], seeing)
