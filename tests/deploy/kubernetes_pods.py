@@ -16,7 +16,8 @@ class Pods(SharedRelease):
         self.release.helm("test primacy")
         wait_for("a status without a remark", lambda: not self.release.whole()["notes"])
         sentinel = redis.Redis(self.release.address(), 26379, password=self.release.password())
-        self.assertTrue(sentinel.sentinel_masters()["features"]["ip"].startswith(f"{self.primary}."))
+        named = sentinel.sentinel_masters()["features"]
+        self.assertRegex(f"{named['ip']}:{named['port']}", r"^primacy-\d\.primacy-nodes\.one\..*:6400$")
 
     def test_an_upgrade_with_a_mistake_is_refused(self):
         for options, says in (

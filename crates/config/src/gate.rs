@@ -122,6 +122,11 @@ impl GateConfig {
         self.tls.is_none() && !self.has_plain_clients
     }
 
+    /// Whether the clients of a gate to that Redis group speak TLS.
+    pub fn speaks_tls(&self, spec: &GroupSpec) -> bool {
+        self.tls.is_some() || self.passes_tls_on() && spec.members.iter().all(|member| member.address.tls)
+    }
+
     /// Whether both differ at most in their certificates, which a running gate takes up.
     pub fn is_same_gate(&self, other: &GateConfig) -> bool {
         let of = |gate: &GateConfig| {
@@ -232,6 +237,7 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
         stale_max,
         standby_commands: standby_commands.unwrap_or_default(),
         on_missed_messages: on_missed_messages.unwrap_or(OnMissedMessages::Ignore),
+        sentinel_announce,
         tls,
         has_plain_clients,
         upstream_certificate,

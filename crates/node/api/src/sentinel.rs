@@ -53,19 +53,24 @@ pub(crate) async fn serve(api: Arc<Api>, config: SentinelSection, listener: TcpL
         Silence::AtFirst(FIRST_BYTE_WITHIN),
         PortCertificate::of_sentinel(&api.services),
     );
-    let (gates, _naming) = api.services.clone().name_gates().await;
-    let listener = Arc::new(Listener { api, config, events: Events::default(), gates });
+    let naming = api.services.clone().name_gates().await;
+    let [plain, tls] = [naming.plain.clone(), naming.tls.clone()].map(|gates| {
+        Arc::new(Listener { api: api.clone(), config: config.clone(), events: Events::default(), gates })
+    });
     let accept = async {
         let mut clients = FuturesUnordered::new();
         for id in 1.. {
             gauge!("primacy_sentinel_clients").set(clients.len() as f64);
             tokio::select! {
-                connection = acceptor.next() => clients.push(spawn(serve_client(listener.clone(), connection, id))),
+                connection = acceptor.next() => {
+                    let listener = if connection.origin.is_tls { &tls } else { &plain };
+                    clients.push(spawn(serve_client(listener.clone(), connection, id)));
+                }
                 Some(_) = clients.next() => {}
             }
         }
     };
-    tokio::join!(accept, listener.events.publish(&*listener));
+    tokio::join!(accept, plain.events.publish(&*plain), tls.events.publish(&*tls));
 }
 
 async fn serve_client(listener: Arc<Listener>, mut connection: ClientConnection, id: i64) {

@@ -55,6 +55,7 @@ impl From<v1::Condition> for Condition {
             .log_at_start
             .map(|on| if on { LogAtStart::SwitchedOn } else { LogAtStart::SwitchedOff });
         Self {
+            follows_name: false,
             local: LocalFacts { container_bytes: condition.container_bytes, log_at_start },
             syncing: condition.syncing,
             obstacle: condition.obstacle.and_then(obstacle),

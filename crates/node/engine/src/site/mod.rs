@@ -36,6 +36,7 @@ pub(crate) use addresses::SavedAddresses;
 pub use gates::ClientFilter;
 pub(crate) use gates::{Gates, sample_gates};
 pub use remote_copy::watch_remote_copy;
+pub use sentinel_gates::GateNaming;
 pub use tails::{RescueRequest, TailError, send};
 
 use crate::changes::Changes;

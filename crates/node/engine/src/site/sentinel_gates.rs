@@ -22,24 +22,35 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
 const PRIMARY_HEARD_WITHIN: Duration = Duration::from_secs(10);
 
 /// The gates of each node, this one included.
-pub(super) type GateOffers = Mutex<BTreeMap<NodeId, BTreeMap<GroupName, GateOffer>>>;
+pub(super) type GateOffers = Mutex<BTreeMap<NodeId, BTreeMap<GateKey, GateOffer>>>;
+/// A group, and whether the clients of its gate speak TLS.
+type GateKey = (GroupName, bool);
+
+/// The gates that this node names, for as long as this lives.
+pub struct GateNaming {
+    /// For clients without TLS.
+    pub plain: watch::Receiver<NamedGates>,
+    /// For clients with TLS.
+    pub tls: watch::Receiver<NamedGates>,
+    _task: Task<()>,
+}
 
 impl SiteServices {
-    /// The gates that this node names, for as long as the task lives. Returns when every node was asked once.
-    pub fn name_gates(self: Arc<Self>) -> BoxFuture<'static, (watch::Receiver<NamedGates>, Task<()>)> {
+    /// Returns when every node was asked once.
+    pub fn name_gates(self: Arc<Self>) -> BoxFuture<'static, GateNaming> {
         Box::pin(async move {
             self.note_own_gates(Duration::ZERO);
             join_all(self.nodes_to_ask().into_iter().map(|(id, site)| self.clone().ask_for_offers(id, site)))
                 .await;
-            let (named, receiver) = watch::channel(self.choose_gates());
-            (receiver, spawn(self.follow_offers(named)))
+            let [(to_plain, plain), (to_tls, tls)] = self.choose_gates().map(watch::channel);
+            GateNaming { plain, tls, _task: spawn(self.follow_offers([to_plain, to_tls])) }
         })
     }
 
     /// The answer to another node.
     pub fn sentinel_gates(&self) -> v1::SentinelGates {
         let offers = self.gate_offers.lock();
-        let gates = offers.get(&self.me).into_iter().flatten().map(|(group, gate)| v1::SentinelGate {
+        let gates = offers.get(&self.me).into_iter().flatten().map(|((group, _), gate)| v1::SentinelGate {
             group: group.to_string(),
             address: gate.address.to_string(),
             serves_for_ms: gate.serves_for.map(|time| time.as_millis() as u64),
@@ -64,7 +75,7 @@ impl SiteServices {
         }
     }
 
-    async fn follow_offers(self: Arc<Self>, named: watch::Sender<NamedGates>) {
+    async fn follow_offers(self: Arc<Self>, named: [watch::Sender<NamedGates>; 2]) {
         let (mut ticks, mut asking) = (interval(EVERY), BTreeMap::<NodeId, Task<()>>::new());
         let mut last = now();
         loop {
@@ -76,8 +87,9 @@ impl SiteServices {
             for (id, site) in nodes {
                 asking.entry(id).or_insert_with(|| spawn(self.clone().ask_for_offers(id, site)));
             }
-            let chosen = self.choose_gates();
-            named.send_if_modified(|named| std::mem::replace(named, chosen.clone()) != chosen);
+            for (named, chosen) in named.iter().zip(self.choose_gates()) {
+                named.send_if_modified(|named| std::mem::replace(named, chosen.clone()) != chosen);
+            }
         }
     }
 
@@ -92,30 +104,44 @@ impl SiteServices {
         nodes.filter(|(id, _)| *id != self.me).map(|(id, node)| (id, node.site)).collect_ordered()
     }
 
-    fn choose_gates(&self) -> NamedGates {
+    /// For clients without TLS, and with it. They get a gate of the other kind if the group has none of theirs.
+    fn choose_gates(&self) -> [NamedGates; 2] {
         let (offers, mut groups) = (self.gate_offers.lock().clone(), BTreeMap::<_, Vec<_>>::new());
-        for (group, gate) in offers.values().flatten() {
+        for ((group, _), gate) in offers.values().flatten() {
             groups.entry(group).or_default().push(gate);
         }
         self.consensus.read(|state| {
             let evacuated = evacuated_sites(state);
-            let chosen = groups.into_iter().filter_map(|(name, gates)| {
-                let members = state.groups.get(name).map_or(&[][..], |group| &group.spec.members);
-                Some((name.clone(), sentinel_gate::choose(&gates, members, &evacuated)?.address.clone()))
-            });
-            Arc::new(chosen.collect_ordered())
+            [false, true].map(|tls| {
+                let chosen = groups.iter().filter_map(|(&name, gates)| {
+                    let members = state.groups.get(name).map_or(&[][..], |group| &group.spec.members);
+                    let alike: Vec<_> =
+                        gates.iter().copied().filter(|gate| gate.address.tls == tls).collect();
+                    let gate = sentinel_gate::choose(
+                        if alike.is_empty() { gates } else { &alike },
+                        members,
+                        &evacuated,
+                    )?;
+                    Some((name.clone(), gate.address.clone()))
+                });
+                Arc::new(chosen.collect_ordered())
+            })
         })
     }
 
-    /// Offers the first gate of each group that clients can reach. `passed` is the time since the last call.
+    /// Offers the first gate of each kind that clients can reach. `passed` is the time since the last call.
     fn note_own_gates(&self, passed: Duration) {
         let (config, mut own) = (self.latest(), BTreeMap::new());
         let before = self.gate_offers.lock().get(&self.me).cloned().unwrap_or_default();
         for gate in config.gates.iter().rev().filter(|gate| gate.kafka.is_none()) {
             let Some(sentinel) = self.naming_section() else { break };
-            let Some(address) = announced(gate, sentinel) else { continue };
+            let Some(mut address) = announced(gate, sentinel) else { continue };
+            address.tls = self.consensus.read(|state| {
+                state.groups.get(&gate.group).map_or(gate.tls.is_some(), |group| gate.speaks_tls(&group.spec))
+            });
+            let key = (gate.group.clone(), address.tls);
             let was_frozen = passed > 2 * ANSWER_WITHIN;
-            let so_far = before.get(&gate.group).and_then(|offer| offer.serves_for).unwrap_or_default();
+            let so_far = before.get(&key).and_then(|offer| offer.serves_for).unwrap_or_default();
             let serves_for = if !was_frozen && self.gate_serves(gate, sentinel) {
                 so_far + passed
             } else {
@@ -123,7 +149,7 @@ impl SiteServices {
             };
             let serves_for = (!self.cluster_view.is_leaving()).then_some(serves_for);
             let site = self.config.node.site.clone();
-            own.insert(gate.group.clone(), GateOffer { node: self.me, site, address, serves_for });
+            own.insert(key, GateOffer { node: self.me, site, address, serves_for });
         }
         self.gate_offers.lock().insert(self.me, own);
     }
@@ -139,10 +165,13 @@ impl SiteServices {
     }
 
     async fn ask_for_offers(self: Arc<Self>, node: NodeId, site: SiteName) {
-        let offer = |gate: v1::SentinelGate| -> Option<(GroupName, GateOffer)> {
+        let offer = |gate: v1::SentinelGate| -> Option<(GateKey, GateOffer)> {
             let (address, serves_for) =
-                (gate.address.parse().ok()?, gate.serves_for_ms.map(Duration::from_millis));
-            Some((gate.group.parse().ok()?, GateOffer { node, site: site.clone(), address, serves_for }))
+                (gate.address.parse::<Address>().ok()?, gate.serves_for_ms.map(Duration::from_millis));
+            Some((
+                (gate.group.parse().ok()?, address.tls),
+                GateOffer { node, site: site.clone(), address, serves_for },
+            ))
         };
         for _ in 0..2 {
             let Some(mut client) = self.channel_to(node).map(SiteClient::new) else { break };

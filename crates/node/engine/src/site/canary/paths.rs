@@ -1,7 +1,7 @@
 //! The ways by which clients reach a group through this node.
 
 use primacy_canary_protocol::{Login, Route, Service, TlsPaths};
-use primacy_config::{CanaryLogin, GateConfig, NodeConfig, SentinelSection};
+use primacy_config::{CanaryLogin, GateConfig, NodeConfig, SentinelPrimary, SentinelSection};
 use primacy_core::{Address, GroupKind, GroupSpec, canary_topic};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -16,9 +16,7 @@ pub(super) fn of(config: &NodeConfig, spec: &GroupSpec) -> Vec<(String, Route)> 
 fn of_gate(config: &NodeConfig, spec: &GroupSpec, gate: &GateConfig) -> Option<(String, Route)> {
     let own = config.canary.of(&spec.name);
     let (service, speaks_tls) = match spec.kind {
-        GroupKind::Redis(_) => {
-            (Service::RedisGate, gate.tls.is_some() || gate.passes_tls_on() && members_speak_tls(spec))
-        }
+        GroupKind::Redis(_) => (Service::RedisGate, gate.speaks_tls(spec)),
         GroupKind::Kafka(_) => {
             let sasl = own.sasl.map(|mechanism| mechanism.name().to_owned());
             (Service::KafkaGate { topic: canary_topic(&spec.name), sasl }, gate.tls.is_some())
@@ -50,22 +48,26 @@ fn of_sentinel(
     });
     let of_port = || TlsPaths { ca: config.canary.of(&spec.name).ca_file.clone(), own: None };
     let tls = if section.own_tls.is_some() { section.needs_tls.then(of_port) } else { tls };
+    // The port names a gate with the TLS of its client, if there is one.
+    let gates = config
+        .gates
+        .iter()
+        .filter(|gate| gate.group == spec.name && section.primary == SentinelPrimary::Gate);
+    let of_gate =
+        gates.map(|gate| gate.speaks_tls(spec)).max_by_key(|speaks_tls| *speaks_tls == tls.is_some());
+    let speaks_tls = of_gate.unwrap_or_else(|| spec.members.iter().all(|member| member.address.tls));
     let username = password.as_ref().map(|_| section.username.clone());
     let route = Route {
         writer: writer(config, listen),
         host: host(config, listen, tls.is_some()),
         port: listen.port(),
-        login: login(config.canary.of(&spec.name), members_speak_tls(spec)),
+        login: login(config.canary.of(&spec.name), speaks_tls),
         service: Service::Sentinel {
             name: spec.sentinel_name().to_owned(),
             login: Login { username, password, tls },
         },
     };
     (format!("sentinel {listen}"), route)
-}
-
-fn members_speak_tls(spec: &GroupSpec) -> bool {
-    spec.members.iter().all(|member| member.address.tls)
 }
 
 fn writer(config: &NodeConfig, listen: SocketAddr) -> String {
