@@ -64,6 +64,7 @@ impl Link {
             self.naming.was_announced.store(true, Ordering::Relaxed);
         } else if !announced.is_empty() && (is_other_member() || is_stranger()) {
             names::forget(host, ip);
+            book.own.ips.remove(&self.address.authority());
             return Err(DialError::Unreachable(format!(
                 "the server at {ip} is {announced}, by its replica-announce-ip"
             )));
