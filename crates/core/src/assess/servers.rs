@@ -106,7 +106,7 @@ fn memory(group: &Group, servers: &[LoadedServer<'_>]) -> Option<Finding> {
     let all = ServerSet::of(servers, |_| true)?;
     let by_hand =
         || Remedy::repair(format!("give {} `{setting}`, by CONFIG SET and in redis.conf", all.names));
-    let finding = finding.remedy(all.command(group, &setting).unwrap_or_else(by_hand));
+    let finding = finding.remedy(all.command(group, &setting, &affected).unwrap_or_else(by_hand));
     Some(finding.remedy(Remedy::repair("with the Helm chart, set redis.maxmemory=auto")))
 }
 
@@ -132,26 +132,32 @@ impl LoadedServer<'_> {
 
 /// One server or more.
 struct ServerSet<'a> {
+    servers: Vec<&'a LoadedServer<'a>>,
     names: String,
-    /// None unless each has a node on its host.
-    node_file: Option<&'a str>,
 }
 
 impl<'a> ServerSet<'a> {
-    fn of<'b>(servers: &'a [LoadedServer<'b>], is: impl Fn(&LoadedServer<'b>) -> bool) -> Option<Self> {
-        let chosen: Vec<_> = servers.iter().filter(|server| is(server)).collect();
-        let node_file = chosen.iter().map(|server| server.node_file.as_deref()).reduce(Option::and)?;
-        let names: Vec<_> = chosen.iter().map(|server| server.member.name.as_str()).collect();
-        Some(ServerSet { names: names.join(", "), node_file })
+    fn of(
+        servers: impl IntoIterator<Item = &'a LoadedServer<'a>>,
+        is: impl Fn(&LoadedServer<'a>) -> bool,
+    ) -> Option<Self> {
+        let servers: Vec<_> = servers.into_iter().filter(|server| is(server)).collect();
+        let names: Vec<_> = servers.iter().map(|server| server.member.name.as_str()).collect();
+        let names = names.join(", ");
+        (!servers.is_empty()).then_some(ServerSet { servers, names })
     }
 
-    fn command(&self, group: &Group, setting: &str) -> Option<Remedy> {
-        let command = format!("redis-set {} --{setting} -c {}", group.spec.name, self.node_file?);
-        Some(Remedy::run(format!("on hosts, run as root beside {}", self.names), command))
+    /// For the hosts that have node.toml where the first of `affected` has it. The others are named when these are done.
+    fn command(&self, group: &Group, setting: &str, affected: &ServerSet<'_>) -> Option<Remedy> {
+        let file = affected.servers.first()?.node_file.as_ref()?;
+        let alike =
+            ServerSet::of(self.servers.iter().copied(), |server| server.node_file.as_ref() == Some(file))?;
+        let command = format!("redis-set {} --{setting} -c {file}", group.spec.name);
+        Some(Remedy::run(format!("on hosts, run as root beside {}", alike.names), command))
     }
 
     fn switch_log_on(&self, group: &Group) -> Remedy {
-        self.command(group, "appendonly").unwrap_or_else(|| {
+        self.command(group, "appendonly", self).unwrap_or_else(|| {
             Remedy::repair(format!(
                 "send {} `CONFIG SET appendonly yes`, and put that line into redis.conf when the file is written",
                 self.names

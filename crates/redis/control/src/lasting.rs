@@ -5,9 +5,11 @@
 
 use crate::adoption::{bytes, send};
 use crate::link::{self, Session};
+use crate::resources::BACKLOG_SIZE;
 use crate::{Access, boot, info, probe, reply};
 use futures::future::BoxFuture;
 use primacy_core::Address;
+use primacy_core::tuning::own_backlog_bytes;
 use primacy_core::view::BootFence;
 use primacy_runtime::{blocking, now, sleep};
 use std::fs::File;
@@ -118,16 +120,25 @@ impl LocalServer {
         Err("it could not write its append-only file, and its log says why".to_owned())
     }
 
+    /// The backlog counts against the limit, and the leader would shrink it only after keys were evicted.
     async fn limit(&self, bytes: u64) -> Result<(), String> {
-        let memory = self.ask(&["INFO", "memory"]).await?;
-        let number = |name| info::number(&memory, name);
-        let counted = number("used_memory").saturating_sub(number("mem_not_counted_for_evict"));
-        let data = counted.saturating_sub(number("mem_replication_backlog"));
-        let is_raised = (1..=bytes).contains(&number("maxmemory"));
-        if (1..data).contains(&bytes) && !is_raised {
-            return Err(format!("its data takes {data} bytes, so it would evict keys or refuse writes"));
+        let deadline = now().after(self.within);
+        loop {
+            let memory = self.ask(&["INFO", "memory"]).await?;
+            let number = |name| info::number(&memory, name);
+            let counted = number("used_memory").saturating_sub(number("mem_not_counted_for_evict"));
+            if !(1..counted).contains(&bytes) || (1..=bytes).contains(&number("maxmemory")) {
+                return self.ask(&["CONFIG", "SET", "maxmemory", &bytes.to_string()]).await.map(drop);
+            }
+            let may_fit =
+                counted.saturating_sub(number("mem_replication_backlog")) < bytes && now() < deadline;
+            let backlog = self.ask(&["CONFIG", "GET", BACKLOG_SIZE]).await?;
+            let Some(own) = backlog.parse().ok().and_then(own_backlog_bytes).filter(|_| may_fit) else {
+                return Err(format!("it uses {counted} bytes, so it would evict keys or refuse writes"));
+            };
+            self.ask(&["CONFIG", "SET", BACKLOG_SIZE, &own.to_string()]).await?;
+            sleep(POLL_PAUSE).await;
         }
-        self.ask(&["CONFIG", "SET", "maxmemory", &bytes.to_string()]).await.map(drop)
     }
 
     async fn ask(&self, words: &[&str]) -> Result<String, String> {

@@ -100,8 +100,9 @@ if ! grep -qxF "include $included" "$conf"; then
     chmod o= "$conf"
     systemctl stop "$unit"
     (umask 077 && cat "$conf" redis.conf >"$conf.next")
-    primacy redis-prepare "$conf.next" >/dev/null
-    rm "$conf.next"
+    trap 'rm -f "$conf.next"' EXIT
+    primacy redis-prepare "$conf.next" >/dev/null ||
+        fail "$unit is stopped, and $conf is unchanged; when that is mended, run this script again"
     { cat redis.conf && echo "include $included"; } >>"$conf"
 fi
 
