@@ -25,7 +25,7 @@ def start_kubernetes():
             sh(f"ctr -n k8s.io images import {image}")
 
 
-def add_volumes(count):
+def add_volumes(count, storage_class=""):
     """There is no provisioner."""
     for _ in range(count):
         path = Path(tempfile.mkdtemp(prefix="volume-", dir="/var/lib/k8s"))
@@ -34,6 +34,7 @@ def add_volumes(count):
         spec = {
             "capacity": {"storage": "8Gi"},
             "accessModes": ["ReadWriteOnce"],
+            "storageClassName": storage_class,
             "local": {"path": str(path)},
             "nodeAffinity": {"required": {"nodeSelectorTerms": [anywhere]}},
         }
@@ -47,10 +48,10 @@ def add_volumes(count):
 
 
 class Release:
-    def __init__(self, namespace):
+    def __init__(self, namespace, storage_class=""):
         self.namespace = namespace
         start_kubernetes()
-        add_volumes(3)
+        add_volumes(3, storage_class)
 
     def kubectl(self, words):
         return sh(f"kubectl -n {self.namespace} {words}")
@@ -59,7 +60,7 @@ class Release:
         return sh(f"helm -n {self.namespace} {words}")
 
     def install(self, options=""):
-        self.helm(f"upgrade --install primacy {CHART} --create-namespace --reset-values {VALKEY} {options}")
+        return self.helm(f"upgrade --install primacy {CHART} --create-namespace --reset-values {VALKEY} {options}")
 
     def remove(self):
         self.kubectl("delete statefulset primacy")
