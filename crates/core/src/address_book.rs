@@ -77,6 +77,21 @@ impl AddressBook {
         }
     }
 
+    /// Takes what another node tells. Returns each `HOST:PORT` that has moved for that node, from where this one still has
+    /// it. Both see the same network then.
+    pub fn note_other(&mut self, node: NodeId, told: NodeAddresses) -> Vec<(String, IpAddr)> {
+        let before = self.others.remove(&node).unwrap_or_default().ips;
+        let shared =
+            before.into_iter().filter(|(at, old)| !old.is_loopback() && self.own.ips.get(at) == Some(old));
+        let moved = shared.filter_map(|(at, old)| {
+            let new = told.ips.get(&at).copied().filter(|new| *new != old && !new.is_loopback())?;
+            Some((at, new))
+        });
+        let moved = moved.collect();
+        self.others.insert(node, told);
+        moved
+    }
+
     /// What to give a standby for `source`; none for the address as it is.
     pub fn ip_for(&self, group: &GroupName, standby: &MemberName, source: &Address) -> Option<IpAddr> {
         if source.ip().is_some() || self.nodes().any(|node| node.replicate_by == ReplicateBy::Name) {

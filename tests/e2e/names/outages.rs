@@ -1,6 +1,6 @@
 //! Pods whose name service is down, and whose addresses change.
 
-use super::pods::{Layout, Outage, Pods, SPARE, name};
+use super::pods::{Layout, Outage, Pods, SPARES, name};
 use crate::harness::{BINARY, PATIENCE, writes_go_on};
 use anyhow::ensure;
 use primacy_testbed::load::StaticLocate;
@@ -60,12 +60,17 @@ fn long_failovers_switchovers_restarts_and_new_addresses_need_no_name_service() 
         pods.settled().await;
         writes_go_on(&load, 50).await;
 
-        // North returns at another address, and becomes the primary there.
-        (pods.all[1].node, pods.all[1].server) = (None, None);
-        pods.all[1].host = pods.wan.host(SPARE).unwrap().clone();
+        // Both standbys return at other addresses, and one becomes the primary there.
+        pods.switch_to(2).await;
+        pods.settled().await;
+        for (pod, spare) in pods.all.iter_mut().zip(SPARES) {
+            (pod.node, pod.server, pod.host) = (None, None, pods.wan.host(spare).unwrap().clone());
+        }
         pods.set_outage(Some(Outage::Silent));
-        pods.start_server(1);
-        pods.start_node(1, BINARY);
+        for n in [0, 1] {
+            pods.start_server(n);
+            pods.start_node(n, BINARY);
+        }
         pods.settled().await;
         pods.switch_to(1).await;
         pods.settled().await;

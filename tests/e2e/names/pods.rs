@@ -15,8 +15,8 @@ use std::time::Duration;
 use tokio::net::UdpSocket;
 
 pub const SITES: [&str; 3] = ["east", "north", "west"];
-/// A host without a pod.
-pub const SPARE: &str = "north/spare";
+/// Hosts without a pod.
+pub const SPARES: [&str; 2] = ["east/spare", "north/spare"];
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Layout {
@@ -52,7 +52,8 @@ pub struct Pods {
 impl Pods {
     /// Runs a test when the group serves, with that program as the nodes.
     pub fn run(layout: Layout, program: &str, test: impl AsyncFnOnce(Pods) + Send) {
-        let options = WanOptions { hosts: vec![SPARE.to_owned()], ..WanOptions::with_rtt(Duration::ZERO) };
+        let options =
+            WanOptions { hosts: SPARES.map(str::to_owned).to_vec(), ..WanOptions::with_rtt(Duration::ZERO) };
         Wan::run(&options, async |wan| {
             let (dir, (outage, of_service)) = (Workdir::create().unwrap(), tokio::sync::watch::channel(None));
             tokio::spawn(name_service(UdpSocket::bind((wan.lab().address(), 53)).await.unwrap(), of_service));

@@ -133,7 +133,10 @@ impl SiteServices {
             replicate_by: if told.needs_names { ReplicateBy::Name } else { ReplicateBy::Ip },
             ips: told.ips.into_iter().filter_map(|(at, ip)| Some((at, ip.parse().ok()?))).collect_ordered(),
         };
-        self.links.address_book().others.insert(id, addresses);
+        let moved = self.links.address_book().note_other(id, addresses);
+        for (authority, ip) in moved {
+            names::suggest(&host_of(&authority), &[ip]);
+        }
     }
 }
 
