@@ -98,6 +98,10 @@ async fn a_command_that_did_nothing_reports_no_success() {
     ok(&d, "primary features").await;
     at_terminal(&d, &prune, "yes\n", 0);
     refused(&d, "primary features", 2).await;
+
+    std::fs::write(d.cluster.dir().join("groups.toml"), d.group.toml(&[])).unwrap();
+    follow_hint(&d, &ok(&d, "status").await, "primacy apply").await;
+    assert!(ok(&d, "groups").await.contains("features"));
 }
 
 #[test]

@@ -345,4 +345,16 @@ async fn a_new_member_is_no_candidate_while_a_node_may_not_know_of_it() {
     .unwrap();
     d.cluster.node_mut(2).unwrap().restart(PATIENCE).await.unwrap();
     can_go_to(&d, "west-a").await;
+
+    let without_east: Vec<&str> =
+        all.split("[[redis.member]]").filter(|part| !part.contains("east-a")).collect();
+    std::fs::write(&file, without_east.join("[[redis.member]]")).unwrap();
+    let apply = format!("apply -f {}", file.display());
+    let refusal = refused(&d, &apply, 2).await;
+    let leave = crate::remedy::printed(&refusal, "primacy switchover");
+    wait_for("the switchover", PATIENCE, async || crate::remedy::run_as_printed(&d, leave).await.success())
+        .await
+        .unwrap();
+    at_rest(&d).await;
+    ok(&d, &apply).await;
 }

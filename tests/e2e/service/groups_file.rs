@@ -41,4 +41,8 @@ async fn a_groups_file_is_applied_when_it_changes_and_undoes_no_later_change() {
     .await
     .unwrap();
     assert!(!d.apply().await.unwrap().stdout.contains("manual"));
+
+    let status = status_says(&d, "primacy apply -f", true).await;
+    assert!(crate::remedy::follow_hint(&d, &status, "primacy apply -f").await.contains("manual"));
+    status_says(&d, "may be older", false).await;
 }

@@ -52,12 +52,12 @@ async fn writer(gate: &str) -> TcpStream {
 }
 
 /// Waits until the status has these words, or no longer has them.
-async fn status_says(d: &Deployment, words: &str, is_wanted: bool) {
+async fn status_says(d: &Deployment, words: &str, is_wanted: bool) -> String {
     wait_for(words, PATIENCE, async || {
         let status = d.cli(["status", "-o", "json"]).await?.success()?.stdout;
         ensure!(status.contains(words) == is_wanted, "{status}");
-        Ok(())
+        Ok(status)
     })
     .await
-    .unwrap();
+    .unwrap()
 }

@@ -4,14 +4,10 @@ mod hosts;
 mod writer;
 
 use crate::harness;
+use crate::remedy::printed;
 use hosts::{Hosts, OPERATOR};
 use primacy_client::{ClientError, v1};
 use writer::Writer;
-
-/// The rest of the line that begins with `start`.
-fn printed<'a>(text: &'a str, start: &str) -> &'a str {
-    text[text.find(start).expect(text)..].lines().next().unwrap()
-}
 
 fn login(host: &str, stem: &str) -> String {
     format!("--endpoints ${host}:7101 --ca-file admin/ca.crt --cert-file {stem}.crt --key-file {stem}.key")

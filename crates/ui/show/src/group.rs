@@ -74,7 +74,7 @@ impl GroupsReport {
     /// `groups`: kind, primary, site, epoch, state, standbys ready.
     pub fn text(&self, screen: Screen) -> String {
         if self.groups.is_empty() {
-            return "no groups yet; primacy apply -f groups.toml creates them\n".to_owned();
+            return "no groups yet; `primacy apply -f groups.toml` creates them\n".to_owned();
         }
         let columns = [
             left("GROUP"),

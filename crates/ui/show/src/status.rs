@@ -92,7 +92,7 @@ impl StatusReport {
         text.extend([&self.cluster.headline(screen), "\n", &findings.of_cluster(self)]);
         text.push('\n');
         if self.groups.is_empty() {
-            return text + "no groups yet; primacy apply -f groups.toml creates them\n";
+            return text + "no groups yet; `primacy apply -f groups.toml` creates them\n";
         }
         text += &screen.text(&self.groups_table(now_us));
         let concerns = findings.of_groups(self);
