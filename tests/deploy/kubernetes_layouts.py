@@ -64,6 +64,7 @@ class OtherServers(unittest.TestCase):
 class Rendered(unittest.TestCase):
     def test_a_second_sync_changes_nothing(self):
         release = Release("rendered")
+        self.assertRaisesRegex(AssertionError, "in existingSecret", release.helm, f"template primacy {CHART}")
         sh("kubectl create namespace rendered")
         commands = manual_commands("argo-cd.md", "Create the Secret once")
         sh(commands.replace("NAMESPACE", "rendered").replace("CHART", str(CHART)))

@@ -1,4 +1,4 @@
-"""Passwords that change in the Secret, and renderings without a look into the cluster."""
+"""Passwords that change in the Secret."""
 
 import base64
 import json
@@ -7,7 +7,7 @@ import signal
 import time
 
 from common import manual_commands, sh, wait_for, wait_for_logins
-from release import CHART, PLANNED_PAUSE_MAX_S, SharedRelease
+from release import PLANNED_PAUSE_MAX_S, SharedRelease
 
 PODS = ("primacy-0", "primacy-1", "primacy-2")
 
@@ -44,6 +44,9 @@ class Passwords(SharedRelease):
         self.follow_manual("The kubelet brings that")
         wait_for_logins(everywhere, [new_app], [app])
         wait_for_logins(self.addresses(6379), [new_nodes], [nodes])
+        revision = json.loads(self.release.helm("status primacy -o json").stdout)["version"]
+        self.release.helm(f"rollback primacy {revision}")
+        self.assertEqual(self.release.password(), "new-app")
         # The server restarts without its init container.
         self.assertIn("new-app", self.server_file())
         os.kill(self.release.server_pid(self.primary), signal.SIGKILL)
@@ -61,9 +64,3 @@ class Passwords(SharedRelease):
         self.assertLessEqual(self.finish(writer, "a rolling restart"), PLANNED_PAUSE_MAX_S)
         wait_for_logins(self.addresses(6379), [self.login_of_nodes()], [old])
         wait_for("the end of the change", lambda: "password" not in self.release.primacy("status").stdout)
-
-    def test_only_a_rendering_that_sees_the_secret_may_leave_out_its_name(self):
-        with self.assertRaisesRegex(AssertionError, "name it in existingSecret"):
-            self.release.helm(f"template primacy {CHART}")
-        seeing = self.release.helm(f"upgrade primacy {CHART} --dry-run=server").stdout
-        self.assertIn(self.release.get("secret", "primacy")["data"]["redis.password"], seeing)

@@ -60,7 +60,8 @@ class Release:
         return sh(f"helm -n {self.namespace} {words}")
 
     def install(self, options=""):
-        return self.helm(f"upgrade --install primacy {CHART} --create-namespace --reset-values {VALKEY} {options}")
+        flags = f"--install --create-namespace --reset-values {VALKEY}"
+        return self.helm(f"upgrade primacy {CHART} {flags} {options}")
 
     def remove(self):
         self.kubectl("delete statefulset primacy")

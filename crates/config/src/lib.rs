@@ -35,7 +35,7 @@ pub use hook::Hook;
 pub use identity::OwnEntry;
 pub use kafka::KafkaAccess;
 pub use node::{ClusterSection, LeaderPlacement, NodeConfig, NodeSection, Peer, Rejoin};
-pub use passwords::{FollowedFiles, GroupPasswords, PasswordsSection};
+pub use passwords::{FollowedFiles, GroupPasswords, PasswordsSection, UnreadableUser};
 pub use problem::{Problem, Problems};
 pub use sentinel::{SentinelPrimary, SentinelSection};
 pub use settings::FileSettings;

@@ -5,7 +5,7 @@
 
 use super::credentials::{Credentials, RedisAccess, Secret, file_of, username, warn_if_open};
 use super::section::{Findings, Section, ValueError, string};
-use super::{NodeConfig, Problems, text};
+use super::{NodeConfig, Problem, Problems, text};
 use primacy_core::GroupName;
 use primacy_core::compare::{PasswordHash, is_of_applications};
 use primacy_redis::{Passwords, UserPasswords, password_hash};
@@ -39,6 +39,19 @@ pub struct GroupPasswords {
     pub server_file: Option<PathBuf>,
     /// The users besides that of the nodes.
     pub users: Vec<UserPasswords>,
+    /// Further ones, whose passwords stay as they are. The file of one application must not stop a node.
+    pub unreadable: Vec<UnreadableUser>,
+}
+
+/// A user whose password file is missing or wrong.
+#[derive(Clone, Debug)]
+pub struct UnreadableUser {
+    /// The name.
+    pub name: String,
+    /// Its rights.
+    pub rules: Vec<String>,
+    /// What is wrong, and its remedy.
+    pub problem: Problem,
 }
 
 /// The files that a node.toml names, and its content when it was loaded.
@@ -104,7 +117,8 @@ impl NodeConfig {
     /// Takes the former passwords from `memory`, and returns it with the present ones. It has the passwords of the nodes,
     /// and the hashes of the others.
     pub fn remember_passwords(&mut self, memory: &Secret) -> Secret {
-        let (before, mut after) = (memory.expose().parse::<Table>().unwrap_or_default(), Table::new());
+        let before = memory.expose().parse::<Table>().unwrap_or_default();
+        let mut after = before.clone();
         let mut former = |key: String, valid: Vec<&str>| -> Vec<String> {
             let known =
                 before.get(&key).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
@@ -181,7 +195,7 @@ fn sections(redis: &mut RedisAccess) -> impl Iterator<Item = (&str, &mut Credent
 
 fn read_group(section: Section<'_>, control: Option<&str>, base: &Path, warned: &Findings) -> GroupPasswords {
     let server_file = section.optional("server_file", |v| file_of(v, base));
-    let mut users = Vec::<UserPasswords>::new();
+    let (mut users, mut unreadable) = (Vec::<UserPasswords>::new(), Vec::new());
     for entry in section.sections("user") {
         let name = entry.required("name", "name = \"default\"", |v| {
             let name = username(v)?;
@@ -193,22 +207,25 @@ fn read_group(section: Section<'_>, control: Option<&str>, base: &Path, warned: 
                 "remove this entry",
             ))
         });
-        let passwords = entry.required("password_file", "password_file = \"app.password\"", |v| {
-            let file = file_of(v, base)?;
-            warn_if_open(&entry, "password_file", &file, warned);
-            Ok(Passwords::from(text::read_line(&file)?).or(read_old(&file)?))
-        });
+        let file = entry.required("password_file", "password_file = \"app.password\"", |v| file_of(v, base));
         let rules = entry.optional("rules", |v| rules(v, name.as_deref())).unwrap_or_default();
+        if let Some((name, file)) = name.zip(file) {
+            warn_if_open(&entry, "password_file", &file, warned);
+            match text::read_line(&file).and_then(|new| Ok(Passwords::from(new).or(read_old(&file)?))) {
+                Ok(passwords) => users.push(UserPasswords { name, passwords, former: vec![], rules }),
+                // A server would start without a password.
+                Err(wrong) if name == "default" => entry.wrong("password_file", wrong),
+                Err(ValueError { reason, remedy }) => {
+                    let key = entry.key("password_file");
+                    warned.add(&key, &reason, &remedy);
+                    unreadable.push(UnreadableUser { name, rules, problem: Problem { key, reason, remedy } });
+                }
+            }
+        }
         entry.finish();
-        users.extend(name.zip(passwords).map(|(name, passwords)| UserPasswords {
-            name,
-            passwords,
-            former: vec![],
-            rules,
-        }));
     }
     section.finish();
-    GroupPasswords { server_file, users }
+    GroupPasswords { server_file, users, unreadable }
 }
 
 fn rules(value: &Value, user: Option<&str>) -> Result<Vec<String>, ValueError> {

@@ -97,7 +97,11 @@ async fn old_passwords_are_valid_until_their_files_are_removed() {
     })
     .await;
 
-    reload(&d, 2, |text| text.replace(ORDERS, &ORDERS.replace("+get", "+set"))).await;
+    let mistyped = ORDERS.replace("app.password", "missing");
+    reload(&d, 2, |text| text.replace(ORDERS, &mistyped)).await;
+    wait_status(&d, |said| said.contains("the user orders keeps its passwords")).await;
+    wait_logins(&d, &["orders third"], &[]).await;
+    reload(&d, 2, |text| text.replace(&mistyped, &ORDERS.replace("+get", "+set"))).await;
     for member in ALL {
         wait_user(&d, member, "orders", "+set").await;
     }

@@ -6,7 +6,8 @@
 {{- fail "existingSecret: it is empty, and this rendering cannot look into the cluster, as with helm template and Argo CD. Each sync would replace the passwords and certificates. Create the Secret once, and name it in existingSecret; see deploy/manual/argo-cd.md. To print a new one, add --set renderSecret=true" }}
 {{- end }}
 {{- $name := include "primacy.name" . }}
-{{- $data := (lookup "v1" "Secret" .Release.Namespace $name).data | default dict }}
+{{- $found := lookup "v1" "Secret" .Release.Namespace $name }}
+{{- $data := deepCopy ($found.data | default dict) }}
 {{- range list "redis.password" "app.password" }}
 {{- $_ := set $data . (get $data . | default (randAlphaNum 48 | b64enc)) }}
 {{- end }}
@@ -27,12 +28,22 @@
 {{- $_ := set $data (print $stem ".key") (b64enc $pair.Key) }}
 {{- end }}
 {{- end }}
+{{- /* A rollback would restore the passwords of a manifest, but not those of a hook. One to 0.4.0 needs the manifest. */}}
+{{- $isInManifest := or .Values.renderSecret (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $found) }}
+{{- if or $isInManifest (not (deepEqual $data $found.data)) }}
 apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}
   labels: {{- include "primacy.labels" . | nindent 4 }}
   # The volumes outlast the release, and applications keep their password.
-  annotations: {helm.sh/resource-policy: keep, argocd.argoproj.io/sync-options: "Prune=false,Delete=false"}
+  annotations:
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    {{- if not $isInManifest }}
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-weight: "-10"
+    {{- end }}
 data: {{- toYaml $data | nindent 2 }}
+{{- end }}
 {{- end }}

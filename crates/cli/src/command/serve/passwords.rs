@@ -53,10 +53,13 @@ impl PasswordFiles {
         }
     }
 
-    /// Writes what a restart of this node or of its servers needs. Returns why that has failed.
+    /// Writes what a restart of this node or of its servers needs. Returns what that would lack.
     pub(super) async fn store(&self, config: NodeConfig) -> Option<String> {
         self.followed.as_ref()?;
         let PasswordFiles { memory_file, memory, .. } = self.clone();
+        let unreadable = config.passwords.groups.values().find_map(|section| section.unreadable.first());
+        let unreadable =
+            unreadable.map(|user| format!("the user {} keeps its passwords: {}", user.name, user.problem));
         let write = move || {
             let mut result = Ok(());
             if !std::fs::read_to_string(&memory_file).is_ok_and(|text| text == memory.expose()) {
@@ -69,7 +72,7 @@ impl PasswordFiles {
             }
             result
         };
-        let failure = tokio::task::spawn_blocking(write).await.ok()?.err()?;
+        let Ok(Err(failure)) = tokio::task::spawn_blocking(write).await else { return unreadable };
         Some(format!(
             "a restart would lack the present passwords: {}; mend that, and reload the node",
             in_one_line(&failure)

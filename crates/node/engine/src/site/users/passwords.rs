@@ -3,7 +3,7 @@
 use crate::observe::Neighbours;
 use crate::site::SiteServices;
 use primacy_core::compare::{PasswordHash, Profiles};
-use primacy_core::users::{Declaration, PasswordRound};
+use primacy_core::users::{Declaration, DeclaredUser, PasswordRound};
 use primacy_core::{CollectOrdered, Group, GroupName, Moment, NodeId};
 use primacy_redis::UserWriter;
 use primacy_runtime::now;
@@ -104,6 +104,12 @@ impl SiteServices {
     ) -> R {
         let (config, mut own) = (self.latest(), Declaration::default());
         if let Some((control, section)) = config.passwords_of(&group.spec.name) {
+            for user in &section.unreadable {
+                own.users.insert(
+                    user.name.clone(),
+                    DeclaredUser { rules: user.rules.clone(), ..DeclaredUser::default() },
+                );
+            }
             own.users.extend(
                 section.users.iter().chain([&control]).map(|user| (user.name.clone(), user.declared())),
             );
