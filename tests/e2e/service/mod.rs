@@ -7,6 +7,7 @@ mod refound;
 mod rejoin;
 mod reload;
 mod restart;
+mod tls_change;
 
 use crate::harness::{self, GROUP, PATIENCE};
 use anyhow::ensure;

@@ -169,13 +169,18 @@ impl Server {
     pub fn read_certificate_again<'a>(&'a self, file: &'a Path) -> BoxFuture<'a, io::Result<()>> {
         Box::pin(async move {
             const SETTING: &str = "tls-cert-file";
-            let found = self.ask_apart(redis::pipe().cmd("CONFIG").arg("GET").arg(SETTING)).await?;
+            // Unlike a new connection, that of the probes also serves when the old certificate has ended.
+            let session = self.link.session(WITHIN).await.map_err(failed)?;
+            let (mut get, mut set, deadline) = (redis::pipe(), redis::pipe(), now().after(LONG_WITHIN));
+            get.cmd("CONFIG").arg("GET").arg(SETTING);
+            let found = session.ask_until(&get, deadline).await.map_err(failed)?;
             all_accepted(&found)?;
             let Some(own) = found.first().and_then(reply::setting).filter(|own| Path::new(own) == file)
             else {
                 return Ok(());
             };
-            all_accepted(&self.ask_apart(redis::pipe().cmd("CONFIG").arg("SET").arg(SETTING).arg(own)).await?)
+            set.cmd("CONFIG").arg("SET").arg(SETTING).arg(own);
+            all_accepted(&session.ask_until(&set, deadline).await.map_err(failed)?)
         })
     }
 
