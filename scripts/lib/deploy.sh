@@ -34,42 +34,13 @@ build_image() {
     return "$status"
 }
 
-# lint_local_reads CHART: whether the gates get their keys, and the Service keeps a client at one gate where it must.
-lint_local_reads() {
-    local line rendered values=tests/deploy/values/local-reads.yaml
-    rendered=$(helm template primacy "$1" --values "$values") || return 1
-    for line in 'reads  = "session"' 'stale_max = "2s"' 'reads  = "eventual"' 'sessionAffinity: ClientIP' PreferClose; do
-        grep -qF "$line" <<<"$rendered" || { warn "the chart lacks $line with $values" && return 1; }
-    done
-    rendered=$(helm template primacy "$1") || return 1
-    if grep -q sessionAffinity <<<"$rendered" ||
-        helm template primacy "$1" --values "$values" --set service.type=LoadBalancer &>/dev/null; then
-        warn "the chart must keep clients at one gate only for session reads, and refuse a Service that cannot"
-        return 1
-    fi
-}
-
-# lint_new_keys CHART: whether a new installation gets the keys of 0.5.0, and an upgrade adds none of them.
-lint_new_keys() {
-    local installed upgraded
-    installed=$(helm template primacy "$1") && upgraded=$(helm template primacy "$1" --is-upgrade) || return 1
-    if [[ $installed != *'on_missed_messages = "close"'* || $upgraded == *on_missed_messages* ]]; then
-        warn "the chart must write on_missed_messages in a new installation, and not add it in an upgrade"
-        return 1
-    fi
-    if [[ $installed != *'users = "copy"'* || $upgraded == *'users = '* ]]; then
-        warn "the chart must write users in a new installation, and not add it in an upgrade"
-        return 1
-    fi
-}
-
 # lint_deploy: runs all lints, also after one has failed. False on any finding.
 lint_deploy() {
     local status=0 values scratch version
     scratch=$(mktemp -d) || return 1
     version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
     shellcheck -x scripts/{package,test,lib/{deploy.sh,run-tests,selection.sh}} deploy/package/{after,before}-* deploy/compose/*.sh \
-        crates/cli/src/command/init/setup.sh tests/deploy/{run,sandbox,kubernetes} || status=1
+        crates/cli/src/command/init/setup.sh "$CHART"/files/*.sh tests/deploy/{run,sandbox,kubernetes} || status=1
     docker-compose --file deploy/compose/compose.yaml --profile kafka config --quiet || status=1
     if ! grep -q "^appVersion: $version$" "$CHART/Chart.yaml" || ! grep -q "primacy:$version}" deploy/compose/compose.yaml; then
         warn "the chart and the Compose file must name the version $version"
@@ -77,11 +48,10 @@ lint_deploy() {
     fi
     cp -rL "$CHART" "$scratch/chart"
     for values in "$CHART/values.yaml" tests/deploy/values/*.yaml; do
-        helm lint --quiet --strict "$scratch/chart" --values "$values" || status=1
-        helm template primacy "$scratch/chart" --values "$values" >/dev/null || status=1
+        helm lint --quiet --strict "$scratch/chart" --values "$values" --set existingSecret=own || status=1
+        helm template primacy "$scratch/chart" --values "$values" --set existingSecret=own >/dev/null || status=1
     done
-    lint_local_reads "$scratch/chart" || status=1
-    lint_new_keys "$scratch/chart" || status=1
+    python3 tests/deploy/render.py || status=1
     sed "s|=primacy |=$PRIMACY_BINARY |" deploy/systemd/primacy.service >"$scratch/primacy.service"
     ! systemd-analyze verify --man=false "$scratch/primacy.service" 2>&1 | grep primacy.service || status=1
     systemd-analyze security --offline=true --threshold=29 "$scratch/primacy.service" | tail -n 1 || status=1

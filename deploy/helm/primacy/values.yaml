@@ -1,6 +1,20 @@
 # deploy/manual/kubernetes.md shows these values at work.
 
+# For the `condition` of a parent chart. This chart does not read it.
+enabled: true
+# Neither can change after the installation.
+nameOverride: ""
+fullnameOverride: ""
+# For every object but the volume claims.
+commonLabels: {}
+
+global:
+  # Replaces `registry` of all images.
+  imageRegistry: ""
+  imagePullSecrets: []
 image:
+  # For a repository that names no registry but localhost.
+  registry: ""
   repository: localhost/primacy
   # Empty: the version of the chart.
   tag: ""
@@ -25,19 +39,41 @@ profile: lan
 rejoin: automatic
 
 # A Secret with redis.password and app.password. For tls.source secret it also has ca.crt, node-ID.crt and node-ID.key.
-# Empty: the chart creates one, and keeps it through upgrades.
+# It may be a template. Empty: the chart creates one, and keeps it through upgrades.
 existingSecret: ""
+# Without a cluster, as in `helm template`, the chart refuses to generate Secrets. With true it prints new ones each time.
+renderSecret: false
+
+auth:
+  # Users of applications besides `default`: NAME: {permissions: "~shop:* +@all", passwordKey: NAME}
+  aclUsers: {}
+  # The Secret with their passwords. It may be a template.
+  usersExistingSecret: ""
 
 tls:
-  # secret, certManager or none
+  # The certificates of the nodes: secret, certManager or none.
   source: secret
   # For certManager: an issuer that puts ca.crt into its Secrets.
   issuerRef: {}
+  # TLS for applications, at the gates and the Sentinel port.
+  enabled: false
+  # The gates with TLS ask for a certificate of the authority below.
+  requireClientCertificate: false
+  # TLS to and between the servers: none or require. A running release changes by way of allow.
+  servers: none
+  # The certificate of gates and servers, and its keys. Empty: the chart or cert-manager issues one.
+  existingSecret: ""
+  serverPublicKey: server.crt
+  serverKey: server.key
+  caPublicKey: ca.crt
+  # Further names and IP addresses for an issued one, such as that of a load balancer.
+  extraHosts: []
 
 # The servers that the chart runs.
 redis:
   enabled: true
   image:
+    registry: ""
     repository: valkey/valkey
     tag: "9.1"
     pullPolicy: IfNotPresent
@@ -47,23 +83,32 @@ redis:
   staleMax: ""
   # `standby_commands` of its gates.
   standbyCommands: []
-  # `on_missed_messages` of its gates: ignore or close. Empty: close in a new installation; an upgrade keeps what it finds.
+
+  # If one of the next six is empty, a new installation takes its first word, and an upgrade keeps what the release has.
+  # `durability` of the group: site, local or async.
+  durability: ""
+  # The append-only file: yes or no.
+  appendonly: ""
+  # auto, none, or a size such as 2gb. auto is nearly half of resources.limits.memory, if that is set.
+  maxmemory: ""
+  # What the Sentinel port names as the primary: gate or server.
+  sentinelPrimary: ""
+  # `on_missed_messages` of its gates: close or ignore.
   onMissedMessages: ""
-  # `users` of the group: compare or copy. Empty: copy in a new installation; an upgrade keeps what it finds.
+  # `users` of the group: copy or compare.
   users: ""
-  # Keys of the group in groups.toml.
-  settings: |
-    durability = "site"
-  # Lines of redis.conf.
-  config: |
-    appendonly yes
+
+  # Further keys of the group in groups.toml, and further lines of redis.conf, each as a text.
+  # A line replaces only the default with its name. A value above replaces the line.
+  settings:
+  config:
   resources:
     requests: {cpu: 100m, memory: 256Mi}
 
 # For servers, brokers and endpoints that the chart does not run: sections of groups.toml, and a gate for each.
 groups: ""
 # Each is {group, port}. A gate for Kafka also has brokerPorts, such as "9200-9215". One for Redis may have reads, staleMax,
-# standbyCommands and onMissedMessages.
+# standbyCommands and onMissedMessages. With `tls: true` a gate for Redis or Kafka has the certificate of tls.enabled.
 gates: []
 # Further sections of node.toml, such as [kafka.default] or [[webhook]].
 nodeToml: ""
@@ -74,27 +119,127 @@ extraSecret: ""
 service:
   type: ClusterIP
   port: 6379
+  # With tls.enabled: TLS has this port, and `port` stays without it. 0: only TLS, at `port`.
+  tlsPort: 0
   sentinelPort: 26379
+  # With IPv6 or two families, the pods listen on both. They reach each other by the first.
+  ipFamilies: []
+  ipFamilyPolicy: ""
+  # These two are for `port`.
+  nodePort: 0
+  appProtocol: ""
   annotations: {}
+  labels: {}
+  clusterIP: ""
+  loadBalancerClass: ""
+  loadBalancerSourceRanges: []
+  externalTrafficPolicy: ""
 # With localSite, the other sites connect here.
 siteService:
   type: LoadBalancer
   annotations: {}
+  labels: {}
+  clusterIP: ""
+  loadBalancerClass: ""
+  loadBalancerSourceRanges: []
+  externalTrafficPolicy: ""
+
+networkPolicy:
+  # Empty: true if there is a rule in ingress or egress.
+  enabled:
+  # The peers that reach the gates and the Sentinel port. Empty, and without ingress: the pods of this namespace.
+  clients: []
+  # The peers that reach the metrics. Empty, and with monitoring.serviceMonitor: all pods.
+  monitoring: []
+  # With localSite: the other sites, as peers.
+  sites: []
+  # Further rules. With egress, the pods reach only that, each other and DNS.
+  ingress: []
+  egress: []
+  labels: {}
+  annotations: {}
 
 persistence:
+  # It may grow.
   size: 8Gi
-  # Empty: the default class.
+  # The size at the installation. Only a rendering without a cluster needs it, once `size` has grown.
+  initialSize: ""
+  # An image with kubectl, as {repository, tag}, for a hook that enlarges the claims. Empty: Helm prints the command.
+  kubectlImage: {}
+  # persistentVolumeClaimRetentionPolicy of the StatefulSet.
+  retentionPolicy: {}
+  # The rest cannot change after the installation. Empty: the default class.
   storageClassName: ""
+  accessModes: [ReadWriteOnce]
+  labels: {}
+  annotations: {}
 
 # Both need the Prometheus operator.
 monitoring:
   serviceMonitor: false
+  interval: 15s
   rules: false
   labels: {}
 
+# The hooks that try the new configuration before an upgrade.
+check:
+  enabled: true
+
+# Of the node. Also of init containers and hooks, unless those have their own.
 resources:
   requests: {cpu: 100m, memory: 128Mi}
+initResources: {}
+hooks:
+  resources: {}
+  podLabels: {}
+  podAnnotations: {}
+
+# These hold for every pod, hooks included.
 nodeSelector: {}
 tolerations: []
+# Besides the rule of topologyKey. Hooks take only nodeAffinity.
+affinity: {}
 priorityClassName: ""
+runtimeClassName: ""
+schedulerName: ""
+dnsConfig: {}
+podLabels: {}
+serviceAccount:
+  create: false
+  # Empty: the name of the release with create, and otherwise the default account.
+  name: ""
+  automount: false
+  annotations: {}
+# On OpenShift, set the three ids to null or "". Node and server need the same user.
+podSecurityContext:
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  runAsNonRoot: true
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+# Of each container of the chart.
+securityContext:
+  readOnlyRootFilesystem: true
+  allowPrivilegeEscalation: false
+  capabilities: {drop: [ALL]}
+
+# These hold for the pods of the sites.
 podAnnotations: {}
+workloadAnnotations: {}
+topologySpreadConstraints: []
+terminationGracePeriodSeconds: 120
+podDisruptionBudget:
+  enabled: true
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: ""
+# The timings of the node's probes.
+livenessProbe: {timeoutSeconds: 5, failureThreshold: 6}
+readinessProbe: {periodSeconds: 1, failureThreshold: 3}
+# They run before the server starts.
+extraInitContainers: []
+extraContainers: []
+extraVolumes: []
+# Both are for the node and the server. env is NAME: VALUE.
+extraVolumeMounts: []
+env: {}

@@ -1,20 +1,53 @@
-{{- $fixed := toJson (list .Values.clusterName .Values.redis.group .Values.sites .Values.localSite) }}
-{{- $before := dig "metadata" "annotations" "fixed" $fixed (lookup "v1" "ConfigMap" .Release.Namespace (include "primacy.name" .)) }}
+{{- include "primacy.choose" . }}
+{{- $name := include "primacy.name" . }}
+{{- $fixed := include "primacy.fixed" . }}
+{{- $before := dig "metadata" "annotations" "fixed" $fixed .found }}
 {{- if ne $before $fixed }}
 {{- fail (printf "clusterName, redis.group, sites and localSite cannot change; they were %s" $before) }}
+{{- end }}
+
+{{- if and .Release.IsUpgrade (not .found) }}
+{{- range (lookup "v1" "ConfigMap" .Release.Namespace "").items }}
+{{- $notes := .metadata.annotations | default dict }}
+{{- if and $notes.fixed (eq (get $notes "meta.helm.sh/release-name") $.Release.Name) (eq ($notes.chart | default "primacy") $.Chart.Name) }}
+{{- fail (printf "nameOverride and fullnameOverride cannot change, because the pods would get empty volumes; the name was %s" .metadata.name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $isRolling := ne (dig "status" "currentRevision" "" $set) (dig "status" "updateRevision" "" $set) }}
+{{- $tls := include "primacy.serverTls" . }}
+{{- $tlsBefore := dig "data" "tls.servers" "none" .found }}
+{{- if and .found .Values.redis.enabled (ne $tls $tlsBefore) (ne $tls "allow") (or (ne $tlsBefore "allow") (and $isRolling (eq $tls "require"))) }}
+{{- fail "tls.servers: the pods could not reach each other during this rollout; upgrade with tls.servers=allow first, and wait until all pods have it" }}
+{{- end }}
+
+{{- /* Pods have these two files in their annotations. Only those of 0.4.0 read them here, and keep theirs. */}}
+{{- $files := dict "node.toml" (include "primacy.nodeToml" . | replace (include "primacy.passwords" .) "") "redis.conf" (include "primacy.redisConf" .) }}
+{{- if and .found (or $isRolling (not .found.data.chosen)) }}
+{{- $files = pick .found.data "node.toml" "redis.conf" }}
 {{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
   annotations:
     fixed: {{ quote $fixed }}
-    onMissedMessages: {{ include "primacy.onMissedMessages" . }}
-    users: {{ include "primacy.users" . }}
-  name: {{ include "primacy.name" . }}
+    chart: {{ quote .Chart.Name }}
+  name: {{ $name }}
   labels: {{- include "primacy.labels" . | nindent 4 }}
 data:
-  node.toml: |
-    {{- include "primacy.nodeToml" . | nindent 4 }}
+  # What the next upgrade finds.
+  chosen: |
+    {{- range $key, $word := .chosen }}
+    {{ $key }}: {{ quote $word }}
+    {{- end }}
+  fixed: {{ quote $fixed }}
+  tls.servers: {{ $tls }}
+  {{- range $file, $text := $files }}
+  {{ $file }}: |
+    {{- trim $text | nindent 4 }}
+  {{- end }}
   groups.toml: |
     {{- include "primacy.groupsToml" . | trim | nindent 4 }}
   # For redis-conf, so that no mistake in groups.toml keeps a pod from starting.
@@ -22,7 +55,3 @@ data:
     [[redis]]
     name = {{ quote .Values.redis.group }}
     {{- include "primacy.members" . | trim | nindent 4 }}
-  redis.conf: |
-    dir /data
-    {{- .Values.redis.config | nindent 4 }}
-    include /run/primacy/primacy.conf

@@ -13,7 +13,7 @@ spec:
       app.kubernetes.io/component: nodes
   endpoints:
     - port: http
-      interval: 15s
+      interval: {{ .Values.monitoring.interval | default "15s" }}
       # The rules expect one job for each cluster, whose name begins with "primacy".
       relabelings: [{action: replace, targetLabel: job, replacement: primacy-{{ .Release.Namespace }}-{{ .Release.Name }}}]
       {{- if ne .Values.tls.source "none" }}

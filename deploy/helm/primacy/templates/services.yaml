@@ -1,4 +1,10 @@
 {{- $name := include "primacy.name" . }}
+{{- include "primacy.choose" . }}
+{{- $service := .Values.service }}
+{{- $families := include "primacy.given" (pick $service "ipFamilies" "ipFamilyPolicy") | indent 2 }}
+{{- if and $service.tlsPort (not .Values.tls.enabled) }}
+{{- fail "service.tlsPort: it is set, but there is no certificate; set tls.enabled" }}
+{{- end }}
 {{- $reads := list (ternary .Values.redis.reads "" .Values.redis.enabled) }}
 {{- range .Values.gates }}
 {{- $reads = append $reads .reads }}
@@ -8,12 +14,14 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
-  labels: {{- include "primacy.labels" . | nindent 4 }}
-  annotations: {{ toJson .Values.service.annotations }}
+  labels: {{ include "primacy.labelsWith" (list . $service.labels) }}
+  annotations: {{ toJson $service.annotations }}
 spec:
-  type: {{ .Values.service.type }}
+  type: {{ $service.type }}
+  {{- $families }}
+  {{- include "primacy.given" (pick $service "clusterIP" "loadBalancerClass" "loadBalancerSourceRanges" "externalTrafficPolicy") | indent 2 }}
   {{- if has "session" $reads }}
-  {{- if and (ne .Values.service.type "ClusterIP") (not .Values.localSite) }}
+  {{- if and (ne $service.type "ClusterIP") (not .Values.localSite) }}
   {{- fail "service.type: a client outside the cluster may reach several gates, and reads: session needs one; use ClusterIP, or strong or eventual reads" }}
   {{- end }}
   # A gate knows only the writes that it has acknowledged itself.
@@ -27,9 +35,16 @@ spec:
   selector: {{- include "primacy.selector" . | nindent 4 }}
   ports:
     {{- if .Values.redis.enabled }}
-    - {name: redis, port: {{ int .Values.service.port }}, targetPort: 6400}
+    - name: redis
+      port: {{ int $service.port }}
+      # By its name, the port with TLS leads only to the pods that have it already.
+      targetPort: {{ ternary "gate-tls" 6400 (empty (include "primacy.hasPlainGate" .)) }}
+      {{- include "primacy.given" (pick $service "nodePort" "appProtocol") | indent 6 }}
+    {{- with $service.tlsPort }}
+    - {name: tls, port: {{ int . }}, targetPort: gate-tls}
     {{- end }}
-    - {name: sentinel, port: {{ int .Values.service.sentinelPort }}, targetPort: 26379}
+    {{- end }}
+    - {name: sentinel, port: {{ int $service.sentinelPort }}, targetPort: 26379}
     {{- range .Values.gates }}
     - {name: gate-{{ int .port }}, port: {{ int .port }}}
     {{- end }}
@@ -39,11 +54,12 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-nodes
-  labels:
-    {{- include "primacy.labels" . | nindent 4 }}
-    app.kubernetes.io/component: nodes
+  labels: {{ set (include "primacy.labels" . | fromYaml) "app.kubernetes.io/component" "nodes" | toJson }}
 spec:
   clusterIP: None
+  {{- with $service.ipFamilies }}
+  ipFamilies: [{{ first . }}]
+  {{- end }}
   publishNotReadyAddresses: true
   selector: {{- include "primacy.selector" . | nindent 4 }}
   ports:
@@ -56,10 +72,12 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-site
-  labels: {{- include "primacy.labels" . | nindent 4 }}
+  labels: {{ include "primacy.labelsWith" (list . .Values.siteService.labels) }}
   annotations: {{ toJson .Values.siteService.annotations }}
 spec:
   type: {{ .Values.siteService.type }}
+  {{- $families }}
+  {{- include "primacy.given" (pick .Values.siteService "clusterIP" "loadBalancerClass" "loadBalancerSourceRanges" "externalTrafficPolicy") | indent 2 }}
   publishNotReadyAddresses: true
   selector: {{- include "primacy.selector" . | nindent 4 }}
   ports:
@@ -68,6 +86,11 @@ spec:
     - {name: sentinel, port: 26379}
     {{- if .Values.redis.enabled }}
     - {name: redis, port: 6379}
+    {{- end }}
+    {{- if eq .chosen.sentinelPrimary "gate" }}
+    {{- range include "primacy.gatePorts" . | fromJsonArray }}
+    - {name: gate-{{ int . }}, port: {{ int . }}}
+    {{- end }}
     {{- end }}
     {{- range .Values.gates }}
     {{- with .brokerPorts }}

@@ -3,18 +3,42 @@
 {{- range include "primacy.nodes" . | fromJsonArray }}
 {{- if .isLocal }}{{ $local = append $local . }}{{ end }}
 {{- end }}
-{{- $image := include "primacy.image" (dict "image" .Values.image "version" .Chart.AppVersion) }}
+{{- $image := include "primacy.nodeImage" . }}
 {{- $config := "/etc/primacy/config/node.toml" }}
 {{- $env := list (dict "name" "PRIMACY_AS_NODE" "value" $config) (dict "name" "PRIMACY_SITE" "value" .Values.localSite) }}
-{{- $mounts := list (dict "name" "run" "mountPath" "/run/primacy") }}
-{{- range compact (list "config" "secret" (ternary "" "extra" (empty .Values.extraSecret))) }}
+{{- $extraEnv := include "primacy.env" . | fromJsonArray }}
+{{- $env = concat $env $extraEnv }}
+{{- $tlsVolume := include "primacy.tlsVolume" . }}
+{{- $usersSecret := tpl ((.Values.auth).usersExistingSecret | default "") . }}
+{{- with (.Values.auth).aclUsers }}
+{{- if .default }}
+{{- fail "auth.aclUsers.default: this user has app.password of the chart's Secret; remove the entry" }}
+{{- else if not $usersSecret }}
+{{- fail "auth.usersExistingSecret: it is empty; name the Secret with the passwords of auth.aclUsers" }}
+{{- end }}
+{{- end }}
+{{- /* The node reads the files of the server, so both have them at the same paths. */}}
+{{- $shared := .Values.extraVolumeMounts | default list }}
+{{- range compact (list "config" (and $tlsVolume "tls")) }}
+{{- $shared = append $shared (dict "name" . "mountPath" (print "/etc/primacy/" .) "readOnly" true) }}
+{{- end }}
+{{- $mounts := append $shared (dict "name" "run" "mountPath" "/run/primacy") }}
+{{- range compact (list "secret" (and .Values.extraSecret "extra") (and $usersSecret "users")) }}
 {{- $mounts = append $mounts (dict "name" . "mountPath" (print "/etc/primacy/" .) "readOnly" true) }}
 {{- end }}
+{{- $redisMounts := append $shared (dict "name" "run" "mountPath" "/run/primacy" "readOnly" true) }}
+{{- $redisMounts = append $redisMounts (dict "name" "data" "mountPath" "/data" "subPath" "redis") }}
+{{- $selector := include "primacy.selector" . | fromYaml }}
+{{- $required := "requiredDuringSchedulingIgnoredDuringExecution" }}
+{{- $affinity := deepCopy (.Values.affinity | default dict) }}
+{{- $apart := $affinity.podAntiAffinity | default dict }}
+{{- $_ := set $apart $required (prepend (get $apart $required | default list) (dict "topologyKey" .Values.topologyKey "labelSelector" (dict "matchLabels" $selector))) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "primacy.labels" . | nindent 4 }}
+  annotations: {{ .Values.workloadAnnotations | default dict | toJson }}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ len $local }}
@@ -22,58 +46,72 @@ spec:
   podManagementPolicy: Parallel
   selector:
     matchLabels: {{- include "primacy.selector" . | nindent 6 }}
+  {{- with .Values.persistence.retentionPolicy }}
+  persistentVolumeClaimRetentionPolicy: {{ toJson . }}
+  {{- end }}
   volumeClaimTemplates:
-    - metadata: {name: data}
+    - metadata:
+        name: data
+        {{- include "primacy.given" (pick .Values.persistence "labels" "annotations") | indent 8 }}
       spec:
-        accessModes: [ReadWriteOnce]
+        accessModes: {{ .Values.persistence.accessModes | default (list "ReadWriteOnce") | toJson }}
         {{- with .Values.persistence.storageClassName }}
         storageClassName: {{ quote . }}
         {{- end }}
-        resources: {requests: {storage: {{ quote .Values.persistence.size }}}}
+        resources: {requests: {storage: {{ include "primacy.templateSize" . | quote }}}}
   template:
     metadata:
-      labels: {{- include "primacy.selector" . | nindent 8 }}
+      labels: {{ merge dict $selector (.Values.podLabels | default dict) (.Values.commonLabels | default dict) | toJson }}
       annotations:
-        # groups.toml is not in it: the nodes apply that file without a restart.
-        checksum/config: {{ print (include "primacy.nodeToml" .) .Values.redis.config | sha256sum }}
+        # A container restarts with the files that its pod began with. The nodes apply groups.toml without a restart.
+        primacy/node.toml: |
+          {{- include "primacy.nodeToml" . | trim | nindent 10 }}
+        primacy/redis.conf: |
+          {{- include "primacy.redisConf" . | nindent 10 }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
-      {{- include "primacy.podSecurity" . | nindent 6 }}
+      {{- include "primacy.pod" . | nindent 6 }}
+      serviceAccountName: {{ include "primacy.serviceAccount" . | default "default" | quote }}
+      automountServiceAccountToken: {{ (.Values.serviceAccount).automount | default false }}
       # The node sees at once that the server has died, and tells a busy one from a silent one.
       shareProcessNamespace: true
-      {{- if and .Values.localSite (not (regexMatch "^[0-9.]+$" (first $local).host)) }}
+      {{- if and .Values.localSite (not (include "primacy.isIp" (first $local).host)) }}
       # For the same reason the address of this site leads into the pod, not to the load balancer.
       hostAliases: [{ip: 127.0.0.1, hostnames: [{{ quote (first $local).host }}]}]
       {{- end }}
-      terminationGracePeriodSeconds: 120
-      priorityClassName: {{ quote .Values.priorityClassName }}
-      nodeSelector: {{ toJson .Values.nodeSelector }}
-      tolerations: {{ toJson .Values.tolerations }}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: {{ .Values.topologyKey }}
-              labelSelector:
-                matchLabels: {{- include "primacy.selector" . | nindent 18 }}
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default 120 | int }}
+      affinity: {{ set $affinity "podAntiAffinity" $apart | toJson }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints: {{ toJson . }}
+      {{- end }}
       volumes:
         - {name: run, emptyDir: {medium: Memory}}
-        - {name: config, configMap: {name: {{ $name }}}}
+        - name: config
+          projected:
+            sources:
+              - configMap:
+                  name: {{ $name }}
+                  items: [{key: groups.toml, path: groups.toml}, {key: members.toml, path: members.toml}]
+              - downwardAPI:
+                  items:
+                    {{- range list "node.toml" "redis.conf" }}
+                    - {path: {{ . }}, fieldRef: {apiVersion: v1, fieldPath: "metadata.annotations['primacy/{{ . }}']"}}
+                    {{- end }}
         - name: secret
           projected:
             defaultMode: 0440
             sources:
+              {{- include "primacy.passwordSources" . | nindent 14 }}
+              {{- if eq .Values.tls.source "secret" }}
               - secret:
                   name: {{ include "primacy.secret" . }}
                   items:
-                    - {key: redis.password, path: redis.password}
-                    - {key: app.password, path: app.password}
-                    {{- if eq .Values.tls.source "secret" }}
                     - {key: ca.crt, path: ca.crt}
                     {{- range $local }}
                     - {key: node-{{ .id }}.crt, path: node-{{ .id }}.crt}
                     - {key: node-{{ .id }}.key, path: node-{{ .id }}.key}
                     {{- end }}
-                    {{- end }}
+              {{- end }}
               {{- if eq .Values.tls.source "certManager" }}
               {{- range $n, $node := $local }}
               - secret:
@@ -89,8 +127,16 @@ spec:
         {{- with .Values.extraSecret }}
         - {name: extra, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
         {{- end }}
-      {{- if .Values.redis.enabled }}
+        {{- with $usersSecret }}
+        - {name: users, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+        {{- end }}
+        {{- $tlsVolume | nindent 8 }}
+        {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- if or .Values.redis.enabled .Values.extraInitContainers }}
       initContainers:
+        {{- with .Values.extraInitContainers }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- end }}
+      {{- if .Values.redis.enabled }}
         - name: redis-conf
           {{- $image | nindent 10 }}
           args:
@@ -100,38 +146,52 @@ spec:
             - --app-password-file=/etc/primacy/secret/app.password
             - --write=/run/primacy/primacy.conf
           env: {{ toJson $env }}
-          resources: {{ toJson .Values.resources }}
+          resources: {{ .Values.initResources | default .Values.resources | include "primacy.resources" }}
           volumeMounts: {{ toJson $mounts }}
+        {{- if not (hasPrefix "0.4" (toString .Values.image.tag)) }}
+        # A server that starts with its first append-only file would ignore its snapshot.
+        - name: redis-prepare
+          {{- $image | nindent 10 }}
+          args: [redis-prepare, /etc/primacy/config/redis.conf]
+          resources: {{ .Values.initResources | default .Values.resources | include "primacy.resources" }}
+          volumeMounts: {{ toJson $redisMounts }}
+        {{- end }}
         # A sidecar stops after the node, which has moved the primary away by then.
         - name: redis
           restartPolicy: Always
-          {{- include "primacy.image" (dict "image" .Values.redis.image "version" "latest") | nindent 10 }}
+          {{- include "primacy.redisImage" . | nindent 10 }}
           command: [redis-server, /etc/primacy/config/redis.conf]
-          resources: {{ toJson .Values.redis.resources }}
-          volumeMounts:
-            - {name: run, mountPath: /run/primacy, readOnly: true}
-            - {name: config, mountPath: /etc/primacy/config, readOnly: true}
-            - {name: data, mountPath: /data, subPath: redis}
+          resources: {{ include "primacy.resources" .Values.redis.resources }}
+          env: {{ toJson $extraEnv }}
+          volumeMounts: {{ toJson $redisMounts }}
       {{- end }}
       containers:
         - name: node
           {{- $image | nindent 10 }}
           args: [serve, --config={{ $config }}]
           env: {{ toJson $env }}
-          ports: [{name: grpc, containerPort: 7101}, {name: http, containerPort: 7103}]
-          resources: {{ toJson .Values.resources }}
+          ports:
+            - {name: grpc, containerPort: 7101}
+            - {name: http, containerPort: 7103}
+            {{- if and .Values.redis.enabled .Values.tls.enabled }}
+            - {name: gate-tls, containerPort: 6380}
+            {{- end }}
+          resources: {{ include "primacy.resources" .Values.resources }}
           volumeMounts: {{ toJson (append $mounts (dict "name" "data" "mountPath" "/var/lib/primacy" "subPath" "node")) }}
-          livenessProbe: {httpGet: {path: /healthz, port: http}, timeoutSeconds: 5, failureThreshold: 6}
+          livenessProbe:
+            httpGet: {path: /healthz, port: http}
+            {{- merge dict (.Values.livenessProbe | default dict) (dict "timeoutSeconds" 5 "failureThreshold" 6) | toYaml | nindent 12 }}
           readinessProbe:
             httpGet: {path: {{ ternary (print "/ready/" .Values.redis.group) "/readyz" .Values.redis.enabled }}, port: http}
-            periodSeconds: 1
-            failureThreshold: 3
+            {{- merge dict (.Values.readinessProbe | default dict) (dict "periodSeconds" 1 "failureThreshold" 3) | toYaml | nindent 12 }}
           {{- if .Values.redis.enabled }}
           lifecycle:
             preStop:
               exec:
                 command: [primacy, switchover, {{ quote .Values.redis.group }}, --from-node, --reason=the pod stops]
           {{- end }}
+        {{- with .Values.extraContainers }}{{ toYaml . | nindent 8 }}{{ end }}
+{{- if ne (toString (.Values.podDisruptionBudget).enabled) "false" }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -139,6 +199,10 @@ metadata:
   name: {{ $name }}
   labels: {{- include "primacy.labels" . | nindent 4 }}
 spec:
-  maxUnavailable: 1
+  maxUnavailable: {{ dig "maxUnavailable" 1 (.Values.podDisruptionBudget | default dict) }}
+  {{- with (.Values.podDisruptionBudget).unhealthyPodEvictionPolicy }}
+  unhealthyPodEvictionPolicy: {{ . }}
+  {{- end }}
   selector:
     matchLabels: {{- include "primacy.selector" . | nindent 6 }}
+{{- end }}

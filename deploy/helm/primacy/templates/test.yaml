@@ -4,18 +4,31 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ $name }}-test
-  annotations: {helm.sh/hook: test, helm.sh/hook-delete-policy: before-hook-creation}
+  labels: {{ include "primacy.hookLabels" . }}
+  annotations:
+    helm.sh/hook: test
+    helm.sh/hook-delete-policy: before-hook-creation
+    {{- include "primacy.hookAnnotations" . | nindent 4 }}
 spec:
-  {{- include "primacy.podSecurity" . | nindent 2 }}
-  restartPolicy: Never
+  {{- include "primacy.hookPod" . | nindent 2 }}
   activeDeadlineSeconds: 120
+  {{- $client := list "redis-cli" "-e" "-h" $name }}
+  {{- if .Values.tls.enabled }}
+  {{- $client = concat $client (list "--tls" "--cacert" "/tls/ca.crt" "--cert" "/tls/tls.crt" "--key" "/tls/tls.key") }}
+  volumes: {{- include "primacy.tlsVolume" . | nindent 4 }}
+  {{- end }}
   containers:
     - name: client
-      {{- include "primacy.image" (dict "image" .Values.redis.image "version" "latest") | nindent 6 }}
+      {{- include "primacy.redisImage" . | nindent 6 }}
+      command: {{ toJson $client }}
       {{- if .Values.redis.enabled }}
-      command: [redis-cli, -e, -h, {{ $name }}, -p, {{ int .Values.service.port | quote }}, SET, "primacy:helm-test", passed, EX, "60"]
+      args: [-p, {{ .Values.service.tlsPort | default .Values.service.port | int | quote }}, SET, "primacy:helm-test", passed, EX, "60"]
       {{- else }}
-      command: [redis-cli, -e, -h, {{ $name }}, -p, {{ int .Values.service.sentinelPort | quote }}, SENTINEL, MASTERS]
+      args: [-p, {{ int .Values.service.sentinelPort | quote }}, SENTINEL, MASTERS]
+      {{- end }}
+      resources: {{ include "primacy.hookResources" . }}
+      {{- if .Values.tls.enabled }}
+      volumeMounts: [{name: tls, mountPath: /tls}]
       {{- end }}
       env:
         - name: REDISCLI_AUTH

@@ -1,0 +1,107 @@
+{{/* What all pods have in common, hooks included. */}}
+
+{{/*
+The security context .key as JSON, without the entries that are null or "". Reused values of 0.4.0 lack those of values.yaml,
+and get .defaults. Other values do not, because Helm has removed their nulls.
+*/}}
+{{- define "primacy.security" -}}
+{{- $values := .root.Values }}
+{{- $isReused := not (and (hasKey $values "nameOverride") (hasKey $values "fullnameOverride")) }}
+{{- $context := ternary .defaults dict $isReused }}
+{{- range $key, $value := get $values .key | default dict }}
+{{- $_ := set $context $key $value }}
+{{- if has $value (list nil "") }}{{ $_ := unset $context $key }}{{ end }}
+{{- end }}
+{{- toJson $context }}
+{{- end }}
+
+{{/* The image and the security context of a container. Takes .root, .image, and .version for an empty tag. */}}
+{{- define "primacy.image" -}}
+{{- $repository := .image.repository }}
+{{- $registry := (.root.Values.global).imageRegistry | default .image.registry }}
+{{- if and $registry (not (regexMatch "^[^/]*[.:][^/]*/" $repository)) }}
+{{- $repository = printf "%s/%s" $registry (trimPrefix "localhost/" $repository) }}
+{{- end }}
+{{- $defaults := dict "readOnlyRootFilesystem" true "allowPrivilegeEscalation" false "capabilities" (dict "drop" (list "ALL")) -}}
+image: {{ printf "%s:%v" $repository (.image.tag | default .version) | quote }}
+imagePullPolicy: {{ .image.pullPolicy | default "IfNotPresent" }}
+securityContext: {{ include "primacy.security" (dict "root" .root "key" "securityContext" "defaults" $defaults) }}
+{{- end }}
+
+{{- define "primacy.nodeImage" -}}
+{{ include "primacy.image" (dict "root" . "image" .Values.image "version" .Chart.AppVersion) }}
+{{- end }}
+
+{{- define "primacy.redisImage" -}}
+{{ include "primacy.image" (dict "root" . "image" .Values.redis.image "version" "latest") }}
+{{- end }}
+
+{{/* Resources as JSON. A limit lowers a request, because the user may not have seen its default. */}}
+{{- define "primacy.resources" -}}
+{{- $resources := deepCopy (. | default dict) }}
+{{- range $key, $limit := $resources.limits }}
+{{- with and $limit (get ($resources.requests | default dict) $key) }}
+{{- if gt (include "primacy.quantity" . | float64) (include "primacy.quantity" $limit | float64) }}
+{{- $_ := set $resources.requests $key $limit }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- toJson $resources }}
+{{- end }}
+
+{{/* The value env as a JSON list. */}}
+{{- define "primacy.env" -}}
+{{- $env := list }}
+{{- range $key, $value := .Values.env }}
+{{- $env = append $env (dict "name" $key "value" (ternary $value (toJson $value) (kindIs "string" $value))) }}
+{{- end }}
+{{- toJson $env }}
+{{- end }}
+
+{{/* Empty for the default one. */}}
+{{- define "primacy.serviceAccount" -}}
+{{- with .Values.serviceAccount }}{{ .name | default (ternary "" (include "primacy.name" $) (not .create)) }}{{ end }}
+{{- end }}
+
+{{- define "primacy.pod" -}}
+{{- $defaults := dict "runAsNonRoot" true "runAsUser" 10001 "runAsGroup" 10001 "fsGroup" 10001 }}
+{{- $_ := merge $defaults (dict "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault")) }}
+{{- $secrets := list }}
+{{- range concat (.Values.imagePullSecrets | default list) ((.Values.global).imagePullSecrets | default list) }}
+{{- $secrets = append $secrets (ternary (dict "name" .) . (kindIs "string" .)) }}
+{{- end -}}
+enableServiceLinks: false
+securityContext: {{ include "primacy.security" (dict "root" . "key" "podSecurityContext" "defaults" $defaults) }}
+imagePullSecrets: {{ uniq $secrets | toJson }}
+{{- include "primacy.given" (pick .Values "nodeSelector" "tolerations" "priorityClassName" "runtimeClassName" "schedulerName" "dnsConfig") }}
+{{- end }}
+
+{{/* The labels of a hook's pod. No Service, budget or anti-affinity may take it for a node. */}}
+{{- define "primacy.hookLabels" -}}
+{{- $own := dict "app.kubernetes.io/name" "primacy-hook" "app.kubernetes.io/instance" .Release.Name }}
+{{- merge $own ((.Values.hooks).podLabels | default dict) (.Values.podLabels | default dict) (include "primacy.labels" . | fromYaml) | toJson }}
+{{- end }}
+
+{{/* Further lines below the annotations of a hook's pod. */}}
+{{- define "primacy.hookAnnotations" -}}
+{{ with (.Values.hooks).podAnnotations }}{{ toYaml . }}{{ end }}
+{{- end }}
+
+{{- define "primacy.hookResources" -}}
+{{ (.Values.hooks).resources | default .Values.resources | include "primacy.resources" }}
+{{- end }}
+
+{{/* The spec of a hook's pod. It may run before the chart has created its service account. */}}
+{{- define "primacy.hookPod" -}}
+{{ include "primacy.pod" . }}
+restartPolicy: Never
+automountServiceAccountToken: false
+{{- with (.Values.affinity).nodeAffinity }}
+affinity: {nodeAffinity: {{ toJson . }}}
+{{- end }}
+{{- with include "primacy.serviceAccount" . }}
+{{- if or (not $.Values.serviceAccount.create) (lookup "v1" "ServiceAccount" $.Release.Namespace .) }}
+serviceAccountName: {{ quote . }}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,36 @@
+{{- if and (not (include "primacy.canLookUp" .)) (ne (toString (.Values.check).enabled) "false") }}
+{{- include "primacy.choose" . }}
+{{- $assumed := ternary (deepCopy .chosen) (pick .chosen "sentinelPrimary") .Values.redis.enabled }}
+{{- if and (has $assumed.maxmemory (list "auto" "none")) (not ((.Values.redis.resources).limits).memory) }}
+{{- $_ := set $assumed "maxmemory" "auto,none" }}
+{{- end }}
+# Rendered without a cluster, as by Argo CD, the chart cannot see what the release has. This hook can.
+apiVersion: v1
+kind: Pod
+metadata:
+  name: {{ include "primacy.name" . }}-in-force
+  labels: {{ include "primacy.hookLabels" . }}
+  annotations:
+    helm.sh/hook: pre-upgrade
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    {{- include "primacy.hookAnnotations" . | nindent 4 }}
+spec:
+  {{- include "primacy.hookPod" . | nindent 2 }}
+  volumes: [{name: release, configMap: {name: {{ include "primacy.name" . }}, optional: true}}]
+  containers:
+    - name: compare
+      {{- include "primacy.redisImage" . | nindent 6 }}
+      command: [sh, -c, {{ .Files.Get "files/in-force.sh" | quote }}, in-force]
+      args:
+        - {{ include "primacy.fixed" . | quote }}
+        - {{ include "primacy.serverTls" . }}
+        {{- range $key, $word := $assumed }}
+        {{- if not (hasKey $.named $key) }}
+        - {{ $key }}={{ $word }}
+        {{- end }}
+        {{- end }}
+      workingDir: /release
+      terminationMessagePolicy: FallbackToLogsOnError
+      resources: {{ include "primacy.hookResources" . }}
+      volumeMounts: [{name: release, mountPath: /release}]
+{{- end }}

@@ -1,0 +1,162 @@
+"""An upgrade from the chart of 0.4.0, and the chart under the rules of a company."""
+
+import base64
+import json
+import os
+import re
+import shutil
+import signal
+import tempfile
+import unittest
+from pathlib import Path
+
+import redis
+
+from common import Writer, package, released, sh, wait_for
+from release import CHART, UNPLANNED_PAUSE_MAX_S, VALKEY, Release
+
+RELEASED = "9a95119"
+
+
+class OwnRelease(unittest.TestCase):
+    def setUp(self):
+        self.files = Path(self.enterContext(tempfile.TemporaryDirectory()))
+
+    def import_image(self, name, program):
+        """The image of Primacy, with this program in it."""
+        draft = sh(f"buildah from -q docker-archive:{package('primacy-*-image.tar')}").stdout.strip()
+        sh(f"buildah copy {draft} {program} /usr/bin/")
+        sh(f"buildah commit --rm {draft} docker-archive:{self.files}/image.tar:{name}")
+        sh(f"ctr -n k8s.io images import {self.files}/image.tar")
+
+    def upgrade_under_writes(self, event, options):
+        """Returns the notes of Helm."""
+        self.release.whole()
+        writer = Writer([(self.release.address(), 6379)], self.release.password())
+        self.addCleanup(writer.stops.set)
+        notes = self.upgrade(options)
+        self.release.rolled_out()
+        self.release.whole()
+        self.assertLessEqual(writer.finish(event), UNPLANNED_PAUSE_MAX_S)
+        return notes
+
+    def upgrade(self, options):
+        return self.release.helm(f"upgrade primacy {CHART} --reuse-values {options}").stdout
+
+    def durability(self):
+        return "site" if self.release.whole()["copy_node"] else "local"
+
+    def client(self, port=6379, host=None, **options):
+        options = {
+            "password": self.release.password(),
+            "socket_timeout": 10,
+            "decode_responses": True,
+            **options,
+        }
+        return self.enterContext(redis.Redis(host or self.release.address(), port, **options))
+
+
+class EarlierChart(OwnRelease):
+    def in_force(self):
+        settings = self.client().config_get("appendonly", "maxmemory")
+        named = self.client(26379).sentinel_masters()["features"]["port"]
+        return self.durability(), settings["appendonly"], int(settings["maxmemory"]), named
+
+    def test_an_upgrade_keeps_what_is_in_force_and_its_warnings_lead_to_the_defaults(self):
+        release = self.release = Release("earlier")
+        self.import_image("localhost/primacy:0.4.0", released() / "primacy")
+        sh(f"git archive {RELEASED} deploy/helm deploy/prometheus | tar -x -C {self.files}")
+        values = f"{VALKEY},redis.config='timeout 0',redis.settings='rto = \"30s\"'"
+        values += ",redis.resources.limits.memory=1Gi"
+        release.helm(f"install primacy {self.files}/deploy/helm/primacy --create-namespace --wait {values}")
+        self.addCleanup(release.remove)
+        wait_for("a write", lambda: self.client().set("before", "kept"))
+
+        hook = release.helm(
+            f"template primacy {CHART} {values},existingSecret=primacy -s templates/in-force.yaml"
+        )
+        sh("kubectl -n earlier create -f -", input=hook.stdout)
+        release.kubectl("wait --for jsonpath=.status.phase=Failed pod/primacy-in-force --timeout 2m")
+        self.assertIn("redis.appendonly=no", release.kubectl("logs primacy-in-force").stdout)
+
+        warnings = release.install(f"{values} --dry-run=server").stdout.partition("WARNING")[2]
+        notes = self.upgrade_under_writes("the upgrade from 0.4.0", "")
+        self.assertEqual(notes.partition("WARNING")[2], warnings)
+        self.assertEqual(self.in_force(), ("local", "no", 0, 6379))
+        self.assertRaisesRegex(AssertionError, "cannot change", self.upgrade, "--set fullnameOverride=other")
+
+        remedies = " ".join(re.findall(r"--set \S+", warnings))
+        self.assertNotIn("WARNING", self.upgrade_under_writes("the change to the defaults", remedies))
+        wait_for("the defaults", lambda: self.in_force() == ("site", "yes", 496 << 20, 6400))
+        self.assertEqual(self.client().get("before"), "kept")
+
+
+class Company(OwnRelease):
+    def test_on_ipv6_with_a_quota_and_users_the_release_changes_to_tls_and_grows(self):
+        release = self.release = Release("company", storage_class="growing")
+        growing = {
+            "apiVersion": "storage.k8s.io/v1",
+            "kind": "StorageClass",
+            "metadata": {"name": "growing"},
+            "provisioner": "kubernetes.io/no-provisioner",
+            "allowVolumeExpansion": True,
+        }
+        sh("kubectl apply -f -", input=json.dumps(growing))
+        sh("kubectl create namespace company")
+        sh("kubectl label namespace company pod-security.kubernetes.io/enforce=restricted")
+        release.kubectl("create quota all --hard requests.cpu=8,limits.memory=16Gi")
+        release.kubectl("create secret generic users --from-literal shop=of-the-shop")
+        release.install("-f tests/deploy/values/company.yaml --wait")
+        self.addCleanup(release.remove)
+        self.assertIn(":", release.address())
+        self.change_to_tls()
+        self.renew_the_certificate()
+        self.kill_the_primary()
+        self.grow()
+
+    def change_to_tls(self):
+        self.assertRaisesRegex(AssertionError, "allow first", self.upgrade, "--set tls.servers=require")
+        options = "--set tls.enabled=true,service.tlsPort=6380,tls.servers=allow"
+        options += ",redis.config='timeout 0',redis.settings='rto = \"30s\"'"
+        self.upgrade_under_writes("TLS for applications", options)
+        self.upgrade_under_writes("TLS between the servers", "--set tls.servers=require")
+        settings = self.client().config_get("port", "tls-port", "appendonly")
+        self.assertEqual(settings, {"port": "0", "tls-port": "6379", "appendonly": "yes"})
+        wait_for("a copy at another site", lambda: self.durability() == "site")
+        self.release.helm("test primacy")
+
+    def renew_the_certificate(self):
+        """Only the new certificate has the addresses that these clients verify."""
+        release = self.release
+        authority = base64.b64decode(release.get("secret", "primacy-tls")["data"]["ca.crt"]).decode()
+        tls = {"ssl": True, "ssl_ca_data": authority, "ssl_check_hostname": True}
+        pod = release.get("pod", "primacy-0")["status"]["podIP"]
+        self.assertRaisesRegex(redis.ConnectionError, "mismatch", self.client(6379, pod, **tls).ping)
+        self.upgrade(f"--set 'tls.extraHosts={{{pod}}}'")
+        for port in (6379, 6380, 26379):
+            wait_for(f"the new certificate at {port}", self.client(port, pod, **tls).ping, 180)
+        self.assertEqual(self.client(26379, pod, **tls).sentinel_masters()["features"]["port"], 6380)
+        shop = self.client(6380, pod, username="shop", password="of-the-shop", **tls)
+        self.assertTrue(shop.set("shop:open", 1))
+        self.assertRaises(redis.exceptions.NoPermissionError, shop.set, "other", 1)
+
+    def kill_the_primary(self):
+        site = self.release.whole()["primary"]["site"]
+        writer = Writer([(self.release.address(), 6379)], self.release.password())
+        self.addCleanup(writer.stops.set)
+        os.kill(self.release.server_pid(f"primacy-{'abc'.index(site)}"), signal.SIGKILL)
+        self.assertLessEqual(writer.finish("a primary with TLS is killed"), UNPLANNED_PAUSE_MAX_S)
+        wait_for("a status without a remark", lambda: not self.release.whole()["notes"])
+
+    def grow(self):
+        def sizes():
+            claims = self.release.get("pvc", "")["items"]
+            return [claim["spec"]["resources"]["requests"]["storage"] for claim in claims]
+
+        self.assertRaisesRegex(AssertionError, "cannot shrink", self.upgrade, "--set persistence.size=1Gi")
+        sh(re.search(r"kubectl .* patch .*", self.upgrade("--set persistence.size=9Gi"))[0])
+        self.assertEqual(sizes(), ["9Gi"] * 3)
+        self.import_image("localhost/kubectl:test", shutil.which("kubectl"))
+        image = "persistence.kubectlImage.repository=localhost/kubectl,persistence.kubectlImage.tag=test"
+        self.assertNotIn("WARNING", self.upgrade(f"--set persistence.size=10Gi,{image}"))
+        self.assertEqual(sizes(), ["10Gi"] * 3)

@@ -1,0 +1,230 @@
+"""Renders the Helm chart without a cluster. Started by the lints of deploy/."""
+
+import json
+import re
+import shutil
+import subprocess
+import tempfile
+import tomllib
+import unittest
+from pathlib import Path
+
+CHART, HERE = Path("deploy/helm/primacy"), Path(__file__).parent
+SCRATCH = Path(unittest.enterModuleContext(tempfile.TemporaryDirectory()))
+SECRET = {"existingSecret": "own"}
+LIMIT = {"redis": {"resources": {"limits": {"memory": "1Gi"}}}}
+ONE_LINE_EACH = {"redis": {"config": "loglevel verbose", "settings": 'rto = "30s"'}}
+
+
+def directory(files):
+    root = Path(tempfile.mkdtemp(dir=SCRATCH))
+    for name, text in files.items():
+        (root / name).parent.mkdir(exist_ok=True)
+        (root / name).write_text(text)
+    return root
+
+
+def helm(*values, chart=CHART, flags=()):
+    """Each of `values` is a dictionary, or YAML."""
+    texts = {str(n): one if isinstance(one, str) else json.dumps(one) for n, one in enumerate(values)}
+    root = directory(texts)
+    command = ["helm", "template", "primacy", chart, *flags, *(f"--values={root / name}" for name in texts)]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=600)
+    assert done.returncode == 0, f"{values}\n{done.stderr}"
+    return done.stdout
+
+
+def parent_of(subcharts):
+    needs = [{"name": "primacy", "version": "*", **subchart} for subchart in subcharts]
+    chart = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": needs}
+    parent = directory({"Chart.yaml": json.dumps(chart)})
+    shutil.copytree(CHART, parent / "charts/primacy")
+    return parent
+
+
+def helm_each(given, values):
+    """A rendering for each of `values`. As subcharts they need only one start of Helm."""
+    named = {f"case-{n}": value for n, value in enumerate(values)}
+    parent = parent_of({"alias": name} for name in named)
+    documents = helm(dict.fromkeys(named, given), named, chart=parent).split("---\n")
+    return [
+        sorted(one.replace(name, "").strip() for one in documents if f"/{name}/" in one) for name in named
+    ]
+
+
+def parse(text):
+    """The documents of this YAML. Helm reads them, because Python cannot."""
+    template = "all: [{{ range .Values.all }}{{ fromYaml . | toJson }},{{ end }}null]"
+    chart = directory({"Chart.yaml": "{name: parse, version: 1.0.0}", "templates/all.yaml": template})
+    printed = helm({"all": re.split(r"(?m)^---$", text)}, chart=chart)
+    return [document for document in json.loads(printed.partition("all:")[2]) if document]
+
+
+def leaves(values, path=()):
+    if not (isinstance(values, dict) and values):
+        return {path: values}
+    return {at: leaf for key in values for at, leaf in leaves(values[key], (*path, key)).items()}
+
+
+def nested(path, leaf):
+    return {path[0]: nested(path[1:], leaf)} if path else leaf
+
+
+class Rendering:
+    def __init__(self, *values, **options):
+        self.objects = parse(helm(SECRET, *values, **options))
+        self.files = self.get("ConfigMap")["data"]
+        self.node = tomllib.loads(self.files["node.toml"])
+        self.group = tomllib.loads(self.files["groups.toml"])["redis"][0]
+        self.server = dict(line.split(" ", 1) for line in self.files["redis.conf"].splitlines() if line)
+        self.hooks = [one for one in self.objects if one["kind"] == "Pod"]
+        self.pods = [self.get("StatefulSet")["spec"]["template"], *self.hooks]
+
+    def get(self, kind, name="primacy"):
+        return next(one for one in self.objects if (one["kind"], one["metadata"]["name"]) == (kind, name))
+
+    def in_force(self):
+        return self.group.get("durability"), self.server["appendonly"], self.server.get("maxmemory")
+
+    def keys_of_0_5_0(self):
+        gate, sentinel = self.node["gate"][0], self.node["sentinel"]
+        return self.group.get("users"), gate.get("on_missed_messages"), sentinel.get("primary")
+
+    def demands(self, files):
+        """The values that the hook asks for, if the release has these files."""
+        hook = self.get("Pod", "primacy-in-force")["spec"]["containers"][0]
+        command = hook["command"] + hook["args"]
+        done = subprocess.run(command, cwd=directory(files), capture_output=True, text=True, timeout=600)
+        assert (done.returncode, done.stderr) == (bool(done.stdout), ""), done
+        return [line.split()[-1] for line in done.stdout.splitlines()]
+
+
+class Values(unittest.TestCase):
+    def test_two_renderings_are_equal_and_each_documented_value_has_an_effect(self):
+        untried = set(leaves(parse((CHART / "values.yaml").read_text())[0]))
+        for case in parse((HERE / "each-value.yaml").read_text())[0]["cases"]:
+            paths = leaves(case["each"])
+            values = [nested(path, leaf) for path, leaf in paths.items()]
+            first, second, *others = helm_each(SECRET | case["given"], [{}, {}, *values])
+            self.assertEqual(first, second)
+            for path, rendering in zip(paths, others, strict=True):
+                self.assertTrue(rendering and rendering != first, path)
+                untried -= {path[: n + 1] for n in range(len(path))}
+        self.assertEqual(untried, {("enabled",), ("renderSecret",)}, "the next two tests have these")
+
+    def test_as_a_subchart_with_a_condition(self):
+        parent = parent_of([{"condition": "primacy.enabled"}])
+        rendering = Rendering({"primacy": {"enabled": True, **SECRET}, "global": {"other": 1}}, chart=parent)
+        self.assertEqual(rendering.files, Rendering().files)
+        self.assertEqual(helm({"primacy": {"enabled": False}}, chart=parent).strip(), "")
+
+    def test_secrets_are_generated_only_on_request(self):
+        tls = {"tls": {"enabled": True, "source": "none"}}
+        self.assertRaisesRegex(AssertionError, "existingSecret", helm)
+        self.assertRaisesRegex(AssertionError, r"tls\.existingSecret", helm, SECRET, tls)
+        self.assertEqual(helm(tls, {"renderSecret": True}).count("kind: Secret"), 2)
+
+    def test_the_examples_of_the_manual(self):
+        pages = "".join(page.read_text() for page in Path("deploy/manual").glob("kubernetes*.md"))
+        examples = re.findall(r"(?s)```yaml\n(?!# Chart.yaml)(.*?)```", pages)
+        self.assertGreater(len(examples), 5)
+        for example in examples:
+            site = {"localSite": "east" if "sites.yaml" in example else ""}
+            helm(SECRET, site, {"tls": {"existingSecret": "own"}}, example)
+
+
+class Defaults(unittest.TestCase):
+    def test_only_its_own_name_replaces_a_default(self):
+        lines = {"config": "appendonly no\nmaxmemory 9mb", "settings": " durability='local' # why"}
+        for redis, expected in (
+            (ONE_LINE_EACH["redis"], ("site", "yes", "496mb")),
+            ({"config": "# appendonly no\nmaxmemory-policy allkeys-lru"}, ("site", "yes", "496mb")),
+            (lines, ("local", "no", "9mb")),
+            ({**lines, "durability": "site", "appendonly": True, "maxmemory": "none"}, ("site", "yes", None)),
+            ({"settings": 'fence = "none"', "maxmemory": 2_000_000_000}, (None, "yes", "2000000000")),
+            ({"resources": {"limits": {"memory": "1.5G"}}}, ("site", "yes", "699mb")),
+            ({"resources": {"limits": {"memory": 1 << 31}}}, ("site", "yes", "1008mb")),
+        ):
+            self.assertEqual(Rendering(LIMIT, {"redis": redis}).in_force(), expected, redis)
+
+    def test_a_small_limit_lowers_the_request(self):
+        pod = Rendering(flags=["--set=redis.resources.limits.memory=128Mi"]).pods[0]["spec"]
+        self.assertEqual(
+            pod["initContainers"][-1]["resources"]["requests"], {"cpu": "100m", "memory": "128Mi"}
+        )
+        with self.assertRaisesRegex(AssertionError, "less than 32Mi"):
+            helm(SECRET, flags=["--set=redis.resources.limits.memory=512m"])
+
+    def test_an_upgrade_keeps_what_0_4_0_made_of_the_values(self):
+        new = Rendering()
+        self.assertEqual(new.keys_of_0_5_0(), ("copy", "close", "gate"))
+        reused = shutil.copytree(CHART, SCRATCH / "reused")
+        shutil.copy(HERE / "values-0.4.0.yaml", reused / "values.yaml")
+        for chart in (CHART, reused):
+            for values, expected in (({}, ("site", "yes", None)), (ONE_LINE_EACH, (None, "no", None))):
+                upgrade = Rendering(LIMIT, values, chart=chart, flags=["--is-upgrade"])
+                self.assertEqual((upgrade.in_force(), upgrade.keys_of_0_5_0()), (expected, (None,) * 3))
+        self.assertEqual(Rendering(chart=reused).pods[0]["spec"], new.pods[0]["spec"])
+
+    def test_a_hook_refuses_a_change_that_no_value_asks_for(self):
+        groups = "[[redis]]\nrto = '30s'\n[[redis.member]]\n[[kafka]]\ndurability = 'site'\n"
+        earlier = {"groups.toml": groups, "redis.conf": "maxmemory 200mb\nmaxmemory-policy noeviction\n"}
+        new = Rendering()
+        self.assertEqual(new.demands({}) + new.demands(new.files), [])
+        demands = new.demands(earlier)
+        kept = Rendering(flags=["--set", ",".join(demands)])
+        self.assertEqual((kept.in_force(), kept.keys_of_0_5_0()), ((None, "no", "200mb"), (None,) * 3))
+        self.assertEqual((kept.demands(earlier), new.demands(kept.files)), ([], demands))
+        self.assertEqual(Rendering({"clusterName": "other"}).demands(new.files), [new.files["fixed"]])
+        secured = Rendering({"tls": {"servers": "require", "existingSecret": "own"}})
+        self.assertEqual(secured.demands(new.files), ["tls.servers=allow"])
+
+
+class Clusters(unittest.TestCase):
+    def test_every_pod_follows_the_rules_of_the_cluster(self):
+        company = parse((HERE / "values/company.yaml").read_text())[0]
+        ids = {"runAsUser": None, "runAsGroup": None, "fsGroup": ""}
+        grown = {"persistence": {"initialSize": "1Gi", "kubectlImage": {"repository": "kubectl"}}}
+        rendering = Rendering(company, grown, {"podSecurityContext": ids})
+        self.assertEqual(len(rendering.pods), 6)
+        for one in rendering.objects + rendering.pods:
+            self.assertEqual(one["metadata"]["labels"]["team"], "shop", one["metadata"])
+        for pod in rendering.pods:
+            spec, labels = pod["spec"], pod["metadata"]["labels"]
+            self.assertEqual(labels["tier"], "data")
+            self.assertEqual(labels["app.kubernetes.io/name"] == "primacy", pod not in rendering.hooks)
+            self.assertEqual(spec["nodeSelector"], company["nodeSelector"])
+            self.assertEqual(spec["tolerations"], company["tolerations"])
+            self.assertEqual(spec["affinity"]["nodeAffinity"], company["affinity"]["nodeAffinity"])
+            self.assertFalse(ids.keys() & spec["securityContext"].keys())
+            for container in spec["containers"] + spec.get("initContainers", []):
+                self.assertEqual(container["resources"]["limits"], {"memory": "512Mi"})
+
+    def test_the_network_policy_opens_the_servers_only_if_sentinel_names_them(self):
+        self.assertNotIn("NetworkPolicy", helm(SECRET))
+        for values, ports in (
+            ({}, {26379, 6400}),
+            ({"redis": {"sentinelPrimary": "server"}}, {26379, 6400, 6379}),
+            ({"tls": {"enabled": True, "existingSecret": "own"}}, {26379, 6380}),
+        ):
+            policy = Rendering(values, {"networkPolicy": {"enabled": True}}).get("NetworkPolicy")["spec"]
+            nodes, clients = policy["ingress"]
+            self.assertEqual(nodes, {"from": [{"podSelector": policy["podSelector"]}]})
+            self.assertEqual({port["port"] for port in clients["ports"]}, ports)
+
+    def test_the_service_keeps_a_client_at_one_gate_only_for_session_reads(self):
+        values = (HERE / "values/local-reads.yaml").read_text()
+        rendering = Rendering(values)
+        gates = [(gate["reads"], gate.get("stale_max")) for gate in rendering.node["gate"]]
+        self.assertEqual(gates, [("session", "2s"), ("eventual", None)])
+        service = rendering.get("Service")["spec"]
+        self.assertEqual(
+            (service["sessionAffinity"], service["trafficDistribution"]), ("ClientIP", "PreferClose")
+        )
+        self.assertNotIn("sessionAffinity", helm(SECRET))
+        outside = {"service": {"type": "LoadBalancer"}}
+        self.assertRaisesRegex(AssertionError, "session needs one", helm, SECRET, values, outside)
+
+
+if __name__ == "__main__":
+    unittest.main()
