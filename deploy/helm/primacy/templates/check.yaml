@@ -19,9 +19,7 @@ The upgrade may be about to create the Secrets, so these pods make passwords and
 
 {{- $env := list (dict "name" "PRIMACY_SITE" "value" $node.site) }}
 {{- $env = append $env (dict "name" "POD_IP" "valueFrom" (dict "fieldRef" (dict "fieldPath" "status.podIP"))) }}
-{{- range $key, $value := .Values.env }}
-{{- $env = append $env (dict "name" $key "value" (toString $value)) }}
-{{- end }}
+{{- $env = concat $env (include "primacy.env" . | fromJsonArray) }}
 {{- $extraVolumes := and .Values.extraVolumeMounts .Values.extraVolumes | default list | deepCopy }}
 {{- $mounts := .Values.extraVolumeMounts | default list }}
 {{- range $name, $path := dict "config" "/etc/primacy/config" "run" "/run/primacy" "data" "/data" }}
