@@ -44,7 +44,7 @@ class OwnRelease(unittest.TestCase):
         return self.release.helm(f"upgrade primacy {CHART} --reuse-values {options}").stdout
 
     def durability(self):
-        return "site" if self.release.whole()["copy_node"] else "local"
+        return "site" if self.release.whole()["fence"]["copy_node"] else "local"
 
     def client(self, port=6379, host=None, **options):
         options = {

@@ -32,10 +32,10 @@ in_force() {
     esac
 }
 
-status=0 fixed=$1 before=none
-[ ! -f fixed ] || read -r fixed <fixed
-if [ "$fixed" != "$1" ]; then
-    echo "clusterName, redis.group, sites and localSite cannot change; they were $fixed"
+status=0 were=$1 before=none
+[ ! -f fixed ] || read -r were <fixed
+if [ "$were" != "$1" ]; then
+    echo "clusterName, redis.group, sites and localSite cannot change; they were $were"
     status=1
 fi
 [ ! -f tls.servers ] || read -r before <tls.servers
