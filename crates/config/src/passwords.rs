@@ -8,7 +8,7 @@ use super::section::{Findings, Section, ValueError, string};
 use super::{NodeConfig, Problem, Problems, text};
 use primacy_core::GroupName;
 use primacy_core::compare::{PasswordHash, is_of_applications};
-use primacy_redis::{Passwords, UserPasswords, password_hash};
+use primacy_redis::{Passwords, UserPasswords, fenced_rules, password_hash};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -229,7 +229,7 @@ fn read_group(section: Section<'_>, control: Option<&str>, base: &Path, warned: 
 }
 
 fn rules(value: &Value, user: Option<&str>) -> Result<Vec<String>, ValueError> {
-    let rules = string(value, "rules of ACL SETUSER", "\"~orders:* +@all -@admin\"")?.split_whitespace();
+    let rules = string(value, "rules of ACL SETUSER", "\"~orders:* +@all -@admin\"")?;
     let is_login = |rule: &str| {
         rule.starts_with(['>', '<', '#', '!'])
             || ["nopass", "resetpass", "reset"].contains(&rule.to_lowercase().as_str())
@@ -240,13 +240,13 @@ fn rules(value: &Value, user: Option<&str>) -> Result<Vec<String>, ValueError> {
             "give applications a user with another name",
         ));
     }
-    if rules.clone().any(is_login) {
+    if rules.split_whitespace().any(is_login) {
         return Err(ValueError::new(
             "a rule sets or removes a password",
             "name only keys, channels and commands",
         ));
     }
-    Ok(rules.map(str::to_owned).collect())
+    Ok(fenced_rules(rules))
 }
 
 fn old_file(file: &Path) -> PathBuf {

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 /// The ids of the nodes beside [`ALL`].
 const NODES: [u64; 3] = [1, 2, 3];
-const ORDERS: &str = "\n[[passwords.features.user]]\nname = \"orders\"\npassword_file = \"app.password\"\nrules = \"~a;* +get\"\n";
+const ORDERS: &str = "\n[[passwords.features.user]]\nname = \"orders\"\npassword_file = \"app.password\"\nrules = \"~a;* +get (~b* +@all)\"\n";
 
 fn path(d: &Deployment, node: u64, name: &str) -> PathBuf {
     d.cluster.node(node).unwrap().dir().join(name)
@@ -97,6 +97,8 @@ async fn old_passwords_are_valid_until_their_files_are_removed() {
     })
     .await;
 
+    let answer: String = ask(&d, "east-a", "ACL DRYRUN orders REPLICAOF NO ONE").await.unwrap();
+    assert!(answer.contains("no permissions"), "{answer}");
     let mistyped = ORDERS.replace("app.password", "missing");
     reload(&d, 2, |text| text.replace(ORDERS, &mistyped)).await;
     wait_status(&d, |said| said.contains("the user orders keeps its passwords")).await;

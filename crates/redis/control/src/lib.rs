@@ -51,7 +51,7 @@ pub use lasting::LastingSetting;
 pub use link::{Controller, Link, Links};
 pub use offset::StreamOffset;
 pub use pace::{Writes, next_tick};
-pub use password_lines::{UserPasswords, require_password, with_passwords};
+pub use password_lines::{UserPasswords, fenced_rules, require_password, with_passwords};
 pub use primacy_core::view::BootFault;
 pub use probe::{Prober, ProberHandle, ServerProcess, Sighting, end_process};
 pub use profile::CommandTables;

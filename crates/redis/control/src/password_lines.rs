@@ -2,7 +2,7 @@
 
 use crate::Passwords;
 use crate::boot::files::Line;
-use crate::conf::{REPLICATION_USER_PREFIX, replication_password};
+use crate::conf::{DEFAULT_DENIED, REPLICATION_USER_PREFIX, replication_password};
 use crate::users::{hash, password_hash};
 use primacy_core::compare::PasswordHash;
 use primacy_core::users::DeclaredUser;
@@ -31,6 +31,17 @@ impl UserPasswords {
             rules: self.rules.clone(),
         }
     }
+}
+
+/// The words of these rules. No category gives a command that can undo a fence; a later rule that names it does.
+pub fn fenced_rules(rules: &str) -> Vec<String> {
+    let limited = rules.split_whitespace().map(|word| {
+        let rule = word.trim_matches(['(', ')']);
+        let is_wide = ["allcommands", "+@all", "+@admin", "+@dangerous", "+@slow"]
+            .contains(&rule.to_lowercase().as_str());
+        if is_wide { word.replace(rule, &format!("{rule} {DEFAULT_DENIED}")) } else { word.to_owned() }
+    });
+    limited.collect::<Vec<_>>().join(" ").split_whitespace().map(str::to_owned).collect()
 }
 
 /// The line that gives the user `default` a password.
