@@ -126,9 +126,12 @@ pub(crate) fn run(args: &InitArgs, screen: Screen) -> Result<(), Failure> {
     let files = hosts::files(args, &groups, word)?;
     let existing: Vec<_> =
         files.iter().map(|file| args.dir.join(&file.path)).filter(|path| path.exists()).collect();
+    // Version 0.4.0 gave the hosts no app.password.
+    let is_complete =
+        files.iter().all(|file| file.path.ends_with("/app.password") || args.dir.join(&file.path).exists());
     match existing.first() {
         None => lines.extend(hosts::write(&args.dir, &files)?),
-        Some(_) if args.keep && existing.len() == files.len() => {
+        Some(_) if args.keep && is_complete => {
             lines = vec!["the files exist, and stay as they are".to_owned()];
         }
         Some(path) => {
