@@ -31,7 +31,7 @@ async fn ask<T: redis::FromRedisValue>(d: &Deployment, member: &str, command: &s
     let credentials = Some(Credentials { username: "admin".into(), password: "admin".into() });
     let server = RedisAddress { address: d.group.member(member)?.address().to_owned(), credentials };
     let words: Vec<&str> = command.split(' ').collect();
-    let answer = wait_for(&format!("{member} to answer"), PATIENCE, async || {
+    let answer = wait_for("the server to answer", PATIENCE, async || {
         match redis::cmd(words[0]).arg(&words[1..]).query_async::<T>(&mut server.connect().await?).await {
             Err(closed) if closed.is_connection_dropped() => Err(closed.into()),
             answer => Ok(answer),

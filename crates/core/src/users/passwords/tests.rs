@@ -121,7 +121,7 @@ fn perform(users: &mut BTreeMap<String, User>, repair: Repair) {
         | Repair::GrantRights
         | Repair::SetUpReplicationUser(..)
         | Repair::SetLogin(_)
-        | Repair::SwitchOff(_) => panic!("{repair:?}"),
+        | Repair::SwitchOff(_) => unreachable!("{repair:?}"),
     }
 }
 
