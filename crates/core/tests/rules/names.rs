@@ -1,7 +1,8 @@
 //! Members that have names, and the gate that clients of Sentinel are given.
 
-use crate::rules::scene::{NOW, WEST, ago, member, redis, replica_of, without};
+use crate::rules::scene::{NOW, Scene, WEST, ago, member, redis, replica_of, without};
 use primacy_core::address_book::{AddressBook, NodeAddresses, ReplicateBy};
+use primacy_core::plan::StepKind;
 use primacy_core::sentinel_gate::{GateOffer, choose};
 use primacy_core::{ActionVerb, Address, NodeId};
 use std::time::Duration;
@@ -75,8 +76,15 @@ fn standbys_change_from_the_name_to_the_address_one_by_one_while_the_primary_can
         scene.answers(name, NOW, |status| status.condition.follows_name = true);
     }
     let [north, west] = ["north", "west"].map(|name| scene.key(name, ActionVerb::Follow));
-    let planned = |scene: &crate::rules::scene::Scene| -> Vec<_> {
-        scene.plan().steps.iter().filter_map(|step| Some(step.action()?.key())).collect()
+    let planned = |scene: &Scene| -> Vec<_> {
+        scene
+            .plan()
+            .steps
+            .iter()
+            .filter_map(
+                |step| if let StepKind::Perform(action) = &step.kind { Some(action.key()) } else { None },
+            )
+            .collect()
     };
     assert_eq!(planned(&scene), std::slice::from_ref(&north));
     scene.answers("east", NOW, without(WEST));
