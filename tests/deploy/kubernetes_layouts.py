@@ -1,6 +1,7 @@
 """Releases with one site each, one without servers, and one as Argo CD deploys it."""
 
 import http.server
+import re
 import tempfile
 import threading
 import unittest
@@ -52,8 +53,10 @@ class OtherServers(unittest.TestCase):
             threading.Thread(target=server.serve_forever, daemon=True).start()
             self.addCleanup(server.server_close)
             self.addCleanup(server.shutdown)
-        release.install("-f tests/deploy/values/external.yaml --wait")
+        options = "-f tests/deploy/values/external.yaml --no-hooks"
+        remedy = re.search(r"With --no-hooks.*(--set \S+)", release.install(options).stdout)[1]
         self.addCleanup(release.remove)
+        release.install(f"{options} {remedy} --wait")
         url = f"http://{release.address()}:8400/"
         wait_for("the first endpoint", lambda: urllib.request.urlopen(url, timeout=2).reason == "8001")
         release.helm("test primacy")

@@ -42,6 +42,7 @@ rejoin: automatic
 # It may be a template. Empty: the chart creates one, and keeps it through upgrades.
 existingSecret: ""
 # Without a cluster, as in `helm template`, the chart refuses to generate Secrets. With true it prints new ones each time.
+# A new installation with --no-hooks needs true as well.
 renderSecret: false
 
 auth:

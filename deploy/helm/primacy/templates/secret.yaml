@@ -29,7 +29,7 @@
 {{- end }}
 {{- end }}
 {{- /* A rollback would restore the passwords of a manifest, but not those of a hook. One to 0.4.0 needs the manifest. */}}
-{{- $isInManifest := or .Values.renderSecret (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $found) }}
+{{- $isInManifest := or (and .Values.renderSecret (not $found)) (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $found) }}
 {{- if or $isInManifest (not (deepEqual $data $found.data)) }}
 apiVersion: v1
 kind: Secret
