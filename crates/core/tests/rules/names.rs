@@ -1,10 +1,10 @@
 //! Members that have names, and the gate that clients of Sentinel are given.
 
-use crate::rules::scene::{NOW, Scene, WEST, ago, member, redis, replica_of, without};
+use crate::rules::scene::{EPOCH, NOW, Scene, WEST, ago, member, redis, replica_of, without};
 use primacy_core::address_book::{AddressBook, NodeAddresses, ReplicateBy};
 use primacy_core::plan::StepKind;
 use primacy_core::sentinel_gate::{GateOffer, choose};
-use primacy_core::{ActionVerb, Address, NodeId};
+use primacy_core::{ActionKey, ActionVerb, Address, NodeId};
 use std::time::Duration;
 
 fn address(site: &str) -> Address {
@@ -75,7 +75,8 @@ fn standbys_change_from_the_name_to_the_address_one_by_one_while_the_primary_can
     for name in ["north", "west"] {
         scene.answers(name, NOW, |status| status.condition.follows_name = true);
     }
-    let [north, west] = ["north", "west"].map(|name| scene.key(name, ActionVerb::Follow));
+    let [north, west] =
+        ["north", "west"].map(|name| ActionKey { epoch: EPOCH, ..scene.key(name, ActionVerb::Follow) });
     let planned = |scene: &Scene| -> Vec<_> {
         scene
             .plan()
