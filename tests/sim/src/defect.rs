@@ -147,6 +147,8 @@ defects! {
     FailuresNotRecorded,
     /// A former primary is measured as if it had nothing more.
     SurplusHidden,
+    /// An estimate is reported as a proven bound.
+    EstimateAsBound,
     /// An operator's word that a host is off counts before the leases have ended.
     HostOffAtOnce,
 }
@@ -245,6 +247,11 @@ pub(crate) fn bend_command(world: &World, mut command: Command) -> Command {
     };
     if world.has(Defect::LossHidden) {
         *lost = Loss::Exact(0);
+    }
+    if let Loss::AboutBytes(bytes) = *lost
+        && world.has(Defect::EstimateAsBound)
+    {
+        *lost = Loss::Measured(bytes);
     }
     if world.has(Defect::WindowHidden) {
         *time = time.map(|time| LossTime { window_ms: 0, ..time });

@@ -25,6 +25,7 @@ impl Simulator for RulesSimulator {
             Family::Random => "sim",
             Family::Restart => "sim --family restart",
             Family::HostOff => "sim --family host-off",
+            Family::Unfenced => "sim --family unfenced",
             Family::Flapping => "sim --family flapping",
         }
     }

@@ -42,7 +42,7 @@ const FOUND_BY: &[(Defect, u64)] = &[
     (Defect::NotRefusedAtPromotion, 720),
     (Defect::UnsealedTail, 1619),
     (Defect::RaisedByLess, 1),
-    (Defect::NotRefusedWhenDropped, 2),
+    (Defect::NotRefusedWhenDropped, 3),
     (Defect::TwoMirrors, 10),
     (Defect::OlderOwnerWrites, 10),
     (Defect::DrainSkipped, 28),
@@ -85,6 +85,8 @@ fn long_staged_incidents_find_their_defects() {
         (Family::Flapping, Defect::FailingSiteKept, "leaves_failing_site"),
         (Family::Flapping, Defect::FailuresNotRecorded, "leaves_failing_site"),
         (Family::HostOff, Defect::HostOffAtOnce, "lease_exclusivity"),
+        (Family::Unfenced, Defect::EstimateAsBound, "proven_loss_holds"),
+        (Family::Unfenced, Defect::SurplusHidden, "proven_loss_holds"),
     ] {
         let span = Span { from: 0, seeds: family.seeds(), jobs: 1, violations_max: 1, within: None };
         let found =

@@ -35,6 +35,11 @@ fn a_host_that_was_declared_off_may_boot_at_any_time() {
     passes_and_covers(Family::HostOff);
 }
 
+#[test]
+fn a_primary_without_a_fence_loses_no_more_than_is_called_proven() {
+    passes_and_covers(Family::Unfenced);
+}
+
 fn passes_and_covers(family: Family) {
     let simulator = RulesSimulator { defect: None, family };
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);

@@ -6,6 +6,7 @@
 pub(crate) mod flapping;
 mod host_off;
 pub(crate) mod restart;
+mod unfenced;
 
 use crate::setup::Setup;
 use primacy_core::{FailoverMode, FencePolicy, GroupKind, MaxLoss};
@@ -22,6 +23,8 @@ pub enum Family {
     Flapping,
     /// An operator declares that the host of the primary is off.
     HostOff,
+    /// A primary without a fence serves on while it is cut off.
+    Unfenced,
 }
 
 impl Family {
@@ -32,6 +35,7 @@ impl Family {
             Family::Restart => restart::VARIANTS,
             Family::Flapping => flapping::VARIANTS,
             Family::HostOff => host_off::SEEDS,
+            Family::Unfenced => unfenced::SEEDS,
         }
     }
 
@@ -41,6 +45,7 @@ impl Family {
             Family::Restart => restart::setup(seed),
             Family::Flapping => flapping::setup(seed),
             Family::HostOff => host_off::setup(seed),
+            Family::Unfenced => unfenced::setup(seed),
         }
     }
 
@@ -50,6 +55,7 @@ impl Family {
             Family::Restart => restart::wanted(),
             Family::Flapping => vec!["rule leave_unstable".to_owned()],
             Family::HostOff => vec!["proof waived".to_owned(), "rule host_off".to_owned()],
+            Family::Unfenced => vec!["proof waived".to_owned()],
         }
     }
 }
