@@ -1,7 +1,7 @@
 //! Passwords that change in the files of the nodes.
 
-use super::{ALL, accepting, ask, copying, restart, send, start, user, wait_accepting, wait_user};
-use crate::harness::{GROUP, PATIENCE, at_rest, ok, options, run, wait_other};
+use super::{ALL, accepting, ask, copying, send, start, user, wait_accepting, wait_user};
+use crate::harness::{GROUP, PATIENCE, at_rest, can_go_to, ok, options, run, wait_other};
 use anyhow::ensure;
 use primacy_testbed::{Deployment, DeploymentOptions, wait_for};
 use std::path::PathBuf;
@@ -26,6 +26,10 @@ async fn reload(d: &Deployment, node: u64, edit: impl Fn(String) -> String) {
     let file = path(d, node, "node.toml");
     std::fs::write(&file, edit(std::fs::read_to_string(&file).unwrap())).unwrap();
     ok(d, &format!("reload -c {} --timeout 1m", file.display())).await;
+}
+
+async fn restart(d: &mut Deployment, member: &str) {
+    d.group.member_mut(member).unwrap().restart().await.unwrap();
 }
 
 async fn following(options: DeploymentOptions) -> Deployment {
@@ -74,7 +78,7 @@ async fn old_passwords_are_valid_until_their_files_are_removed() {
     for login in old {
         assert_eq!(accepting(&d, login).await, ALL);
     }
-    restart(&mut d, "north-a", "").await;
+    restart(&mut d, "north-a").await;
     wait_logins(&d, &[old, new].concat(), &[]).await;
 
     write(&d, &NODES[..2], &[("app.password.old", ""), ("redis.password.old", "")]);
@@ -123,7 +127,7 @@ async fn a_site_restarts_with_new_passwords_and_without_the_old_files() {
     let (config, conf) =
         (path(&d, 3, "node.toml"), d.group.member("west-a").unwrap().log().with_file_name("redis.conf"));
     ok(&d, &format!("redis-conf --group {GROUP} -c {} --renew {}", config.display(), conf.display())).await;
-    restart(&mut d, "west-a", "").await;
+    restart(&mut d, "west-a").await;
     assert_eq!(accepting(&d, "primacy secret").await, ALL[..2]);
     d.cluster.node_mut(3).unwrap().restart(PATIENCE).await.unwrap();
     let (old, new) = (["default first", "primacy secret"], ["default second", "primacy new"]);
@@ -133,15 +137,18 @@ async fn a_site_restarts_with_new_passwords_and_without_the_old_files() {
     write(&d, &NODES, &files);
     wait_logins(&d, &new, &old).await;
     wait_logins(&d, &[], &[&format!("primacy-repl-north-a {derived}")]).await;
-    at_rest(&d).await;
+    // The testbed has only the withdrawn password, so from here on the nodes say which standby is ready.
+    for standby in &ALL[1..] {
+        can_go_to(&d, standby).await;
+    }
     d.group.member("east-a").unwrap().kill().unwrap();
     wait_other(&d, "east-a").await;
-    restart(&mut d, "east-a", "").await;
+    restart(&mut d, "east-a").await;
     for name in ["default", "primacy"] {
         assert_eq!(user(&d, "east-a", name).await.matches('#').count(), 1);
     }
     for login in new {
         assert_eq!(accepting(&d, login).await, ALL, "the node has renewed the file");
     }
-    at_rest(&d).await;
+    can_go_to(&d, "east-a").await;
 }
