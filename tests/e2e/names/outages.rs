@@ -14,7 +14,7 @@ async fn load(pods: &Pods) -> Load {
     let (pace, duration_max) = (Some(Duration::from_millis(10)), Duration::from_mins(5));
     let gate = Target::new("gate", format!("{}:6400", pods.ip(2)));
     let load = Load::start(
-        LoadOptions { writers: 2, pace, duration_max, ..LoadOptions::default() },
+        LoadOptions { writers: 2, response_timeout: PATIENCE, pace, duration_max, ..LoadOptions::default() },
         StaticLocate::new([gate]),
     )
     .unwrap();
