@@ -13,6 +13,7 @@ use crate::show::apply::ApplyReport;
 use primacy_client::Client;
 use primacy_config::{GroupsFile, NodeConfig};
 use primacy_core::GroupSpec;
+use primacy_core::assess::shell_word;
 use primacy_wire::v1;
 use std::path::Path;
 use std::time::Duration;
@@ -140,7 +141,8 @@ impl Attempts {
             if content == Content::Applied || !status.map_err(|error| failure_of(&error))?.groups.is_empty() {
                 // `primacy apply` would take the members as they are listed.
                 let or_apply = if groups == listed {
-                    format!(", or run: primacy apply -f {}", file.display())
+                    let file = std::path::absolute(file)?;
+                    format!(", or run on its host: primacy apply -f {}", shell_word(&file.to_string_lossy()))
                 } else {
                     String::new()
                 };
