@@ -27,6 +27,11 @@ pub struct DeclaredUser {
 }
 
 impl DeclaredUser {
+    /// Stands for a user that the files no longer name, until it is deleted. node.toml refuses this rule.
+    pub(super) fn removed() -> DeclaredUser {
+        DeclaredUser { rules: vec!["reset".to_owned()], ..DeclaredUser::default() }
+    }
+
     pub(super) fn knows(&self, hash: &PasswordHash) -> bool {
         self.valid.contains(hash) || self.former.contains(hash)
     }

@@ -112,13 +112,23 @@ impl PasswordRound<'_> {
     fn on(&self, profile: &Profile, declared: &Declarations) -> Vec<Repair> {
         let found: Declarations = Declaration::all(profile).collect_ordered();
         let before = found.get(&self.me).cloned().unwrap_or_default();
-        let mut all = self.definitions(profile, &before, declared);
+        let mut all = self.definitions(profile, &before);
+        let mut own = self.own.clone();
+        for name in self.removed_users(profile, &before) {
+            let mut named = declared.values().filter_map(|other| other.users.get(name));
+            if named.all(|user| *user == DeclaredUser::removed()) {
+                all.push(Repair::DeleteUser(name.clone()));
+            } else if !own.users.is_empty() {
+                // Two nodes may drop a user at the same time. Without this each would leave it to the other.
+                own.users.insert(name.clone(), DeclaredUser::removed());
+            }
+        }
         all.extend(self.additions(profile, declared));
-        if before != *self.own {
-            all.push(if self.own.users.is_empty() {
+        if before != own {
+            all.push(if own.users.is_empty() {
                 Repair::DeleteUser(Declaration::user(self.me))
             } else {
-                Repair::Declare(self.me, self.own.clone())
+                Repair::Declare(self.me, own)
             });
         }
         if self.leader == Some(self.me) {
@@ -130,7 +140,7 @@ impl PasswordRound<'_> {
     }
 
     /// A node writes rules once, when its file has changed. So two nodes with different files do not take turns.
-    fn definitions(&self, profile: &Profile, before: &Declaration, declared: &Declarations) -> Vec<Repair> {
+    fn definitions(&self, profile: &Profile, before: &Declaration) -> Vec<Repair> {
         let mut all = Vec::new();
         for (name, own) in self.own.users.iter().filter(|(_, own)| !own.rules.is_empty()) {
             let present = profile.users.by_name.get(name);
@@ -146,12 +156,15 @@ impl PasswordRound<'_> {
                 all.push(Repair::DefineUser { name: name.clone(), hashes, rules: own.rules.clone() });
             }
         }
-        for (name, user) in &before.users {
-            if !user.rules.is_empty() && declared.values().all(|other| !other.users.contains_key(name)) {
-                all.push(Repair::DeleteUser(name.clone()));
-            }
-        }
         all
+    }
+
+    /// The users of a server that this node has defined, and no longer names.
+    fn removed_users<'a>(&self, profile: &Profile, before: &'a Declaration) -> Vec<&'a String> {
+        let defined = before.users.iter().filter(|(_, user)| !user.rules.is_empty()).map(|(name, _)| name);
+        defined
+            .filter(|name| !self.own.users.contains_key(*name) && profile.users.by_name.contains_key(*name))
+            .collect()
     }
 
     fn additions(&self, profile: &Profile, declared: &Declarations) -> Vec<Repair> {

@@ -173,3 +173,27 @@ fn a_node_that_is_down_keeps_only_the_password_of_the_nodes_valid() {
     sites.settle().unwrap();
     assert!(sites.have(CONTROL, &["0", "1"]) && sites.have(APP, &["1"]));
 }
+
+#[test]
+fn a_user_that_all_nodes_drop_at_the_same_time_is_deleted() {
+    let mut sites = Sites::new(None);
+    for at in 0..3 {
+        sites.files[at].users.get_mut(APP).unwrap().rules = vec!["+get".to_owned()];
+        sites.restart(at);
+    }
+    sites.settle().unwrap();
+    let (read, mut written) = (sites.servers.clone(), sites.servers.clone());
+    for node in 0..3 {
+        sites.files[node].users.remove(APP);
+        sites.servers.clone_from(&read);
+        sites.round(node).unwrap();
+        let name = Declaration::user(NodeId(node as u64));
+        for (all, own) in written.iter_mut().zip(&sites.servers) {
+            assert!(own.contains_key(APP));
+            all.insert(name.clone(), own[&name].clone());
+        }
+    }
+    sites.servers = written;
+    sites.settle().unwrap();
+    assert!(sites.servers.iter().all(|users| !users.contains_key(APP)));
+}
