@@ -1,7 +1,7 @@
 //! A server that starts with `appendonly yes` loads its newest data.
 
 use primacy_redis::keep_snapshot;
-use primacy_testbed::{RedisOptions, RedisServer, Workdir};
+use primacy_testbed::{RedisOptions, RedisServer, Workdir, wait_for};
 use std::fs::{self, File};
 use std::time::{Duration, SystemTime};
 
@@ -27,6 +27,12 @@ async fn restart(server: &mut RedisServer, appendonly: &str) {
     }
     keep_snapshot(&conf).unwrap();
     server.restart().await.unwrap();
+    wait_for("the data to be loaded", Duration::from_secs(30), async || {
+        anyhow::ensure!(server.info_field("loading").await? == "0");
+        Ok(())
+    })
+    .await
+    .unwrap();
 }
 
 #[tokio::test]
