@@ -6,7 +6,7 @@ mod outages;
 mod pods;
 
 use crate::harness::{PATIENCE, ok, options, wait_other};
-use primacy_testbed::{Deployment, wait_for};
+use primacy_testbed::{Deployment, RedisAddress, wait_for};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tokio::net::UdpSocket;
@@ -80,7 +80,7 @@ async fn replace(hosts: &Path) {
     d.group.member("east-a").unwrap().kill().unwrap();
     let next = wait_other(&d, "east-a").await;
     wait_for("a write to be accepted", PATIENCE, || async {
-        let mut connection = d.group.member(&next)?.connection().await?;
+        let mut connection = RedisAddress::new(d.group.member(&next)?.address()).connect().await?;
         Ok(redis::cmd("SET").arg("k").arg("v").exec_async(&mut connection).await?)
     })
     .await
