@@ -37,8 +37,14 @@ class OwnRelease(unittest.TestCase):
         notes = self.upgrade(options)
         self.release.rolled_out()
         self.release.whole()
-        self.assertLessEqual(writer.finish(event), UNPLANNED_PAUSE_MAX_S)
+        self.finish(writer, event)
         return notes
+
+    def finish(self, writer, event):
+        """A long pause fails the test, but lets the later steps run."""
+        pause = writer.finish(event)
+        with self.subTest(event):
+            self.assertLessEqual(pause, UNPLANNED_PAUSE_MAX_S)
 
     def upgrade(self, options):
         return self.release.helm(f"upgrade primacy {CHART} --reuse-values {options}").stdout
@@ -145,8 +151,8 @@ class Company(OwnRelease):
         writer = Writer([(self.release.address(), 6379)], self.release.password())
         self.addCleanup(writer.stops.set)
         os.kill(self.release.server_pid(f"primacy-{'abc'.index(site)}"), signal.SIGKILL)
-        self.assertLessEqual(writer.finish("a primary with TLS is killed"), UNPLANNED_PAUSE_MAX_S)
-        wait_for("a status without a remark", lambda: not self.release.whole()["notes"])
+        self.finish(writer, "a primary with TLS is killed")
+        wait_for("a status without a remark", lambda: self.assertFalse(self.release.whole()["notes"]) is None)
 
     def grow(self):
         def sizes():

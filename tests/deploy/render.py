@@ -198,7 +198,7 @@ class Clusters(unittest.TestCase):
             self.assertEqual(spec["affinity"]["nodeAffinity"], company["affinity"]["nodeAffinity"])
             self.assertFalse(ids.keys() & spec["securityContext"].keys())
             for container in spec["containers"] + spec.get("initContainers", []):
-                self.assertEqual(container["resources"]["limits"], {"memory": "512Mi"})
+                self.assertEqual(container["resources"]["limits"], {"memory": "1Gi"})
 
     def test_the_network_policy_opens_the_servers_only_if_sentinel_names_them(self):
         self.assertNotIn("NetworkPolicy", helm(SECRET))

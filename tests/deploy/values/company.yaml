@@ -9,8 +9,8 @@ affinity:
 serviceAccount: {create: true}
 # As OpenShift assigns them.
 podSecurityContext: {runAsUser: 1000680000, runAsGroup: 0, fsGroup: 1000680000}
-resources: {requests: {cpu: 10m}, limits: {memory: 512Mi}}
-redis: {resources: {requests: {cpu: 10m}, limits: {memory: 512Mi}}}
+resources: {limits: {memory: 1Gi}}
+redis: {resources: {limits: {memory: 1Gi}}}
 service: {ipFamilies: [IPv6]}
 networkPolicy: {enabled: true}
 persistence: {storageClassName: growing}
