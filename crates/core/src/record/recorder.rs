@@ -26,6 +26,8 @@ const IDLE_EVERY: Duration = Duration::from_secs(5);
 const NODES_TELL_WITHIN: Duration = Duration::from_secs(4);
 /// A new leader takes up a time without a leader that has ended so recently. All nodes still remember it.
 const GAP_RESUMED_WITHIN: Duration = Duration::from_secs(8);
+/// How far back it reads the journal for gaps in a row.
+const GAPS_JOINED_WITHIN: Duration = Duration::from_mins(10);
 
 /// What the leader remembers between its rounds. It needs a new one when a round was not committed.
 #[derive(Debug)]
@@ -80,7 +82,15 @@ impl Recorder {
         found: &dyn Fn() -> Vec<Period>,
         draft: &mut Draft,
     ) {
-        if let Some((gap, _)) = self.gap.take_if(|(_, at)| facts.now.since(*at) >= NODES_TELL_WITHIN) {
+        if let Some((mut gap, _)) = self.gap.take_if(|(_, at)| facts.now.since(*at) >= NODES_TELL_WITHIN) {
+            // Between gaps in a row, no leader may have lasted long enough to record their outages.
+            let earlier =
+                self.recorded(facts, PeriodKind::Unwatched, &|at| gap.start.since(at) <= GAPS_JOINED_WITHIN);
+            for period in earlier.iter().rev() {
+                if period.to.is_some_and(|to| gap.start.since(to) <= GAP_RESUMED_WITHIN) {
+                    gap.start = gap.start.min(period.from);
+                }
+            }
             // An earlier leader may have recorded some of them. Such a time is left out, like one in which writes passed.
             let recorded = self.recorded(facts, PeriodKind::Outage, &|at| at >= gap.start);
             let mut all = found();
