@@ -176,7 +176,7 @@ fn released_standbys_follow_names_while_a_node_has_version_0_4() {
             pods.settled_at(name).await;
         }
         for (leader, primary) in [(2, 2), (3, 0)] {
-            pods.ok(&format!("cluster transfer {leader}")).await;
+            pods.ok(&format!("cluster transfer --to {leader}")).await;
             pods.switch_to(primary).await;
             pods.settled_at(name).await;
         }
