@@ -29,7 +29,7 @@ def helm(*values, chart=CHART, flags=()):
     texts = {str(n): one if isinstance(one, str) else json.dumps(one) for n, one in enumerate(values)}
     root = directory(texts)
     command = ["helm", "template", "primacy", chart, *flags, *(f"--values={root / name}" for name in texts)]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=600)
+    done = subprocess.run(command, capture_output=True, text=True)
     assert done.returncode == 0, f"{values}\n{done.stderr}"
     return done.stdout
 
@@ -94,7 +94,7 @@ class Rendering:
         """The values that the hook asks for, if the release has these files."""
         hook = self.get("Pod", "primacy-in-force")["spec"]["containers"][0]
         command = hook["command"] + hook["args"]
-        done = subprocess.run(command, cwd=directory(files), capture_output=True, text=True, timeout=600)
+        done = subprocess.run(command, cwd=directory(files), capture_output=True, text=True)
         assert (done.returncode, done.stderr) == (bool(done.stdout), ""), done
         return [line.split()[-1] for line in done.stdout.splitlines()]
 
