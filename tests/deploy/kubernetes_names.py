@@ -5,9 +5,10 @@ import os
 import signal
 
 import redis
-from common import sh, wait_for
 from redis.backoff import NoBackoff
 from redis.retry import Retry
+
+from common import sh, wait_for
 from release import UNPLANNED_PAUSE_MAX_S, SharedRelease
 
 
