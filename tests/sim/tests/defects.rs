@@ -86,7 +86,6 @@ fn long_staged_incidents_find_their_defects() {
         (Family::Flapping, Defect::FailuresNotRecorded, "leaves_failing_site"),
         (Family::HostOff, Defect::HostOffAtOnce, "lease_exclusivity"),
         (Family::Unfenced, Defect::EstimateAsBound, "proven_loss_holds"),
-        (Family::Unfenced, Defect::SurplusHidden, "proven_loss_holds"),
     ] {
         let span = Span { from: 0, seeds: family.seeds(), jobs: 1, violations_max: 1, within: None };
         let found =

@@ -1,5 +1,5 @@
 //! The primary of a group without a fence is cut off, and serves a client for far longer than any estimate assumes. With an
-//! even seed it returns and is measured. With an odd one it loses power before that.
+//! even seed it returns with its data. With an odd one it loses power before that.
 
 use super::{BEGINS_AT_US, Kind, quiet_world, restart::Stop};
 use crate::fault::{Act, Fault};
