@@ -165,7 +165,7 @@ class Hosts(unittest.TestCase):
             wait_for("a read", lambda: writer.gate.scard(writer.key)), len(writer.acknowledged)
         )
 
-        on("north", "systemctl set-property redis-server MemoryMax=1G")
+        sh("podman update --memory 1g --memory-swap 1g north")
         follow_remedy("memory_unbounded")
         on("north", f"grep -x 'maxmemory {496 << 20}' /etc/redis/redis.conf")
 
@@ -175,7 +175,7 @@ class Hosts(unittest.TestCase):
         sh(f"podman cp {self.dir}/north north:/root/")
         said = on("north", f"dpkg -i {DEB.name}; north/setup", check=False)
         self.assertEqual(said.returncode, 1)
-        print(f"\n{said.stderr}")
+        self.assertIn("the cluster registered another data directory", said.stderr)
         on("north", re.search("primacy cluster rejoin .*", said.stderr)[0])
         on("north", "north/setup; systemctl is-enabled primacy; primacy redis-set features --maxmemory 496mb")
         whole(primacy)
