@@ -125,7 +125,7 @@ async fn long_fifty_groups_of_three_kinds_leave_a_site_while_the_leader_dies_and
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_evacuation_that_fails_rolls_back_and_an_ungraceful_one_leaves_a_dead_site() {
+async fn heavy_an_evacuation_that_fails_rolls_back_and_an_ungraceful_one_leaves_a_dead_site() {
     let (mut options, mut endpoints) = (harness::options(), Endpoints::default());
     options.group_settings = vec!["failover = \"manual\"".to_owned()];
     let d = Deployment::start_serving(options).await.unwrap();
