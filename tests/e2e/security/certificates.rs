@@ -119,7 +119,7 @@ async fn persons_of_a_directory_are_told_apart(d: &Deployment) {
     ok(&admin, "access grant Users viewer").await;
     let refusal = refused(&below("Users"), "groups", "the grant for Users does not count").await;
     assert!(refusal.contains("primacy access grant 'Jo Smith' viewer"), "{refusal}");
-    remedy::follow_hint(&d, &refusal, "primacy access grant").await;
+    remedy::follow_hint(d, &refusal, "primacy access grant").await;
     ok(&below("Guests"), "groups").await;
     let status = wait_for("the warnings of `status`", PATIENCE, async || {
         let status = ok(&admin, "status -o json").await;
@@ -131,7 +131,7 @@ async fn persons_of_a_directory_are_told_apart(d: &Deployment) {
     })
     .await
     .unwrap();
-    remedy::follow_hint(&d, &status, "primacy access revoke Users").await;
+    remedy::follow_hint(d, &status, "primacy access revoke Users").await;
     assert!(!ok(&admin, "status -o json").await.contains("access revoke Users"));
 }
 
