@@ -6,6 +6,8 @@ use crate::pool::Pool;
 use crate::{Client, ClientError, v1};
 use primacy_core::{Address, WallTime};
 use primacy_tls::{Pems, Tls};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +29,8 @@ pub(crate) struct Settings {
     pub(crate) backoff_max: Duration,
     /// How long a node is skipped after three failures in a row. The time grows while the node keeps failing.
     pub(crate) open_wait: Duration,
+    /// By `HOST:PORT`.
+    pub(crate) known_ips: BTreeMap<String, IpAddr>,
     pub(crate) tls: Option<Tls>,
     pub(crate) headers: Headers,
 }
@@ -41,6 +45,7 @@ impl Default for Settings {
             backoff_min: Duration::from_millis(20),
             backoff_max: Duration::from_millis(500),
             open_wait: Duration::from_millis(250),
+            known_ips: BTreeMap::new(),
             tls: None,
             headers: Headers::default(),
         }
@@ -83,6 +88,13 @@ impl Builder {
     /// Sets how long opening a connection may take. The default is 1 s.
     pub fn connect_max(mut self, connect_max: Duration) -> Self {
         self.settings.connect_max = connect_max;
+        self
+    }
+
+    /// Tries these addresses of nodes, by `HOST:PORT`, before it asks the name service. Needs [`Builder::authorities`]:
+    /// only a certificate shows that an address still belongs to that node.
+    pub fn known_ips(mut self, ips: BTreeMap<String, IpAddr>) -> Self {
+        self.settings.known_ips = ips;
         self
     }
 

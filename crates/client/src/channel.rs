@@ -67,13 +67,23 @@ pub(crate) fn lazy(address: &str, settings: &Settings) -> Result<Channel, Attemp
     let Some(tls) = settings.tls.clone() else {
         return Ok(InterceptedService::new(endpoint.connect_lazy(), settings.headers.clone()));
     };
+    let (known, known_within) = (settings.known_ips.get(address).copied(), settings.connect_max / 2);
     let address = address.parse::<Address>().map_err(|error| AttemptError::Unreached(error.to_string()))?;
     let connector = tower::service_fn(move |_| {
         let (tls, address) = (tls.clone(), address.clone());
         async move {
-            let stream = TcpStream::connect(address.authority()).await?;
-            stream.set_nodelay(true)?;
-            let mut stream = BufReader::new(tls.connect(stream, &address.host, Protocol::Grpc).await?);
+            let stream = if let Some(ip) = known
+                && let Ok(Ok(stream)) = timeout(known_within, TcpStream::connect((ip, address.port))).await
+                && stream.set_nodelay(true).is_ok()
+                && let Ok(stream) = tls.connect(stream, &address.host, Protocol::Grpc).await
+            {
+                stream
+            } else {
+                let stream = TcpStream::connect(address.authority()).await?;
+                stream.set_nodelay(true)?;
+                tls.connect(stream, &address.host, Protocol::Grpc).await?
+            };
+            let mut stream = BufReader::new(stream);
             // In TLS 1.3 the refusal of a certificate comes after the handshake, and HTTP/2 would hide its reason.
             match timeout(FIRST_BYTES_WITHIN, stream.fill_buf()).await {
                 Ok(Err(error)) => Err(error),

@@ -9,6 +9,8 @@ use primacy_config::{NodeConfig, Secret, TlsFiles};
 use primacy_core::{GroupSpec, SiteName};
 use primacy_tls::Pems;
 use primacy_wire::{WireError, v1};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 use tonic::Code;
@@ -26,6 +28,8 @@ pub(crate) struct Ask {
 #[derive(Default)]
 pub(super) struct Login {
     endpoints: Vec<String>,
+    /// With these a command reaches the leader while the name service is down.
+    known_ips: BTreeMap<String, IpAddr>,
     pems: Option<Pems>,
     token: Option<Secret>,
     /// The site of the node whose key is used.
@@ -36,21 +40,23 @@ impl Login {
     fn of(global: &Global) -> Result<Login, Failure> {
         if let Some(path) = &global.as_node {
             let config = NodeConfig::load(path).map_err(|problems| invalid_file(path, &problems))?;
-            return Login::as_node(&config, vec![config.node.advertise.clone()]);
+            let mut known_ips = primacy_node::site::saved_ips(&config.node.data_dir);
+            known_ips.remove(&config.node.advertise);
+            return Ok(Login { known_ips, ..Login::as_node(&config, vec![config.node.advertise.clone()])? });
         }
         let pems = read(files(global)?)?;
         let load = |file: &PathBuf| Secret::load(file).map_err(|problems| invalid_file(file, &problems));
         let token = global.token_file.as_ref().map(load).transpose()?;
-        Ok(Login { endpoints: global.endpoints.clone(), pems, token, site: None })
+        Ok(Login { endpoints: global.endpoints.clone(), pems, token, ..Login::default() })
     }
 
     fn as_node(config: &NodeConfig, endpoints: Vec<String>) -> Result<Login, Failure> {
         let pems = read(config.tls.as_ref().map(|tls| TlsFiles { crl: None, ..tls.files.clone() }))?;
-        Ok(Login { endpoints, pems, token: None, site: Some(config.node.site.clone()) })
+        Ok(Login { endpoints, pems, site: Some(config.node.site.clone()), ..Login::default() })
     }
 
     fn builder(&self, endpoints: &[String], timeout: Duration) -> Builder {
-        let mut builder = Client::builder(endpoints).deadline(timeout);
+        let mut builder = Client::builder(endpoints).deadline(timeout).known_ips(self.known_ips.clone());
         if let Some(Pems { ca, own, .. }) = self.pems.clone() {
             builder = own
                 .into_iter()

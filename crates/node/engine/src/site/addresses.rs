@@ -3,6 +3,7 @@
 mod file;
 
 pub(crate) use file::SavedAddresses;
+pub use file::saved_ips;
 
 use super::SiteServices;
 use primacy_core::address_book::{NodeAddresses, ReplicateBy};

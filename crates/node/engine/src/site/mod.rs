@@ -33,6 +33,7 @@ mod users;
 mod witness_session;
 
 pub(crate) use addresses::SavedAddresses;
+pub use addresses::saved_ips;
 pub use gates::ClientFilter;
 pub(crate) use gates::{Gates, sample_gates};
 pub use remote_copy::watch_remote_copy;

@@ -29,11 +29,19 @@ struct SavedNode {
     ips: BTreeMap<String, IpAddr>,
 }
 
+/// Where the node with this data directory has reached each `HOST:PORT`.
+pub fn saved_ips(dir: &Path) -> BTreeMap<String, IpAddr> {
+    read(dir).own
+}
+
+fn read(dir: &Path) -> SavedAddresses {
+    serde_json::from_slice(&fs::read(dir.join(FILE)).unwrap_or_default()).unwrap_or_default()
+}
+
 impl SavedAddresses {
     /// Reads the file, and lets connections use its addresses. A missing or damaged file has none.
     pub(crate) fn load(dir: &Path) -> SavedAddresses {
-        let bytes = fs::read(dir.join(FILE)).unwrap_or_default();
-        let saved: SavedAddresses = serde_json::from_slice(&bytes).unwrap_or_default();
+        let saved = read(dir);
         let mut hosts = BTreeMap::<String, Vec<IpAddr>>::new();
         for (authority, ip) in &saved.own {
             hosts.entry(host_of(authority)).or_default().push(*ip);
