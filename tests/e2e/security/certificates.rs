@@ -132,7 +132,17 @@ async fn persons_of_a_directory_are_told_apart(d: &Deployment) {
     .await
     .unwrap();
     remedy::follow_hint(d, &status, "primacy access revoke Users").await;
-    assert!(!ok(&admin, "status -o json").await.contains("access revoke Users"));
+    status_drops(&admin, "access revoke Users").await;
+}
+
+async fn status_drops(cli: &Cli, words: &str) {
+    wait_for("the finding to go", PATIENCE, async || {
+        let status = run(cli, "status -o json").await.success()?.stdout;
+        ensure!(!status.contains(words), "{status}");
+        Ok(())
+    })
+    .await
+    .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -156,7 +166,7 @@ async fn a_closed_cluster_gets_its_first_admin_as_status_says() {
     .await
     .unwrap();
     let admin = Cli { login: ours.login("client-admin"), ..cluster.cli() };
-    assert!(!ok(&admin, "status -o json").await.contains("no_admin"));
+    status_drops(&admin, "no_admin").await;
 }
 
 /// Gives each node a new section `[tls]`. The leader hands over before its restart, as the manual says.
