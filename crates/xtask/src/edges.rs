@@ -27,6 +27,9 @@ const PERMITTED: &[(&str, &str)] = &[
     ("runtime", "base"),
     ("wire", "core"),
     ("tls", "base"),
+    ("backup-store", "base runtime resp tls"),
+    ("backup-recorder", "base runtime resp backup-store"),
+    ("backup-restore", "base runtime resp tls backup-store backup-recorder"),
     ("show", "core wire"),
     ("web", "core runtime wire show"),
     ("storage", "core runtime wire"),
@@ -38,22 +41,23 @@ const PERMITTED: &[(&str, &str)] = &[
     ("kafka-gate", "base runtime relay kafka tls"),
     ("redis-gate", "core runtime resp relay redis tls"),
     ("sentinel", "core runtime resp"),
-    ("config", "core runtime tls redis kafka"),
+    ("config", "core runtime tls redis kafka backup-store backup-restore"),
     (
         "node",
-        "config core runtime wire tls resp consensus redis relay kafka kafka-mirror kafka-gate redis-gate sentinel canary-protocol",
+        "config core runtime wire tls resp consensus redis relay kafka kafka-mirror kafka-gate redis-gate sentinel canary-protocol \
+         backup-store backup-recorder backup-restore",
     ),
     ("node-grpc", "base runtime"),
-    ("node-api", "node node-grpc config core runtime wire tls resp consensus redis kafka sentinel web show"),
+    ("node-api", "node node-grpc config core runtime wire tls resp consensus redis kafka sentinel web show backup-store backup-restore"),
     ("client", "core wire tls"),
     ("testbed", ""),
     ("wan", "testbed"),
     ("sim", "core resp"),
     ("cluster-sim", "core runtime wire storage consensus resp redis config node node-api sim"),
-    ("cli", "core client config node node-api wire tls redis sentinel show testbed"),
+    ("cli", "core client config node node-api wire tls redis sentinel show testbed backup-store backup-restore"),
     ("bench", "testbed wan client core wire kafka kafka-mirror cluster-sim web"),
     ("chaos", "testbed wan client core wire tls"),
-    ("fuzz", "core runtime wire storage resp redis sentinel kafka kafka-gate redis-gate config"),
+    ("fuzz", "core runtime wire storage resp redis sentinel kafka kafka-gate redis-gate config backup-store"),
     ("features", ""),
     ("xtask", ""),
 ];
@@ -68,11 +72,12 @@ fn may_use(package: &str, library: &str, dev: bool) -> bool {
         _ if matches!(package, "base" | "core") && !dev => {
             matches!(library, "thiserror" | "sha2" | "smol_str" | "jiff" | "humantime")
         }
+        "object_store" => package == "backup-store",
         "sled" => package == "storage",
         "redis-protocol" => package == "resp" && dev,
         "redis" => {
             matches!(package, "redis" | "client" | "testbed" | "bench" | "canary")
-                || dev && matches!(package, "cli" | "wan")
+                || dev && matches!(package, "cli" | "wan" | "backup-recorder")
         }
         "rdkafka" => dev || matches!(package, "canary" | "chaos"),
         _ if library.starts_with("openraft") => matches!(package, "storage" | "consensus"),

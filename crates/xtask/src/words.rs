@@ -24,7 +24,8 @@ pub(crate) const CHECK: Check = Check {
 const ROLES: [&str; 2] = [concat!("mas", "ter"), concat!("sla", "ve")];
 
 /// Where the words of the Redis protocol are allowed.
-const REDIS_SPOKEN: [&str; 8] = [
+const REDIS_SPOKEN: [&str; 9] = [
+    "crates/backup",
     "crates/canary/program/src/redis.rs",
     "crates/redis/control",
     "crates/redis/gate/src/sim/commands.rs",

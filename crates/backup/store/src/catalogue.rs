@@ -1,0 +1,279 @@
+//! What a store holds, by the names of its objects.
+//!
+//! A week of a busy group has 600,000 segments. So the catalogue keeps only spans, and one segment of each folder.
+
+use crate::backup::LISTINGS_MAX;
+use crate::format::names::BASES;
+use crate::routes::Routes;
+use crate::{Backup, Base, Chain, Error, Fault, Result, Segment};
+use futures::future::BoxFuture;
+use futures::{StreamExt, TryStreamExt, stream};
+use primacy_base::{Epoch, GroupName, Position, WallTime};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The step between two moments.
+const MILLISECOND: Duration = Duration::from_millis(1);
+
+/// The bases and the stream of one group.
+#[derive(Clone, Debug)]
+pub struct Catalogue {
+    pub(crate) group: GroupName,
+    /// Ordered by their chain, then by their numbers.
+    pub(crate) spans: Vec<Span>,
+    pub(crate) bases: Vec<Base>,
+    /// Each with the name of a part that it lacks.
+    pub(crate) broken_bases: Vec<(Base, String)>,
+}
+
+/// Every moment from `from` to `until` can be restored. A gap lies between two windows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Window {
+    /// The first moment.
+    pub from: WallTime,
+    /// The last moment.
+    pub until: WallTime,
+}
+
+/// What was recorded under one replication id. Each promotion begins a branch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Branch {
+    /// Its replication id and its last stored offset.
+    pub end: Position,
+    /// The epoch in which its recording began.
+    pub epoch: Epoch,
+    /// When its first byte arrived.
+    pub from: WallTime,
+    /// When its last byte arrived.
+    pub until: WallTime,
+    /// Where it leaves an earlier branch.
+    pub fork: Option<Position>,
+    /// How much of its end the next primary did not have.
+    pub abandoned_bytes: u64,
+}
+
+/// Consecutive segments of a chain. A missing segment divides a chain into two spans.
+#[derive(Clone, Debug)]
+pub(crate) struct Span {
+    /// Its first segment in each folder.
+    pub(crate) firsts: Vec<Segment>,
+    pub(crate) last: Segment,
+    pub(crate) stored_bytes: u64,
+}
+
+impl Backup {
+    /// Lists the store.
+    pub fn catalogue(&self) -> BoxFuture<'_, Result<Catalogue>> {
+        self.catalogue_without(&[])
+    }
+
+    /// Lists the store as if the objects with these names were missing.
+    pub fn catalogue_without<'a>(&'a self, damaged: &'a [String]) -> BoxFuture<'a, Result<Catalogue>> {
+        Box::pin(async move {
+            let damaged: BTreeSet<&String> = damaged.iter().collect();
+            let mut catalogue =
+                Catalogue { group: self.group().clone(), spans: vec![], bases: vec![], broken_bases: vec![] };
+            // Bases come first, so that the stream which is listed later reaches them.
+            let entries = self.objects().list(BASES).await?;
+            let bases = entries.iter().filter_map(|entry| Base::parse(&entry.name, entry.bytes));
+            let bases: Vec<_> = bases.map(|base| self.with_missing_part(base, &damaged)).collect();
+            let mut bases = stream::iter(bases).buffered(LISTINGS_MAX);
+            while let Some((base, missing)) = bases.try_next().await? {
+                match missing {
+                    Some(name) => catalogue.broken_bases.push((base, name)),
+                    None => catalogue.add_base(base),
+                }
+            }
+            let chains = self.chains().await?;
+            let folders: Vec<_> = chains.iter().map(|chain| self.folders(chain)).collect();
+            let folders: Vec<_> = stream::iter(folders).buffered(LISTINGS_MAX).try_collect().await?;
+            let folders =
+                chains.iter().zip(folders).flat_map(|(chain, all)| std::iter::repeat(chain.clone()).zip(all));
+            let mut listings = self.listings(folders.collect()).buffered(LISTINGS_MAX);
+            while let Some(segments) = listings.try_next().await? {
+                for segment in segments {
+                    if damaged.is_empty() || !damaged.contains(&segment.name()) {
+                        catalogue.add_segment(segment);
+                    }
+                }
+            }
+            Ok(catalogue)
+        })
+    }
+
+    pub(crate) fn listings(
+        &self,
+        folders: Vec<(Arc<Chain>, u64)>,
+    ) -> stream::BoxStream<'static, impl Future<Output = Result<Vec<Segment>>> + Send + use<>> {
+        let backup = self.clone();
+        stream::iter(folders).map(move |(chain, index)| backup.clone().segments(chain, index)).boxed()
+    }
+
+    async fn with_missing_part(
+        &self,
+        mut base: Base,
+        damaged: &BTreeSet<&String>,
+    ) -> Result<(Base, Option<String>)> {
+        let folder = base.id().parts_folder();
+        let mut names = BTreeSet::from([base.name()]);
+        for entry in self.objects().list(&folder).await? {
+            base.stored_bytes += entry.bytes;
+            names.insert(format!("{folder}{}", entry.name));
+        }
+        let mut needed = (0..base.parts).map(|number| base.part(number)).chain([base.name()]);
+        let missing = needed.find(|name| !names.contains(name) || damaged.contains(name));
+        Ok((base, missing))
+    }
+}
+
+impl Catalogue {
+    /// The moments that can be restored, the oldest first.
+    pub fn windows(&self) -> Vec<Window> {
+        let routes = Routes::new(&self.spans, &self.bases);
+        let of_spans = (0..self.spans.len()).filter_map(|index| {
+            let span = &self.spans[index];
+            let replaced = self.replaced_at(&span.chain().replid).map(|at| at.before(MILLISECOND));
+            let until = replaced.unwrap_or(span.last.until).min(span.last.until);
+            let from = routes.restorable_from(index)?;
+            let from = routes.parent(index).map_or(from, |parent| parent.last.until.min(from));
+            (from <= until).then_some(Window { from, until })
+        });
+        let of_bases = self.bases.iter().filter(|base| self.leads_at(&base.position.replid, base.time));
+        let of_bases = of_bases.map(|base| Window { from: base.time, until: base.time });
+        let mut windows: Vec<Window> = of_spans.chain(of_bases).collect();
+        windows.sort();
+        windows.dedup_by(|next, kept| {
+            let joins = next.from <= kept.until.after(MILLISECOND);
+            if joins {
+                kept.until = kept.until.max(next.until);
+            }
+            joins
+        });
+        windows
+    }
+
+    /// The branches, the oldest first.
+    pub fn branches(&self) -> Vec<Branch> {
+        let mut branches: Vec<Branch> = Vec::new();
+        for span in &self.spans {
+            let (chain, Segment { end, until, .. }) = (span.chain(), &span.last);
+            if let Some(known) = branches.iter_mut().rfind(|known| known.end.replid == chain.replid) {
+                known.end.offset_bytes = known.end.offset_bytes.max(*end);
+                known.until = known.until.max(*until);
+            } else {
+                let (end, from, fork) = (chain.position(*end), span.first().from, chain.fork.clone());
+                branches.push(Branch {
+                    end,
+                    epoch: chain.epoch,
+                    from,
+                    until: *until,
+                    fork,
+                    abandoned_bytes: 0,
+                });
+            }
+        }
+        for branch in &mut branches {
+            branch.abandoned_bytes =
+                branch.end.offset_bytes.saturating_sub(self.kept_until(&branch.end.replid));
+        }
+        branches
+    }
+
+    /// The bases that have all their parts, the oldest first.
+    pub fn bases(&self) -> &[Base] {
+        &self.bases
+    }
+
+    /// The size of the bases and segments in the store.
+    pub fn stored_bytes(&self) -> u64 {
+        self.spans
+            .iter()
+            .map(|span| span.stored_bytes)
+            .chain(self.bases.iter().map(|base| base.stored_bytes))
+            .sum()
+    }
+
+    /// The objects that the names of others prove to be missing; of several in a row, the first.
+    pub fn missing(&self) -> Vec<Error> {
+        let holes = self.spans.windows(2).filter(|pair| pair[0].chain() == pair[1].chain());
+        let segments =
+            holes.map(|pair| (pair[0].chain().pattern(pair[0].last.number + 1), pair[0].last.until));
+        let parts = self.broken_bases.iter().map(|(base, name)| (name.clone(), base.time));
+        segments
+            .chain(parts)
+            .map(|(name, time)| Fault::Missing.of(name).reaching(self.last_up_to(time)))
+            .collect()
+    }
+
+    /// Adds a segment that was just stored, unless it is known. Those of a chain must come in their order.
+    pub fn add_segment(&mut self, segment: Segment) {
+        let at = self.spans.partition_point(|span| span.chain().id <= segment.chain.id);
+        let mut same_id =
+            self.spans[..at].iter_mut().rev().take_while(|span| span.chain().id == segment.chain.id);
+        match same_id.find(|span| span.last.chain == segment.chain) {
+            Some(span) if segment.number <= span.last.number => {}
+            Some(span) if segment.number == span.last.number + 1 => {
+                if segment.folder_index() != span.last.folder_index() {
+                    span.firsts.push(segment.clone());
+                }
+                span.stored_bytes += segment.stored_bytes;
+                span.last = segment;
+            }
+            _ => {
+                let span =
+                    Span { firsts: vec![segment.clone()], stored_bytes: segment.stored_bytes, last: segment };
+                self.spans.insert(at, span);
+            }
+        }
+    }
+
+    /// Adds a base that was just stored, unless it is known.
+    pub fn add_base(&mut self, base: Base) {
+        let at = self.bases.partition_point(|known| known.id() < base.id());
+        if self.bases.get(at).is_none_or(|known| known.name() != base.name()) {
+            self.bases.insert(at, base);
+        }
+    }
+
+    /// The last restorable moment that is not after `time`.
+    pub(crate) fn last_up_to(&self, time: WallTime) -> Option<WallTime> {
+        self.windows().iter().rfind(|window| window.from <= time).map(|window| window.until.min(time))
+    }
+
+    pub(crate) fn leads_at(&self, replid: &str, time: WallTime) -> bool {
+        self.replaced_at(replid).is_none_or(|replaced| time < replaced)
+    }
+
+    /// When the recording of a later primary began.
+    pub(crate) fn replaced_at(&self, replid: &str) -> Option<WallTime> {
+        self.forks_of(replid).next().map(|(time, _)| time)
+    }
+
+    /// The last offset of a branch that the next primary had.
+    pub(crate) fn kept_until(&self, replid: &str) -> u64 {
+        self.forks_of(replid).last().map_or(u64::MAX, |(_, offset_bytes)| offset_bytes)
+    }
+
+    fn forks_of(&self, replid: &str) -> impl Iterator<Item = (WallTime, u64)> {
+        self.spans.iter().filter_map(move |span| {
+            let fork = span.chain().fork.as_ref().filter(|fork| fork.replid == replid)?;
+            Some((span.chain().id.time, fork.offset_bytes))
+        })
+    }
+}
+
+impl Span {
+    pub(crate) fn chain(&self) -> &Chain {
+        &self.last.chain
+    }
+
+    pub(crate) fn first(&self) -> &Segment {
+        &self.firsts[0]
+    }
+
+    pub(crate) fn holds(&self, position: &Position) -> bool {
+        (self.first().start..=self.last.end).contains(&position.offset_bytes)
+            && self.chain().replid == position.replid
+    }
+}

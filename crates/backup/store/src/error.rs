@@ -1,0 +1,123 @@
+//! Why a backup cannot be read or written.
+
+use crate::KeyId;
+use primacy_base::{GroupName, WallTime};
+
+/// The result of this crate.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// A failure. Its message has no secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// A location, a key file or a file of credentials cannot be used.
+    #[error("{0}")]
+    Config(String),
+    /// The store refuses, or does not answer.
+    #[error("cannot {action}: {reason}")]
+    Store {
+        /// What was tried, and where.
+        action: String,
+        /// The words of the store or the system.
+        reason: String,
+    },
+    /// One object cannot be used.
+    #[error("the object {name} {fault}{}", last(*reachable))]
+    Object {
+        /// Its name below the folder of the group.
+        name: String,
+        /// What is wrong with it.
+        fault: Fault,
+        /// The last moment before it that can be restored.
+        reachable: Option<WallTime>,
+    },
+    /// The moment lies in no window.
+    #[error("the backup does not hold {wanted}{}{}", last(*before), next(*before, *after))]
+    Unreachable {
+        /// The moment that was asked for.
+        wanted: WallTime,
+        /// The end of the window before it.
+        before: Option<WallTime>,
+        /// The start of the window after it.
+        after: Option<WallTime>,
+    },
+    /// Unrelated histories were recorded at the same time.
+    #[error(
+        "the branches {} all hold {wanted}, as when two clusters share a store; choose one with --branch",
+        branches.join(", ")
+    )]
+    Ambiguous {
+        /// The moment that was asked for.
+        wanted: WallTime,
+        /// Their replication ids.
+        branches: Vec<String>,
+    },
+    /// There is no base.
+    #[error(
+        "the store has no base of {group}; check the store and the name of the group. If objects were deleted from a \
+         bucket with versions, add --hidden-versions"
+    )]
+    Empty {
+        /// The group.
+        group: GroupName,
+    },
+}
+
+/// What is wrong with an object.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Fault {
+    /// It does not exist.
+    #[error("is missing")]
+    Missing,
+    /// Its bytes were changed, or belong to another name or group.
+    #[error("is damaged, or belongs to another backup")]
+    Damaged,
+    /// No key has that id.
+    #[error("needs the key {0}, which is not in the key file")]
+    UnknownKey(KeyId),
+    /// A later version wrote it.
+    #[error("has the format {0}, which needs a newer version of Primacy")]
+    NewerFormat(u8),
+    /// It names another parent.
+    #[error("does not continue the object before it")]
+    Unlinked,
+    /// One of the above, in the words of the node that read it.
+    #[error("{0}")]
+    Reported(String),
+}
+
+impl Error {
+    /// The name of the object that is at fault.
+    pub fn object(&self) -> Option<&str> {
+        if let Error::Object { name, .. } = self { Some(name) } else { None }
+    }
+
+    pub(crate) fn reaching(mut self, moment: Option<WallTime>) -> Error {
+        if let Error::Object { reachable, .. } = &mut self {
+            *reachable = moment;
+        }
+        self
+    }
+}
+
+impl Fault {
+    /// The error for the object of that name.
+    pub fn of(self, name: impl Into<String>) -> Error {
+        Error::Object { name: name.into(), fault: self, reachable: None }
+    }
+}
+
+fn last(moment: Option<WallTime>) -> String {
+    moment
+        .map(|moment| format!("; the last moment before it that can be restored is {moment}"))
+        .unwrap_or_default()
+}
+
+fn next(before: Option<WallTime>, after: Option<WallTime>) -> String {
+    match (before, after) {
+        (_, Some(after)) => format!("; the next window begins at {after}"),
+        (Some(_), None) => {
+            ", which --at latest chooses; the backup of an idle group ends with its last write".into()
+        }
+        (None, None) => String::new(),
+    }
+}

@@ -1,0 +1,168 @@
+//! Removes what no moment within the retention needs, and never what the newest moment needs.
+//!
+//! A name proves nothing. So a base is read whole before anything is removed that it replaces. Pruning can be
+//! interrupted anywhere, and can run beside a recorder and beside another pruning.
+
+use crate::format::names::{FOLDER_SEGMENTS, PARTS, WriterId};
+use crate::routes::Routes;
+use crate::{Backup, Base, Catalogue, Error, Result, Segment};
+use futures::future::{BoxFuture, ready};
+use futures::{StreamExt, TryStreamExt};
+use primacy_base::WallTime;
+use std::time::Duration;
+
+/// How long the upload of a base may take. Its parts, and the stream behind it, stay that long.
+const UPLOAD_MAX: Duration = Duration::from_hours(24);
+
+/// Whether objects are removed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pruning {
+    /// They are only counted.
+    DryRun,
+    /// They are removed.
+    Delete,
+}
+
+/// What was removed, or would be.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Pruned {
+    /// The number of bases, with the unfinished ones.
+    pub bases: u64,
+    /// The number of segments.
+    pub segments: u64,
+    /// Their size.
+    pub bytes: u64,
+}
+
+/// What must stay.
+struct Needs<'a> {
+    /// The bases with which the oldest moments and the newest one begin.
+    bases: Vec<&'a Base>,
+    /// For each span, the first offset that is needed.
+    offsets: Vec<u64>,
+    segments_since: WallTime,
+}
+
+impl Backup {
+    /// Prunes the backup.
+    pub fn prune(
+        &self,
+        retention: Duration,
+        now: WallTime,
+        pruning: Pruning,
+    ) -> BoxFuture<'_, Result<Pruned>> {
+        Box::pin(async move {
+            let (catalogue, horizon) = (self.catalogue().await?, now.before(retention));
+            let needs = Needs::of(&catalogue, horizon, now);
+            let all: Vec<_> =
+                catalogue.bases.iter().chain(catalogue.broken_bases.iter().map(|(base, _)| base)).collect();
+            let is_old = |base: &&Base| {
+                base.time < horizon && needs.bases.iter().all(|needed| needed.id() != base.id())
+            };
+            // Without a whole base, a broken one may be all that is left.
+            let old: Vec<_> =
+                all.iter().copied().filter(|base| !needs.bases.is_empty() && is_old(base)).collect();
+            let mut spans: Vec<_> = catalogue.spans.iter().enumerate().collect();
+            spans.retain(|(index, span)| {
+                (all.is_empty() || !needs.bases.is_empty()) && needs.spares(*index, span.first())
+            });
+            if !old.is_empty() || !spans.is_empty() {
+                for base in &needs.bases {
+                    self.check_base(base, 1).await.map_err(postponed)?;
+                }
+            }
+            let mut pruned = Pruned::default();
+            for base in old {
+                self.remove(vec![base.name()], pruning).await?;
+                self.remove_parts(base.id(), pruning).await?;
+                pruned.bases += 1;
+                pruned.bytes += base.stored_bytes;
+            }
+            for (index, span) in spans {
+                let spare = self
+                    .walk(span, |_| true)
+                    .try_take_while(|segment| ready(Ok(needs.spares(index, segment))));
+                let mut batches = spare.chunks(FOLDER_SEGMENTS as usize).boxed();
+                while let Some(batch) = batches.next().await {
+                    let batch = batch.into_iter().collect::<Result<Vec<_>>>()?;
+                    self.remove(batch.iter().map(Segment::name).collect(), pruning).await?;
+                    pruned.segments += batch.len() as u64;
+                    pruned.bytes += batch.iter().map(|segment| segment.stored_bytes).sum::<u64>();
+                }
+            }
+            for entry in self.objects().list(PARTS).await? {
+                if let Some(id) = WriterId::of_parts_folder(&entry.name)
+                    && id.time < horizon.min(now.before(UPLOAD_MAX))
+                    && all.iter().all(|base| base.id() != id)
+                {
+                    let bytes = self.remove_parts(id, pruning).await?;
+                    pruned.bases += u64::from(bytes > 0);
+                    pruned.bytes += bytes;
+                }
+            }
+            Ok(pruned)
+        })
+    }
+
+    async fn remove_parts(&self, id: WriterId, pruning: Pruning) -> Result<u64> {
+        let folder = id.parts_folder();
+        let mut parts = self.objects().list(&folder).await?;
+        parts.retain(|part| part.name.bytes().all(|digit| digit.is_ascii_digit()));
+        self.remove(parts.iter().map(|part| format!("{folder}{}", part.name)).collect(), pruning).await?;
+        Ok(parts.iter().map(|part| part.bytes).sum())
+    }
+
+    async fn remove(&self, names: Vec<String>, pruning: Pruning) -> Result<()> {
+        if pruning == Pruning::DryRun {
+            return Ok(());
+        }
+        let folder = self.direct()?;
+        folder.store.delete(names.iter().map(|name| folder.path(name)).collect()).await
+    }
+}
+
+fn postponed(error: Error) -> Error {
+    if error.object().is_none() {
+        return error;
+    }
+    let reason = format!(
+        "{error}; older objects stay until that is repaired, or the retention has passed the next base"
+    );
+    Error::Store { action: "prune".into(), reason }
+}
+
+impl<'a> Needs<'a> {
+    fn of(catalogue: &'a Catalogue, horizon: WallTime, now: WallTime) -> Needs<'a> {
+        let Catalogue { spans, bases, .. } = catalogue;
+        let routes = Routes::new(spans, bases);
+        // Only bases from before the horizon can replace something. A later one does not hold the moments before it.
+        let old = &bases[..bases.partition_point(|base| base.time <= horizon)];
+        let from_old = Routes::new(spans, old);
+        let recent = spans.iter().enumerate().filter(|(_, span)| span.last.until >= horizon);
+        let within = recent.filter_map(|(index, span)| {
+            let to_end = from_old.through(index, span.last.end.max(span.first().start));
+            to_end.or_else(|| routes.through(index, routes.first_offset(index)?))
+        });
+        let newest = catalogue.latest().ok().and_then(|latest| routes.to(&latest.position));
+        let uploads_since =
+            bases.last().map(|base| base.time).unwrap_or_default().max(now.before(UPLOAD_MAX));
+        let mut needs = Needs {
+            bases: vec![],
+            offsets: vec![u64::MAX; spans.len()],
+            segments_since: horizon.min(uploads_since),
+        };
+        for route in within.chain(newest) {
+            if !needs.bases.contains(&route.base) {
+                needs.bases.push(route.base);
+            }
+            for (index, offsets) in route.legs {
+                needs.offsets[index] = needs.offsets[index].min(offsets.start);
+            }
+        }
+        needs
+    }
+
+    fn spares(&self, span: usize, segment: &Segment) -> bool {
+        segment.until < self.segments_since && segment.end.max(segment.start) < self.offsets[span]
+    }
+}

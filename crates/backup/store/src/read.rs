@@ -1,0 +1,201 @@
+//! Reads bases and streams. No byte is passed on before its object is authenticated and fits the one before it.
+
+use crate::backup::unfinished;
+use crate::catalogue::Span;
+use crate::format::content::Content;
+use crate::{Backup, Base, BaseInfo, Catalogue, Commands, Fault, Plan, Point, Result, Segment};
+use bytes::Bytes;
+use futures::future::{BoxFuture, ready};
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use primacy_base::WallTime;
+use primacy_runtime::{Task, spawn};
+use std::collections::VecDeque;
+use std::ops::Range;
+
+/// Most segments are small, and each takes a round trip. So many are read ahead, within a limit for their size.
+const SEGMENTS_AHEAD_MAX: usize = 64;
+const BYTES_AHEAD_MAX: u64 = 8 << 20;
+pub(crate) const PARTS_AHEAD_MAX: usize = 3;
+
+/// Bytes in pieces that may end anywhere. The first error is the last item.
+pub type Pieces = BoxStream<'static, Result<Bytes>>;
+
+impl Backup {
+    /// What a server needs to load a base.
+    pub fn base_info<'a>(&'a self, base: &'a Base) -> BoxFuture<'a, Result<BaseInfo>> {
+        Box::pin(async move {
+            self.content(&base.name()).await?.header.base.ok_or_else(|| Fault::Damaged.of(base.name()))
+        })
+    }
+
+    /// The RDB file of a base.
+    pub fn read_base(&self, base: &Base) -> Pieces {
+        self.parts(base.clone(), PARTS_AHEAD_MAX)
+    }
+
+    /// The stream of a plan.
+    pub fn read_stream(&self, plan: &Plan) -> Pieces {
+        let (backup, base_time) = (self.clone(), plan.base.time);
+        let legs = stream::iter(plan.legs.clone());
+        until_error(legs.flat_map(move |(span, offsets)| backup.leg(&span, offsets, base_time)).boxed())
+    }
+
+    /// The stream between two points, and the database in which it begins. Fails across a gap, and from a lost branch.
+    pub fn read_between<'a>(
+        &'a self,
+        catalogue: &'a Catalogue,
+        from: &'a Point,
+        to: &'a Point,
+    ) -> BoxFuture<'a, Result<(u32, Pieces)>> {
+        Box::pin(async move {
+            let between = catalogue.plan_between(from, to)?;
+            let before = catalogue.plan(from)?;
+            let database = match self.database_after(&before).await? {
+                Some(database) => database,
+                None => self.base_info(&before.base).await?.database,
+            };
+            Ok((database, self.read_stream(&between)))
+        })
+    }
+
+    /// None if it is still the database of the base.
+    async fn database_after(&self, plan: &Plan) -> Result<Option<u32>> {
+        let Some((span, &Range { start, end })) = plan.legs.last().map(|(span, offsets)| (span, offsets))
+        else {
+            return Ok(None);
+        };
+        let segment = self.walk(span, move |segment| segment.end >= end).try_next().await?;
+        let segment = segment.ok_or_else(|| Fault::Missing.of(span.last.name()))?;
+        let marks = self.segment(&segment).await?.header.marks;
+        let mark = marks.iter().rfind(|mark| (start..=end).contains(&mark.offset_bytes));
+        let mut commands =
+            mark.map_or(Commands::new(start, None), |mark| Commands::new(mark.offset_bytes, mark.database));
+        let mut pieces = self.leg(span, commands.offset_bytes()..end, plan.base.time);
+        while let Some(piece) = pieces.try_next().await? {
+            commands.read(&piece).map_err(|_| Fault::Damaged.of(segment.name()))?;
+        }
+        Ok(commands.boundary().1)
+    }
+
+    pub(crate) fn parts(&self, base: Base, ahead: usize) -> Pieces {
+        let (backup, parts, rdb_bytes) = (self.clone(), base.parts, base.rdb_bytes);
+        let objects = stream::iter(0..=parts).map(move |number| {
+            let (backup, name) =
+                (backup.clone(), if number < parts { base.part(number) } else { base.name() });
+            spawn(async move { backup.content(&name).await.map(|content| (number, name, content)) })
+        });
+        let (mut parent, mut length) = (None, 0);
+        let checked = objects.buffered(ahead).map(move |read| {
+            let (number, name, content) = read.map_err(unfinished)??;
+            length += content.payload.len() as u64;
+            if content.header.parent != parent.replace(content.hash)
+                || (number + 1 >= parts && length != rdb_bytes)
+            {
+                return Err(Fault::Unlinked.of(name));
+            }
+            Ok(content.payload)
+        });
+        until_error(checked.boxed())
+    }
+
+    fn leg(&self, span: &Span, offsets: Range<u64>, base_time: WallTime) -> Pieces {
+        let Range { start, end } = offsets;
+        let segments = self.walk(span, move |segment| segment.end > start || segment.start >= start);
+        let reader =
+            self.reader(segments.try_take_while(move |segment| ready(Ok(segment.start < end))).boxed());
+        let state = (reader, start, span.chain().name(), base_time);
+        stream::try_unfold(state, move |(mut reader, at, expected, reached)| async move {
+            if at >= end {
+                return Ok(None);
+            }
+            let Some((segment, content)) = reader.next().await?.filter(|(segment, _)| segment.start <= at)
+            else {
+                return Err(Fault::Missing.of(expected).reaching(Some(reached)));
+            };
+            let payload = content.map_err(|error| error.reaching(Some(segment.from.max(base_time))))?.payload;
+            let index = |offset: u64| payload.len().min((offset - segment.start) as usize);
+            let bytes = payload.slice(index(at)..index(end));
+            let (at, expected) = (at + bytes.len() as u64, segment.chain.pattern(segment.number + 1));
+            Ok(Some((bytes, (reader, at, expected, segment.until.max(base_time)))))
+        })
+        .boxed()
+    }
+
+    /// The segments of a span, from the first that `is_reached` on. That must also hold for all later ones.
+    pub(crate) fn walk(
+        &self,
+        span: &Span,
+        is_reached: impl Fn(&Segment) -> bool + Send + 'static,
+    ) -> BoxStream<'static, Result<Segment>> {
+        let skipped = span.firsts.partition_point(|first| !is_reached(first)).saturating_sub(1);
+        let folders = span.firsts[skipped..].iter().map(|first| (first.chain.clone(), first.folder_index()));
+        let numbers = span.first().number..=span.last.number;
+        let listed = self.listings(folders.collect()).buffered(1).map_ok(move |mut segments| {
+            segments.retain(|segment| numbers.contains(&segment.number) && is_reached(segment));
+            stream::iter(segments).map(Ok)
+        });
+        listed.try_flatten().boxed()
+    }
+
+    pub(crate) fn reader(&self, segments: BoxStream<'static, Result<Segment>>) -> SegmentReader {
+        SegmentReader {
+            backup: self.clone(),
+            segments: segments.fuse(),
+            ahead: VecDeque::new(),
+            parent: None,
+        }
+    }
+}
+
+/// Reads the segments of one chain ahead of its caller.
+pub(crate) struct SegmentReader {
+    backup: Backup,
+    segments: stream::Fuse<BoxStream<'static, Result<Segment>>>,
+    ahead: VecDeque<(Segment, Task<Result<Content>>)>,
+    /// The number and the hash of the last segment that was read.
+    parent: Option<(u64, String)>,
+}
+
+impl SegmentReader {
+    /// The outer error is one of the store. After the inner one, which is a fault of the segment, reading can go on.
+    pub(crate) fn next(&mut self) -> BoxFuture<'_, Result<Option<(Segment, Result<Content>)>>> {
+        async move {
+            while self.has_room()
+                && let Some(segment) = self.segments.try_next().await?
+            {
+                let backup = self.backup.clone();
+                self.ahead.push_back((segment.clone(), spawn(async move { backup.segment(&segment).await })));
+            }
+            let Some((segment, task)) = self.ahead.pop_front() else { return Ok(None) };
+            let content = match task.await.map_err(unfinished)? {
+                Err(error) if error.object().is_none() => return Err(error),
+                Err(fault) => Err(fault),
+                Ok(content) => match self.parent.replace((segment.number, content.hash.clone())) {
+                    Some((number, hash))
+                        if number + 1 == segment.number && content.header.parent.as_ref() != Some(&hash) =>
+                    {
+                        Err(Fault::Unlinked.of(segment.name()))
+                    }
+                    _ => Ok(content),
+                },
+            };
+            Ok(Some((segment, content)))
+        }
+        .boxed()
+    }
+
+    fn has_room(&self) -> bool {
+        let ends = self.ahead.front().zip(self.ahead.back());
+        let bytes =
+            ends.map_or(0, |((first, _), (last, _))| last.end.max(last.start).saturating_sub(first.start));
+        self.ahead.len() < SEGMENTS_AHEAD_MAX && bytes < BYTES_AHEAD_MAX
+    }
+}
+
+fn until_error(pieces: Pieces) -> Pieces {
+    let pieces = stream::try_unfold(pieces, |mut pieces| async {
+        Ok(pieces.try_next().await?.map(|piece| (piece, pieces)))
+    });
+    pieces.try_filter(|piece| ready(!piece.is_empty())).boxed()
+}

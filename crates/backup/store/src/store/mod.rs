@@ -1,0 +1,169 @@
+//! Where objects lie. A store knows names and bytes, and nothing of their meaning.
+
+mod credentials;
+mod directory;
+mod http;
+mod s3;
+mod versions;
+
+use crate::{Error, Result};
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::sync::Arc;
+
+/// The address of a store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Location {
+    /// An absolute path. The directory must exist, so that a volume that is not mounted is noticed.
+    Directory(PathBuf),
+    /// `s3://bucket/prefix`.
+    S3 {
+        /// The bucket.
+        bucket: String,
+        /// Without a slash at either end. It may be empty.
+        prefix: String,
+    },
+}
+
+/// Which objects of a bucket are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Versions {
+    /// Those that the bucket shows.
+    Current,
+    /// The first version of each name, even if it was deleted or overwritten.
+    Hidden,
+}
+
+/// An object or a folder in a listing.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Entry {
+    /// The last part of the name. That of a folder ends with a slash.
+    pub name: String,
+    /// The size of an object.
+    pub bytes: u64,
+}
+
+/// A directory or a bucket. Every request has a time limit.
+#[derive(Clone)]
+pub struct Store {
+    location: Location,
+    medium: Arc<dyn Medium>,
+}
+
+type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+#[async_trait]
+trait Medium: Send + Sync {
+    async fn put(&self, name: &str, bytes: Bytes) -> Outcome<()>;
+    async fn get(&self, name: &str) -> Outcome<Option<Bytes>>;
+    async fn list(&self, folder: &str) -> Outcome<Vec<Entry>>;
+    async fn delete(&self, names: Vec<String>) -> Outcome<()>;
+}
+
+impl Store {
+    /// Reads the file of credentials, which only S3 needs. Sends no request.
+    pub fn open(location: &Location, credentials_file: Option<&Path>, versions: Versions) -> Result<Store> {
+        let medium: Arc<dyn Medium> = match (location, credentials_file) {
+            (Location::Directory(_), _) if versions == Versions::Hidden => {
+                return Err(Error::Config(format!("{location} is a directory, and has no hidden versions")));
+            }
+            (Location::Directory(root), _) => Arc::new(directory::Directory::new(root)),
+            (Location::S3 { .. }, None) => {
+                return Err(Error::Config(format!(
+                    "{location} needs a file of credentials; give --credentials-file"
+                )));
+            }
+            (Location::S3 { bucket, prefix }, Some(file)) => {
+                Arc::new(s3::Bucket::new(bucket, prefix, file, versions).map_err(|why| {
+                    Error::Config(format!("cannot use the file of credentials {}: {why}", file.display()))
+                })?)
+            }
+        };
+        Ok(Store { location: location.clone(), medium })
+    }
+
+    /// Stores an object durably and whole. If the name exists, that object stays.
+    pub(crate) fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<()>> {
+        self.request("write to", check(name), self.medium.put(name, bytes))
+    }
+
+    /// An object, if it exists. One that is longer than any of ours is cut.
+    pub(crate) fn get<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Bytes>>> {
+        self.request("read from", check(name), self.medium.get(name))
+    }
+
+    /// What lies directly in a folder, in no order.
+    pub(crate) fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<Entry>>> {
+        let folder = folder.trim_end_matches('/');
+        self.request("list", check(folder), self.medium.list(folder))
+    }
+
+    /// Removes objects. A missing one is no error.
+    pub(crate) fn delete(&self, names: Vec<String>) -> BoxFuture<'_, Result<()>> {
+        self.request("delete from", names.iter().try_for_each(|name| check(name)), self.medium.delete(names))
+    }
+
+    fn request<'a, T: 'a>(
+        &'a self,
+        verb: &'static str,
+        checked: Result<()>,
+        request: BoxFuture<'a, Outcome<T>>,
+    ) -> BoxFuture<'a, Result<T>> {
+        Box::pin(async move {
+            checked?;
+            request.await.map_err(|error| {
+                // The outer errors of S3 only add the address and the number of attempts.
+                let causes = std::iter::successors(error.source(), |cause| cause.source());
+                let reason = causes.last().map_or_else(|| error.to_string(), ToString::to_string);
+                Error::Store { action: format!("{verb} the store {}", self.location), reason }
+            })
+        })
+    }
+}
+
+/// A name may come from a client of a node, and must not lead out of its folder.
+fn check(name: &str) -> Result<()> {
+    if is_plain(name) { Ok(()) } else { Err(Error::Config(format!("{name:?} is no name of an object"))) }
+}
+
+fn is_plain(path: &str) -> bool {
+    path.split('/').all(|part| !matches!(part, "" | "." | ".."))
+        && path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_.=".contains(&byte))
+}
+
+impl FromStr for Location {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Location> {
+        match text.strip_prefix("s3://").map(|path| path.trim_end_matches('/')) {
+            Some(path) if is_plain(path) => {
+                let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
+                Ok(Location::S3 { bucket: bucket.into(), prefix: prefix.into() })
+            }
+            None if text.starts_with('/') => Ok(Location::Directory(text.into())),
+            _ => Err(Error::Config(
+                "a store is an absolute path, or s3://BUCKET/PREFIX with letters, digits and -_.=".into(),
+            )),
+        }
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Location::Directory(path) => path.display().fmt(f),
+            Location::S3 { bucket, prefix } if prefix.is_empty() => write!(f, "s3://{bucket}"),
+            Location::S3 { bucket, prefix } => write!(f, "s3://{bucket}/{prefix}"),
+        }
+    }
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Store({})", self.location)
+    }
+}
