@@ -1,0 +1,160 @@
+//! Keeps the catalogue current, and takes a base when one is due.
+
+use crate::shared::{Job, Shared};
+use crate::{Options, Standby, Trouble, base};
+use primacy_backup_store::{Base, Result};
+use primacy_base::Moment;
+use primacy_runtime::{now, timeout, wall};
+use std::sync::Arc;
+use std::time::Duration;
+
+const LIST_EVERY: Duration = Duration::from_hours(1);
+/// How often one small object is read, to notice a store that was emptied or exchanged.
+const CHECK_EVERY: Duration = Duration::from_secs(30);
+const TICK: Duration = Duration::from_secs(1);
+/// Each attempt at a base makes a standby fork, so the pause doubles up to this.
+const PAUSE_MAX: Duration = Duration::from_mins(10);
+/// A stream that is longer than its base causes a new one, but not below these.
+const OUTGROWN_BYTES_MIN: u64 = 64 << 20;
+const OUTGROWN_AGE_MIN: Duration = Duration::from_mins(10);
+
+struct Keeper {
+    shared: Arc<Shared>,
+    options: Options,
+    /// The bases that did not open.
+    unusable: Vec<String>,
+    checked_at: Option<Moment>,
+    served_requests: u64,
+    attempted_at: Moment,
+    pause: Duration,
+}
+
+pub(crate) async fn run(shared: Arc<Shared>, options: Options) {
+    let (attempted_at, pause) = (now(), Duration::ZERO);
+    let mut keeper = Keeper {
+        shared,
+        options,
+        unusable: vec![],
+        checked_at: None,
+        served_requests: 0,
+        attempted_at,
+        pause,
+    };
+    loop {
+        if let Err(error) = keeper.survey().await {
+            keeper.shared.fails(Job::List, Trouble::Store, &error.to_string());
+        } else {
+            keeper.shared.works(Job::List);
+            if let Some(standby) = keeper.due() {
+                keeper.take_base(&standby).await;
+            }
+        }
+        timeout(TICK, keeper.shared.wake_keeper.notified()).await.unwrap_or_default();
+    }
+}
+
+impl Keeper {
+    async fn survey(&mut self) -> Result<()> {
+        if self.needs_listing() {
+            self.list().await?;
+        }
+        while self.checked_at.is_none_or(|at| now().since(at) > CHECK_EVERY)
+            && let Some(base) = self.present_base()
+        {
+            match self.shared.backup.base_info(&base).await {
+                Ok(_) => self.checked_at = Some(now()),
+                Err(error) if error.object().is_some() => {
+                    tracing::warn!(group = %self.shared.backup.group(), %error, "the backup cannot use a base");
+                    self.unusable.push(base.name());
+                    self.list().await?;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    fn needs_listing(&self) -> bool {
+        let has_base = self.present_base().is_some();
+        let state = self.shared.state.lock();
+        // The chain may continue segments that another recorder stored after the last listing.
+        state
+            .listed_at
+            .is_none_or(|at| now().since(at) > LIST_EVERY || (!has_base && at < state.chain_began_at))
+    }
+
+    async fn list(&self) -> Result<()> {
+        {
+            let mut state = self.shared.state.lock();
+            (state.listed_at, state.unlisted) = (Some(now()), Some(Vec::new()));
+        }
+        let listed = self.shared.backup.catalogue_without(&self.unusable).await;
+        let mut state = self.shared.state.lock();
+        let unlisted = state.unlisted.take().unwrap_or_default();
+        let mut catalogue = listed.inspect_err(|_| state.listed_at = None)?;
+        for segment in unlisted {
+            catalogue.add_segment(segment);
+        }
+        state.catalogue = Some(catalogue);
+        Ok(())
+    }
+
+    /// The base of the present chain. The stored stream may not have reached it yet.
+    fn present_base(&self) -> Option<Base> {
+        let state = self.shared.state.lock();
+        let (catalogue, (tip, _)) = state.catalogue.as_ref().zip(state.tip.as_ref())?;
+        let is_ahead = |base: &&Base| {
+            base.position.replid == tip.replid && base.position.offset_bytes > tip.offset_bytes
+        };
+        catalogue.bases().iter().rfind(is_ahead).or_else(|| catalogue.base_for(tip)).cloned()
+    }
+
+    /// The standby from which a base is to be taken now. A stored segment has shown that the store works.
+    fn due(&self) -> Option<Standby> {
+        let (base, is_listed) = (self.present_base(), !self.needs_listing());
+        let state = self.shared.state.lock();
+        let (tip, _) = state.tip.as_ref()?;
+        let is_due = state.base_requests > self.served_requests
+            || base.is_none_or(|base| {
+                let (age, stream_bytes) =
+                    (wall().since(base.time), tip.offset_bytes.saturating_sub(base.position.offset_bytes));
+                age >= self.options.base_every
+                    || (age >= OUTGROWN_AGE_MIN && stream_bytes > base.rdb_bytes.max(OUTGROWN_BYTES_MIN))
+            });
+        let is_ready =
+            is_listed && !state.is_failing(Job::Upload) && now().since(self.attempted_at) >= self.pause;
+        let standby = state.reading.clone().filter(|_| is_due && is_ready);
+        drop(state);
+        if !is_due {
+            self.shared.works(Job::TakeBase);
+        }
+        standby
+    }
+
+    async fn take_base(&mut self, standby: &Standby) {
+        let requests = {
+            let mut state = self.shared.state.lock();
+            state.is_taking_base = true;
+            state.base_requests
+        };
+        match base::take(&self.shared, standby).await {
+            Ok(base) => {
+                let (group, member) = (self.shared.backup.group(), &standby.name);
+                tracing::info!(%group, %member, bytes = base.rdb_bytes, "the backup has a new base");
+                self.shared.works(Job::TakeBase);
+                if let Some(catalogue) = &mut self.shared.state.lock().catalogue {
+                    catalogue.add_base(base);
+                }
+                (self.served_requests, self.pause) = (requests, Duration::ZERO);
+            }
+            Err(why) => {
+                let trouble =
+                    if why.is::<primacy_backup_store::Error>() { Trouble::Store } else { Trouble::Base };
+                self.shared.fails(Job::TakeBase, trouble, &format!("no base from {}: {why}", standby.name));
+                self.pause = (2 * self.pause).clamp(TICK / 2, PAUSE_MAX);
+            }
+        }
+        self.attempted_at = now();
+        self.shared.state.lock().is_taking_base = false;
+    }
+}

@@ -1,0 +1,96 @@
+//! Records the bases and the replication stream of a Redis group (ADR 0102).
+//!
+//! The problem: the backup must follow failovers and changes of node, and a bad store must harm neither clients nor the
+//! node. The idea: read from a standby, as its replica. Its backlog is the buffer: a recorder that has no room lets go,
+//! and later continues at the last stored byte. `reader` cuts the stream, `uploader` stores the cuts, and `keeper`
+//! knows what can be restored and takes a base when one is due.
+//!
+//! This crate must not know the state of a cluster, leases or configuration files.
+
+mod base;
+mod cutter;
+mod keeper;
+mod reader;
+mod session;
+mod shared;
+mod source;
+mod uploader;
+
+pub use session::CLIENT_NAME;
+pub use shared::{Status, Trouble};
+pub use source::{Connection, Dial, Source, Standby};
+
+use futures::future::BoxFuture;
+use primacy_backup_store::Backup;
+use primacy_runtime::{Task, spawn};
+use shared::Shared;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// How a group is recorded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Options {
+    /// The longest time between two bases.
+    pub base_every: Duration,
+}
+
+/// A running recorder. Dropping it stops it at once. Two recorders of one group do no harm.
+pub struct Recorder {
+    shared: Arc<Shared>,
+    stop: oneshot::Sender<()>,
+    stream: Task<()>,
+    keeper: Task<()>,
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options { base_every: Duration::from_hours(24) }
+    }
+}
+
+impl Recorder {
+    /// Continues where the store ends, or begins with a base.
+    pub fn start(backup: Backup, options: Options, source: Source) -> Recorder {
+        let shared = Arc::new(Shared::new(backup, source));
+        let (stop, stopped) = oneshot::channel();
+        let (queue, uploads) = uploader::new(shared.clone());
+        let reader = reader::run(shared.clone(), queue, stopped);
+        let stream = spawn(async move {
+            futures::join!(reader, uploads);
+        });
+        Recorder { keeper: spawn(keeper::run(shared.clone(), options)), shared, stop, stream }
+    }
+
+    /// Says whom to read. The recorder soon moves to the first standby, if that one can be read.
+    pub fn follow(&self, source: Source) {
+        let before = std::mem::replace(&mut *self.shared.source.lock(), source);
+        if before.differs_from(&self.shared.source.lock()) {
+            self.shared.wake_reader.notify_one();
+        }
+    }
+
+    /// What is stored, and what is wrong.
+    pub fn status(&self) -> Status {
+        self.shared.status()
+    }
+
+    /// Asks for a base that begins after this call.
+    pub fn take_base(&self) {
+        self.shared.state.lock().base_requests += 1;
+        self.shared.wake_keeper.notify_one();
+    }
+
+    /// Lists the store again, as is needed after pruning.
+    pub fn relist(&self) {
+        self.shared.state.lock().listed_at = None;
+        self.shared.wake_keeper.notify_one();
+    }
+
+    /// Stores what was read. That takes as long as the store refuses.
+    pub fn stop(self) -> BoxFuture<'static, ()> {
+        let Recorder { stop, stream, keeper, .. } = self;
+        drop((stop, keeper));
+        Box::pin(async move { stream.await.unwrap_or_default() })
+    }
+}

@@ -1,0 +1,179 @@
+//! Reads the stream of one standby.
+//!
+//! The stream has no times. A time of arrival is that of the write only while the reader keeps up. So bytes count as
+//! late unless the connection was empty shortly before.
+
+use super::CLOCK_STEP_MAX;
+use crate::Standby;
+use crate::cutter::Cutter;
+use crate::session::{BUFFER_BYTES_MAX, Session};
+use crate::shared::Shared;
+use crate::uploader::Queue;
+use anyhow::{Result, ensure};
+use futures::FutureExt;
+use primacy_backup_store::Timing;
+use primacy_base::{MemberName, Moment, Position};
+use primacy_runtime::{now, sleep, timeout, wall};
+use std::convert::Infallible;
+use std::time::Duration;
+
+const TICK: Duration = Duration::from_millis(100);
+const LATE_AFTER: Duration = Duration::from_millis(250);
+/// For a tick after each write, these finer times apply.
+const BUSY_TICK: Duration = Duration::from_millis(5);
+const BUSY_LATE_AFTER: Duration = Duration::from_millis(10);
+/// How often the best standby is asked while another one is read.
+const RETURN_EVERY: Duration = Duration::from_secs(10);
+/// The kernel collects this long, so that a busy stream takes few reads.
+const COLLECT_FOR: Duration = Duration::from_millis(1);
+/// Well below `repl-timeout`.
+const ACK_EVERY: Duration = Duration::from_millis(300);
+/// The standby holds the stream for a reader that waits, so the reader lets go after this time.
+const STALL_MAX: Duration = Duration::from_secs(2);
+
+#[derive(Debug, thiserror::Error)]
+#[error("the store takes the stream more slowly than it is written")]
+pub(super) struct SlowStore;
+
+pub(super) struct Link {
+    pub(super) standby: Standby,
+    session: Session,
+    /// The standby's offset when the link began.
+    backlog_end: u64,
+    ping_period: Duration,
+    acknowledged_at: Moment,
+    heard_at: Moment,
+    written_at: Moment,
+    /// When nothing was left to read.
+    emptied_at: Moment,
+    was_delayed: bool,
+}
+
+/// Ends when the best standby is another one than `present`, and can be read.
+pub(super) async fn better_standby(shared: &Shared, present: &MemberName) {
+    loop {
+        sleep(RETURN_EVERY).await;
+        let source = shared.source.lock().clone();
+        if let Some(best) = source.standbys.first().filter(|best| best.name != *present)
+            && let Ok(mut session) = Session::open(best).await
+            && session.standby_of(&source.replid).await.is_ok()
+        {
+            return;
+        }
+    }
+}
+
+impl Link {
+    pub(super) fn new(standby: Standby, session: Session, backlog_end: u64, ping_period: Duration) -> Link {
+        let began = now();
+        Link {
+            standby,
+            session,
+            backlog_end,
+            ping_period,
+            acknowledged_at: began,
+            heard_at: began,
+            written_at: began,
+            emptied_at: began,
+            was_delayed: false,
+        }
+    }
+
+    pub(super) async fn follow(
+        mut self,
+        shared: &Shared,
+        queue: &Queue,
+        replid: &str,
+        cutter: &mut Cutter,
+    ) -> Result<Infallible> {
+        loop {
+            self.acknowledge().await?;
+            let timing = self.receive(cutter).await?;
+            let wants_flush =
+                shared.state.lock().flush_through.take_if(|at| *at <= cutter.last().offset_bytes).is_some();
+            if wants_flush {
+                cutter.push(&[], now(), wall(), timing)?;
+            }
+            // A slow store gets fewer and larger segments.
+            while cutter.is_full()
+                || (wants_flush && cutter.has_marks())
+                || (cutter.is_due(now()) && queue.is_empty())
+            {
+                self.hand_over(queue, cutter).await?;
+            }
+            let last = cutter.last();
+            if !cutter.has_writes() && queue.is_empty() {
+                let mut state = shared.state.lock();
+                state.stored = Some(Position { replid: replid.to_owned(), offset_bytes: last.offset_bytes });
+                state.current_at = (last.timing == Timing::Live).then_some(last.time).or(state.current_at);
+            }
+            ensure!(last.time.since(wall()) <= CLOCK_STEP_MAX, "the clock was set back");
+            let source = shared.source.lock();
+            let is_wanted =
+                source.replid == replid && source.standbys.iter().any(|s| s.name == self.standby.name);
+            ensure!(is_wanted, "it is no longer a standby of the primary");
+        }
+    }
+
+    /// Gives the cutter what arrives within a tick.
+    async fn receive(&mut self, cutter: &mut Cutter) -> Result<Timing> {
+        let began = now();
+        let is_busy = self.emptied_at.since(self.written_at) < TICK;
+        let (tick, late_after) = if is_busy { (BUSY_TICK, BUSY_LATE_AFTER) } else { (TICK, LATE_AFTER) };
+        if self.session.buffer.is_empty() {
+            timeout(tick, self.session.read()).await.unwrap_or(Ok(()))?;
+        }
+        let mut outcome = Some(Ok(()));
+        while matches!(outcome, Some(Ok(()))) && self.session.buffer.len() < BUFFER_BYTES_MAX {
+            outcome = self.session.read().now_or_never();
+        }
+        let (arrived, time, last) = (now(), wall(), cutter.last());
+        // Without pings the standby had lost its primary, and now catches up.
+        let is_late = last.offset_bytes < self.backlog_end
+            || arrived.since(self.emptied_at).max(last.time.since(time)) > late_after
+            || arrived.since(self.heard_at) > 2 * self.ping_period;
+        let timing = if is_late { Timing::Late } else { Timing::Live };
+        if self.session.buffer.is_empty() {
+            // A process that was frozen may notice its timer before its socket.
+            if arrived.since(began) <= late_after || self.was_delayed {
+                self.emptied_at = began.after(tick).min(arrived);
+                ensure!(self.emptied_at.since(self.heard_at) < 3 * self.ping_period, "it sends nothing");
+            }
+            self.was_delayed = arrived.since(began) > late_after;
+        } else {
+            if cutter.push(&self.session.buffer, arrived, time, timing)? > 0 {
+                self.written_at = arrived;
+            }
+            let is_small = self.session.buffer.len() < BUFFER_BYTES_MAX / 8;
+            self.session.buffer.clear();
+            (self.heard_at, self.was_delayed) = (arrived, false);
+            if outcome.is_none() {
+                self.emptied_at = arrived;
+            }
+            if is_small {
+                sleep(COLLECT_FOR).await;
+            } else {
+                primacy_runtime::yield_now().await;
+            }
+        }
+        outcome.transpose().map(|_| timing)
+    }
+
+    async fn hand_over(&mut self, queue: &Queue, cutter: &mut Cutter) -> Result<()> {
+        let began = now();
+        while timeout(TICK, queue.take_from(cutter)).await.is_err() {
+            ensure!(now().since(began) < STALL_MAX, SlowStore);
+            self.acknowledge().await?;
+        }
+        Ok(())
+    }
+
+    /// Keeps the link alive. The offset 0 confirms no data.
+    async fn acknowledge(&mut self) -> Result<()> {
+        if now().since(self.acknowledged_at) >= ACK_EVERY {
+            self.acknowledged_at = now();
+            self.session.send(&["REPLCONF", "ACK", "0"]).await?;
+        }
+        Ok(())
+    }
+}

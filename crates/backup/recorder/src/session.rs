@@ -1,0 +1,157 @@
+//! One connection to a standby.
+//!
+//! A replica of the primary would count for its fence. So `PSYNC` follows only an `INFO` of the same connection that
+//! shows a standby. A promotion between the two closes the connection, as it does all of the control user.
+
+use crate::source::CONNECT_LIMIT;
+use crate::{Connection, Standby};
+use anyhow::{Context, Result, bail, ensure};
+use bytes::{Buf, BufMut, BytesMut};
+use primacy_base::Position;
+use primacy_resp::{Decoder, Limits, Value, command};
+use primacy_runtime::{Stream, timeout};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+/// The name of a recorder in `CLIENT LIST`, and its address among the replicas of a standby.
+pub const CLIENT_NAME: &str = "primacy-backup";
+/// The most that is read ahead.
+pub(crate) const BUFFER_BYTES_MAX: usize = 256 << 10;
+const LIMITS: Limits = Limits {
+    depth_max: 2,
+    items_max: 8,
+    line_bytes_max: 4 << 10,
+    bulk_bytes_max: 1 << 20,
+    ..Limits::REPLIES
+};
+
+pub(crate) struct Session {
+    stream: Box<dyn Stream>,
+    pub(crate) buffer: BytesMut,
+    /// How long the server may be silent while an answer is due.
+    pub(crate) patience: Duration,
+}
+
+/// An answer to `INFO`.
+pub(crate) struct Info(String);
+
+impl Session {
+    /// Logs in, and says what kind of replica this is.
+    pub(crate) async fn open(standby: &Standby) -> Result<Session> {
+        let Connection { stream, login } =
+            timeout(2 * CONNECT_LIMIT, (standby.dial)()).await.context("no connection")??;
+        let mut session = Session { stream, buffer: BytesMut::new(), patience: CONNECT_LIMIT };
+        if !login.is_empty() {
+            let words: Vec<&str> = std::iter::once("AUTH").chain(login.iter().map(String::as_str)).collect();
+            // An error of the server may quote the arguments.
+            ensure!(!matches!(session.ask(&words).await?, Value::Error(_)), "it refuses the login");
+        }
+        session.ask(&["CLIENT", "SETNAME", CLIENT_NAME]).await?;
+        session.demand(&["REPLCONF", "ip-address", CLIENT_NAME, "capa", "eof", "capa", "psync2"]).await?;
+        // Otherwise Valkey writes an old format, and fails on a hash field that expires.
+        if let Some(version) = session.info("server").await?.text("valkey_version") {
+            session.ask(&["REPLCONF", "version", version]).await?;
+        }
+        Ok(session)
+    }
+
+    pub(crate) async fn info(&mut self, section: &str) -> Result<Info> {
+        let Value::Bulk(text) = self.demand(&["INFO", section]).await? else { bail!("its INFO is no text") };
+        Ok(Info(String::from_utf8_lossy(&text).into_owned()))
+    }
+
+    /// The state of replication, if the server is a standby that follows this history.
+    pub(crate) async fn standby_of(&mut self, replid: &str) -> Result<Info> {
+        let info = self.info("replication").await?;
+        ensure!(info.text("role") == Some("slave"), "it is no standby");
+        ensure!(info.text("master_link_status") == Some("up"), "it has no link to the primary");
+        ensure!(info.text("master_replid") == Some(replid), "it does not have the history of the primary");
+        Ok(info)
+    }
+
+    /// A number of the configuration, if the server tells it.
+    pub(crate) async fn setting(&mut self, name: &str) -> Result<Option<u32>> {
+        let Value::Array(pair) = self.ask(&["CONFIG", "GET", name]).await? else { return Ok(None) };
+        let [_, Value::Bulk(number)] = &pair[..] else { return Ok(None) };
+        Ok(String::from_utf8_lossy(number).parse().ok())
+    }
+
+    pub(crate) async fn demand(&mut self, words: &[&str]) -> Result<Value> {
+        match self.ask(words).await? {
+            Value::Error(why) => bail!("it refuses {}: {}", words[0], String::from_utf8_lossy(&why)),
+            value => Ok(value),
+        }
+    }
+
+    async fn ask(&mut self, words: &[&str]) -> Result<Value> {
+        self.send(words).await?;
+        let mut decoder = Decoder::new(&LIMITS);
+        loop {
+            self.more().await?;
+            let mut rest = &self.buffer[..];
+            let value = decoder.value(&mut rest)?;
+            self.buffer.advance(self.buffer.len() - rest.len());
+            if let Some(value) = value {
+                return Ok(value);
+            }
+        }
+    }
+
+    pub(crate) async fn send(&mut self, words: &[&str]) -> Result<()> {
+        let sent = timeout(self.patience, async {
+            self.stream.write_all(&command(words)).await?;
+            self.stream.flush().await
+        });
+        Ok(sent.await.context("it reads nothing")??)
+    }
+
+    /// The next line. A server that saves sends empty ones, which are skipped.
+    pub(crate) async fn line(&mut self) -> Result<String> {
+        loop {
+            if let Some(end) = memchr::memchr(b'\n', &self.buffer) {
+                let line = self.buffer.split_to(end + 1);
+                if !line.trim_ascii().is_empty() {
+                    return Ok(format!("{:.200}", String::from_utf8_lossy(line.trim_ascii())));
+                }
+            } else {
+                ensure!(self.buffer.len() < LIMITS.line_bytes_max, "it sends a line without an end");
+                self.more().await?;
+            }
+        }
+    }
+
+    pub(crate) async fn more(&mut self) -> Result<()> {
+        timeout(self.patience, self.read()).await.context("it does not answer")?
+    }
+
+    /// Adds to the buffer, which must have room. It can be cancelled.
+    pub(crate) async fn read(&mut self) -> Result<()> {
+        let room = BUFFER_BYTES_MAX - self.buffer.len();
+        self.buffer.reserve(room);
+        ensure!(
+            self.stream.read_buf(&mut (&mut self.buffer).limit(room)).await? > 0,
+            "it closed the connection"
+        );
+        Ok(())
+    }
+}
+
+impl Info {
+    pub(crate) fn fields(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.lines().filter_map(|line| line.split_once(':'))
+    }
+
+    pub(crate) fn text(&self, name: &str) -> Option<&str> {
+        self.fields().find(|(field, _)| *field == name).map(|(_, text)| text)
+    }
+
+    pub(crate) fn number(&self, name: &str) -> Option<u64> {
+        self.text(name)?.parse::<i64>().ok()?.try_into().ok()
+    }
+
+    /// The last byte that the server had of its previous history.
+    pub(crate) fn left(&self) -> Option<Position> {
+        let offset_bytes = self.number("second_repl_offset")?.checked_sub(1)?;
+        Some(Position { replid: self.text("master_replid2")?.to_owned(), offset_bytes })
+    }
+}
