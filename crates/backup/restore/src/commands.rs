@@ -1,0 +1,140 @@
+//! The commands of a recorded stream, and their form for a late replay.
+
+use crate::error::{Error, Result};
+use bytes::Bytes;
+use futures::TryStreamExt;
+use futures::stream::BoxStream;
+use primacy_resp::Scanner;
+
+/// They change no data. The subscribers of a fed server would hear old messages.
+const NOISE: [&str; 4] = ["PING", "REPLCONF", "PUBLISH", "SPUBLISH"];
+/// A time in milliseconds that no clock reaches, and that a hash field can have.
+const FAR: &[u8] = b"35184372088832";
+
+pub(crate) type Chunks = BoxStream<'static, Result<Bytes, primacy_backup_store::Error>>;
+
+/// Splits a stream whose chunks end anywhere.
+pub(crate) struct Commands {
+    chunks: Chunks,
+    scanner: Scanner,
+    /// The start of a command that continues in the next chunk.
+    begun: Vec<u8>,
+}
+
+/// The bytes of one command.
+#[derive(Clone, Copy)]
+pub(crate) struct Command<'a>(pub(crate) &'a [u8]);
+
+impl Commands {
+    pub(crate) fn new(chunks: Chunks) -> Commands {
+        Commands { chunks, scanner: Scanner::default(), begun: Vec::new() }
+    }
+
+    /// Appends the next commands for a late replay, and notes the highest database. Returns as [`Commands::next`].
+    pub(crate) async fn replay(
+        &mut self,
+        out: &mut Vec<u8>,
+        database_max: &mut u32,
+    ) -> Result<Option<usize>> {
+        let each = |command: Command<'_>| {
+            *database_max = command.selects().unwrap_or(0).max(*database_max);
+            command.write_for_replay(out);
+        };
+        self.next(each).await
+    }
+
+    /// Passes on the commands that end in the next chunk. Returns the length of the chunk, or none at the end.
+    pub(crate) async fn next(&mut self, mut each: impl FnMut(Command<'_>)) -> Result<Option<usize>> {
+        let malformed =
+            || Error::WrongData("the recorded stream does not consist of whole commands".to_owned());
+        let Some(chunk) = self.chunks.try_next().await? else {
+            return if self.begun.is_empty() { Ok(None) } else { Err(malformed()) };
+        };
+        let mut rest = &chunk[..];
+        while let Some(length) = self.scanner.scan(rest, |_| {}).map_err(|_| malformed())? {
+            let mut bytes;
+            (bytes, rest) = rest.split_at(length);
+            if !self.begun.is_empty() {
+                self.begun.extend_from_slice(bytes);
+                bytes = &self.begun;
+            }
+            let name = Command(bytes).word(0);
+            if !NOISE.iter().any(|noise| name.eq_ignore_ascii_case(noise.as_bytes())) {
+                each(Command(bytes));
+            }
+            self.begun.clear();
+        }
+        self.begun.extend_from_slice(rest);
+        // The thread may also serve a gate.
+        primacy_runtime::yield_now().await;
+        Ok(Some(chunk.len()))
+    }
+}
+
+impl<'a> Command<'a> {
+    /// Empty if there is none.
+    pub(crate) fn word(self, index: usize) -> &'a [u8] {
+        self.words().nth(index).unwrap_or_default()
+    }
+
+    pub(crate) fn is(self, name: &str) -> bool {
+        self.word(0).eq_ignore_ascii_case(name.as_bytes())
+    }
+
+    pub(crate) fn name(self) -> String {
+        String::from_utf8_lossy(self.word(0)).to_uppercase()
+    }
+
+    /// The database of a `SELECT`.
+    pub(crate) fn selects(self) -> Option<u32> {
+        self.is("SELECT").then(|| str::from_utf8(self.word(1)).ok()?.parse().ok())?
+    }
+
+    /// Redis skips a field in `HPERSIST` if its time has passed meanwhile, but not in `HPEXPIREAT`.
+    fn write_for_replay(self, out: &mut Vec<u8>) {
+        if self.is("HPERSIST") {
+            let words = [b"HPEXPIREAT", self.word(1), FAR].into_iter().chain(self.words().skip(2));
+            out.extend(primacy_resp::command(&words.collect::<Vec<_>>()));
+        }
+        out.extend_from_slice(self.0);
+    }
+
+    fn words(self) -> impl Iterator<Item = &'a [u8]> {
+        let mut rest = length(self.0).unwrap_or_default().1;
+        std::iter::from_fn(move || {
+            let (length, body) = length(rest)?;
+            rest = body.get(length..)?.get(2..)?;
+            body.get(..length)
+        })
+    }
+}
+
+/// The number in the first line, and what follows that line.
+fn length(bytes: &[u8]) -> Option<(usize, &[u8])> {
+    let end = bytes.iter().position(|byte| *byte == b'\r')?;
+    Some((str::from_utf8(bytes.get(1..end)?).ok()?.parse().ok()?, bytes.get(end + 2..)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::connection::cmd;
+
+    async fn replayed(chunks: [&[u8]; 2]) -> Result<Vec<u8>> {
+        let chunks = futures::stream::iter(chunks.map(|chunk| Ok(Bytes::copy_from_slice(chunk))));
+        let (mut commands, mut out) = (Commands::new(Box::pin(chunks)), Vec::new());
+        while commands.replay(&mut out, &mut 0).await?.is_some() {}
+        Ok(out)
+    }
+
+    #[tokio::test]
+    async fn a_stream_may_be_cut_at_any_byte() {
+        let (set, persist) = (cmd!["SET", "ping", "\r\n"], cmd!["hpersist", "h", "FIELDS", "1", "a"]);
+        let stream = [cmd!["ping"], set.clone(), cmd!["PUBLISH", "c", "m"], persist.clone()].concat();
+        let wanted = [set, cmd!["HPEXPIREAT", "h", FAR, "FIELDS", "1", "a"], persist].concat();
+        for at in 0..stream.len() {
+            assert_eq!(replayed(stream.split_at(at).into()).await.ok().as_ref(), Some(&wanted), "{at}");
+        }
+        assert!(replayed([&stream, b"*1\r\n"]).await.is_err());
+    }
+}

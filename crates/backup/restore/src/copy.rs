@@ -1,0 +1,243 @@
+//! Copies keys from a scratch server to a primary, as ordinary writes.
+
+use crate::connection::{Connection, bytes, cmd, items, number};
+use crate::error::{Check, Error, Result};
+use crate::{Existing, Progress, marks};
+use primacy_resp::Value;
+
+/// The other clients of the primary, and its standbys, wait for about so much at a time.
+const BATCH_BYTES: usize = 512 << 10;
+
+/// Which keys a restore brings back.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Selection {
+    /// All keys and functions. No other key stays.
+    #[default]
+    All,
+    /// The keys that match a pattern of `SCAN`. Newer keys stay.
+    Matching(String),
+    /// The same, but newer keys that match are deleted.
+    MatchingOnly(String),
+}
+
+/// The keys of a moment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KeyCount {
+    /// Those that come back.
+    pub restored: u64,
+    /// Those whose time has passed since. They cannot be listed, so they count whether they match or not.
+    pub expired: u64,
+}
+
+/// What a fed server has of a selection.
+pub(crate) struct Census {
+    pub(crate) count: KeyCount,
+    /// The databases with such keys, in their order.
+    pub(crate) databases: Vec<u32>,
+    pub(crate) memory_bytes: u64,
+}
+
+/// Copies between the selected databases of two servers.
+pub(crate) struct Copier<'a> {
+    pub(crate) source: &'a mut Connection,
+    pub(crate) target: &'a mut Connection,
+    pub(crate) selection: &'a Selection,
+    pub(crate) existing: Existing,
+    /// The target's replicas, which must not fall behind.
+    pub(crate) standbys: usize,
+    pub(crate) progress: &'a Progress,
+}
+
+/// The keys of the selected database, as commands that create them.
+pub(crate) struct Batches<'a> {
+    scan: Scan<'a>,
+    existing: Existing,
+    /// The keys whose values are on their way.
+    asked: std::vec::IntoIter<Vec<u8>>,
+}
+
+/// A `SCAN` of the selected database.
+struct Scan<'a> {
+    pattern: &'a str,
+    cursor: Option<Vec<u8>>,
+}
+
+impl Selection {
+    fn scan(&self) -> Scan<'_> {
+        let pattern = match self {
+            Selection::All => "*",
+            Selection::Matching(pattern) | Selection::MatchingOnly(pattern) => pattern,
+        };
+        Scan { pattern, cursor: Some(b"0".to_vec()) }
+    }
+}
+
+impl Scan<'_> {
+    async fn next(&mut self, server: &mut Connection) -> Result<Option<Vec<Vec<u8>>>> {
+        let Some(cursor) = self.cursor.take() else { return Ok(None) };
+        let page = server.call(cmd!["SCAN", cursor, "MATCH", self.pattern, "COUNT", "1000"]).await?;
+        self.cursor = items(&page).first().map(|next| bytes(next).to_vec()).filter(|next| next != b"0");
+        let keys = items(&page).iter().skip(1).flat_map(items).map(bytes);
+        Ok(Some(keys.filter(|key| !key.starts_with(marks::PREFIX.as_bytes())).map(<[u8]>::to_vec).collect()))
+    }
+}
+
+impl<'a> Batches<'a> {
+    pub(crate) fn new(selection: &'a Selection, existing: Existing) -> Batches<'a> {
+        Batches { scan: selection.scan(), existing, asked: Vec::new().into_iter() }
+    }
+
+    pub(crate) async fn next(&mut self, source: &mut Connection) -> Result<Option<Vec<Vec<u8>>>> {
+        let (mut batch, mut batch_bytes) = (Vec::new(), 0);
+        while batch_bytes < BATCH_BYTES {
+            let Some(key) = self.asked.next() else {
+                let Some(keys) = self.scan.next(source).await? else { break };
+                // In this order, a key that expires between the two has no value.
+                let reads: Vec<_> =
+                    keys.iter().flat_map(|key| [cmd!["PEXPIRETIME", key], cmd!["DUMP", key]]).collect();
+                source.send(&reads.concat()).await?;
+                self.asked = keys.into_iter();
+                continue;
+            };
+            let expires_at = number(&source.reply().await?).to_string();
+            let Value::Bulk(value) = source.reply().await? else { continue };
+            let command = match self.existing {
+                Existing::Keep => cmd!["RESTORE", key, expires_at, value, "ABSTTL"],
+                Existing::Overwrite => cmd!["RESTORE", key, expires_at, value, "ABSTTL", "REPLACE"],
+            };
+            batch_bytes += command.len();
+            batch.push(command);
+        }
+        Ok((!batch.is_empty()).then_some(batch))
+    }
+}
+
+pub(crate) async fn census(server: &mut Connection, selection: &Selection) -> Result<Census> {
+    let (info, staging) = (server.info().await?, marks::databases_with(server, marks::STAGING).await?);
+    let mut census = Census { count: KeyCount::default(), databases: vec![], memory_bytes: 0 };
+    let (mut databases, mut alive) = (info.keys(), 0);
+    databases.retain(|database, _| !staging.contains(database));
+    for database in databases.keys() {
+        server.select(*database).await?;
+        let (mut scan, mut count) = (Selection::All.scan(), 0);
+        while let Some(keys) = scan.next(server).await? {
+            count += keys.len() as u64;
+        }
+        alive += count;
+        if *selection != Selection::All {
+            (scan, count) = (selection.scan(), 0);
+            while let Some(keys) = scan.next(server).await? {
+                let sizes: Vec<_> = keys.iter().map(|key| cmd!["MEMORY", "USAGE", key]).collect();
+                census.memory_bytes += server.pipeline(&sizes).await?.iter().map(number).sum::<u64>();
+                count += keys.len() as u64;
+            }
+        }
+        census.count.restored += count;
+        census.databases.extend((count > 0).then_some(*database));
+    }
+    let own = marks::databases_with(server, marks::DONE).await?.len() as u64;
+    census.count.expired = databases.values().sum::<u64>().saturating_sub(alive + own);
+    if *selection == Selection::All {
+        census.memory_bytes = if alive == 0 { 0 } else { info.data_bytes() };
+    }
+    Ok(census)
+}
+
+/// A search index is no key, and does not notice a swap of databases.
+pub(crate) async fn check_no_index(server: &mut Connection) -> Result<()> {
+    if server.try_call(cmd!["FT._LIST"]).await?.is_none_or(|list| items(&list).is_empty()) {
+        return Ok(());
+    }
+    Err(Check::Indexes.refusal(format!(
+        "{} has search indexes, which this way does not restore; create those that are missing, and add --keys '*' --prune",
+        server.name
+    )))
+}
+
+/// `before` is the server's count of evicted keys before the copy.
+pub(crate) async fn check_no_eviction(server: &mut Connection, before: u64) -> Result<()> {
+    if server.info().await?.number("evicted_keys") == before {
+        return Ok(());
+    }
+    Err(Error::Failed(format!("{} has evicted keys during the copy; raise its maxmemory", server.name)))
+}
+
+impl Copier<'_> {
+    /// Returns the number of keys.
+    pub(crate) async fn copy(&mut self, from: u32, to: u32) -> Result<u64> {
+        self.source.select(from).await?;
+        self.target.select(to).await?;
+        let (mut batches, mut count) = (Batches::new(self.selection, self.existing), 0);
+        while let Some(batch) = batches.next(self.source).await? {
+            count += batch.len() as u64;
+            self.write(batch).await?;
+        }
+        Ok(count)
+    }
+
+    /// Copies each database into the one of its number, and deletes the keys that must not stay.
+    pub(crate) async fn copy_over(&mut self, census: &Census) -> Result<u64> {
+        let mut count = 0;
+        for database in &census.databases {
+            count += self.copy(*database, *database).await?;
+        }
+        if matches!(self.selection, Selection::MatchingOnly(_)) {
+            for database in self.target.info().await?.keys().into_keys() {
+                let mut scan = self.selection.scan();
+                while let Some(keys) = self.next_of_target(&mut scan, census, database).await? {
+                    let newer = keys.into_iter().filter(|(_, existed)| !existed);
+                    self.write(newer.map(|(key, _)| cmd!["UNLINK", key]).collect()).await?;
+                }
+            }
+        }
+        Ok(count)
+    }
+
+    /// The keys of the target that [`Copier::copy_over`] would replace or delete.
+    pub(crate) async fn count_in_the_way(&mut self, census: &Census) -> Result<usize> {
+        let (keeps_newer, mut count) = (matches!(self.selection, Selection::Matching(_)), 0);
+        for database in self.target.info().await?.keys().into_keys() {
+            let mut scan = self.selection.scan();
+            while let Some(keys) = self.next_of_target(&mut scan, census, database).await? {
+                count += keys.iter().filter(|(_, existed)| *existed || !keeps_newer).count();
+            }
+        }
+        Ok(count)
+    }
+
+    /// The commands that give the target the functions of the source.
+    pub(crate) async fn functions(&mut self) -> Result<Vec<Vec<u8>>> {
+        let (wanted, present) = (self.source.libraries().await?, self.target.libraries().await?);
+        let deletions = present.difference(&wanted).map(|(name, _)| cmd!["FUNCTION", "DELETE", name]);
+        let loads = wanted.difference(&present).map(|(_, code)| cmd!["FUNCTION", "LOAD", "REPLACE", code]);
+        Ok(deletions.chain(loads).collect())
+    }
+
+    /// Some keys of the target, each with whether the source has it.
+    async fn next_of_target(
+        &mut self,
+        scan: &mut Scan<'_>,
+        census: &Census,
+        database: u32,
+    ) -> Result<Option<Vec<(Vec<u8>, bool)>>> {
+        self.target.select(database).await?;
+        let Some(keys) = scan.next(self.target).await? else { return Ok(None) };
+        let mut answers = vec![Value::Nil; keys.len()];
+        if census.databases.contains(&database) {
+            self.source.select(database).await?;
+            let questions: Vec<_> = keys.iter().map(|key| cmd!["EXISTS", key]).collect();
+            answers = self.source.pipeline(&questions).await?;
+        }
+        Ok(Some(keys.into_iter().zip(answers.iter().map(|answer| number(answer) > 0)).collect()))
+    }
+
+    async fn write(&mut self, mut batch: Vec<Vec<u8>>) -> Result<()> {
+        self.progress.advance(batch.len());
+        batch.extend((self.standbys > 0).then(|| cmd!["WAIT", self.standbys.to_string(), "2000"]));
+        let replies = self.target.pipeline(&batch).await?;
+        // A standby that has failed would slow every batch.
+        let confirmed = replies.last().map_or(0, number) as usize;
+        self.standbys = self.standbys.min(confirmed.max(1));
+        Ok(())
+    }
+}

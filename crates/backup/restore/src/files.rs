@@ -1,0 +1,152 @@
+//! A restore as the append-only files of a server.
+
+use crate::connection::select;
+use crate::copy::{self, Batches};
+use crate::error::{Check, Error, Result};
+use crate::fit::{self, Version};
+use crate::{Existing, IntoOptions, Phase, Progress, Recipe, marks};
+use futures::TryStreamExt;
+use futures::future::BoxFuture;
+use std::io;
+use std::path::Path;
+use tokio::fs::{self, DirBuilder, File};
+use tokio::io::{AsyncSeekExt, AsyncWriteExt};
+
+const COMPLETE: &str = "appendonlydir";
+/// No server loads a directory of this name.
+const PARTIAL: &str = "appendonlydir.partial";
+const BASE: &str = "appendonly.aof.1.base.rdb";
+const STREAM: &str = "appendonly.aof.1.incr.aof";
+/// The last opcode of an RDB file, and its checksum.
+const END_BYTES: i64 = 9;
+
+/// Writes `appendonlydir` into the directory of a server. It appears only when it is complete.
+pub fn into_files<'a>(
+    recipe: &'a Recipe,
+    directory: &'a Path,
+    existing: Existing,
+    progress: &'a Progress,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        check_directory(directory, existing)?;
+        let partial = directory.join(PARTIAL);
+        let mut recipe = recipe.clone();
+        while let Err(error) = write(&recipe, &partial, progress).await {
+            remove(&partial).await.map_err(failed(&partial))?;
+            recipe = recipe.after(error).await?;
+        }
+        publish(directory).await.map_err(failed(directory))
+    })
+}
+
+/// The same for some keys, which it takes from a scratch server.
+pub fn keys_into_files<'a>(
+    recipe: &'a Recipe,
+    directory: &'a Path,
+    options: &'a IntoOptions,
+    progress: &'a Progress,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        check_directory(directory, options.existing)?;
+        let mut scratch = options.scratch.open(recipe).await?;
+        // A server skips a value of a newer format in its append-only file.
+        let version = Version::of_server(&scratch.connection.info().await?);
+        fit::check_format("the group", Version::of_base(recipe), version, "the scratch server")?;
+        scratch.load(recipe, progress).await?;
+        let (source, failed) = (&mut scratch.connection, failed(directory));
+        let census = copy::census(source, &options.selection).await?;
+        progress.begin(Phase::Copying, census.count.restored);
+        let (base, mut file) = begin(&directory.join(PARTIAL)).await.map_err(failed)?;
+        let end = end_of_base(census.databases.last().copied().unwrap_or(0));
+        finish(base, &[&b"REDIS0009"[..], &end].concat()).await.map_err(failed)?;
+        for database in census.databases {
+            source.select(database).await?;
+            let mut batches = Batches::new(&options.selection, Existing::Overwrite);
+            while let Some(batch) = batches.next(source).await? {
+                file.write_all(&[select(database), batch.concat()].concat()).await.map_err(failed)?;
+                progress.advance(batch.len());
+            }
+        }
+        finish(file, b"").await.map_err(failed)?;
+        publish(directory).await.map_err(failed)?;
+        scratch.erase().await
+    })
+}
+
+/// Refuses a directory that has the data of a server, unless that may be overwritten.
+pub fn check_directory(directory: &Path, existing: Existing) -> Result<()> {
+    let found =
+        [COMPLETE, "dump.rdb"].map(|name| directory.join(name)).into_iter().find(|path| path.exists());
+    found.filter(|_| existing == Existing::Keep).map_or(Ok(()), |path| {
+        Err(Check::NotEmpty.refusal(format!("{} exists; --overwrite deletes it", path.display())))
+    })
+}
+
+async fn write(recipe: &Recipe, directory: &Path, progress: &Progress) -> Result<()> {
+    progress.begin(Phase::Loading, recipe.bytes());
+    let failed = failed(directory);
+    let ((mut base, mut stream), mut chunks) =
+        (begin(directory).await.map_err(failed)?, recipe.base_chunks());
+    while let Some(chunk) = chunks.try_next().await? {
+        base.write_all(&chunk).await.map_err(failed)?;
+        progress.advance(chunk.len());
+    }
+    let mut database = recipe.base.database;
+    let (mut commands, mut out) = (recipe.commands(), select(database));
+    while let Some(bytes) = commands.replay(&mut out, &mut database).await? {
+        stream.write_all(&out).await.map_err(failed)?;
+        out.clear();
+        progress.advance(bytes);
+    }
+    if database > 0 {
+        base.flush().await.map_err(failed)?;
+        base.seek(io::SeekFrom::End(-END_BYTES)).await.map_err(failed)?;
+        base.write_all(&end_of_base(database)).await.map_err(failed)?;
+    }
+    finish(base, b"").await.map_err(failed)?;
+    finish(stream, &marks::clear_in_file()).await.map_err(failed)
+}
+
+/// A server with too few databases runs the stream in the wrong one, but refuses a base that selects one that it lacks.
+/// So the base selects the highest one, and ends without a checksum.
+fn end_of_base(database: u32) -> Vec<u8> {
+    [&[0xfe, 0x80][..], &database.to_be_bytes(), &[0xff], &[0; 8]].concat()
+}
+
+/// The base and the stream of a new directory.
+async fn begin(partial: &Path) -> io::Result<(File, File)> {
+    remove(partial).await?;
+    DirBuilder::new().recursive(true).mode(0o700).create(partial).await?;
+    Ok((File::create(partial.join(BASE)).await?, File::create(partial.join(STREAM)).await?))
+}
+
+async fn publish(directory: &Path) -> io::Result<()> {
+    let manifest = format!("file {BASE} seq 1 type b\nfile {STREAM} seq 1 type i\n");
+    let (partial, complete) = (directory.join(PARTIAL), directory.join(COMPLETE));
+    finish(File::create(partial.join("appendonly.aof.manifest")).await?, manifest.as_bytes()).await?;
+    File::open(&partial).await?.sync_all().await?;
+    // A server without `appendonly yes` would load it.
+    fs::remove_file(directory.join("dump.rdb")).await.or_else(unless_missing)?;
+    remove(&complete).await?;
+    fs::rename(&partial, &complete).await?;
+    File::open(directory).await?.sync_all().await
+}
+
+async fn finish(mut file: File, end: &[u8]) -> io::Result<()> {
+    file.write_all(end).await?;
+    // Only this reports an error of the last write.
+    file.flush().await?;
+    file.sync_all().await
+}
+
+async fn remove(directory: &Path) -> io::Result<()> {
+    fs::remove_dir_all(directory).await.or_else(unless_missing)
+}
+
+fn unless_missing(error: io::Error) -> io::Result<()> {
+    if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) }
+}
+
+fn failed(path: &Path) -> impl Fn(io::Error) -> Error + Copy {
+    move |error| Error::Failed(format!("cannot write {}: {error}", path.display()))
+}

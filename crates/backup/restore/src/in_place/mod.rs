@@ -1,0 +1,325 @@
+//! A restore into the group itself, while it serves.
+//!
+//! The keys go from a scratch server into spare databases of the primary, and one transaction swaps them in. All of that
+//! replicates, so the group keeps its history, and the backup keeps what was replaced.
+//!
+//! The transaction also writes a mark. An attempt first closes the connections of earlier attempts, then reads the mark.
+//! So it knows whether the restore has happened, on whichever node and at whichever primary it runs.
+
+mod session;
+mod swap;
+
+use crate::connection::{Connection, Endpoint, cmd};
+use crate::copy::{self, Census, Copier, KeyCount, Selection};
+use crate::error::{Check, Error, Result};
+use crate::fit::{self, Version};
+use crate::later::{LOOK_EVERY, STORED_WITHIN};
+use crate::scratch::ScratchServer;
+use crate::{Existing, Phase, Progress, Recipe, Scratch, marks};
+use futures::future::{BoxFuture, join_all};
+use primacy_base::WallTime;
+use primacy_runtime::{now, sleep, timeout};
+use session::Session;
+use std::time::Duration;
+use swap::Swap;
+
+const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+const ATTEMPTS_MAX: u32 = 30;
+const ATTEMPT_EVERY: Duration = Duration::from_secs(1);
+
+/// Tells a restore from all others of its group: the time of its start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RestoreId(pub WallTime);
+
+/// A place in the stream.
+#[derive(Clone, Copy)]
+pub(crate) enum Mark {
+    /// Makes the backup store a segment.
+    Probe,
+    /// Before the first change of the applications' data.
+    Begin,
+    /// With the last one.
+    End,
+}
+
+/// The servers of a group, with the login of the nodes.
+#[derive(Clone, Debug)]
+pub struct Members {
+    /// It accepts writes.
+    pub primary: Endpoint,
+    /// The others. A restore goes on without those that do not replicate.
+    pub standbys: Vec<Endpoint>,
+}
+
+/// What a restore asks its node.
+pub trait Cluster: Sync {
+    /// Waits until the group has a primary.
+    fn members(&self) -> BoxFuture<'_, Members>;
+    /// Returns when that primary has been replaced.
+    fn replaced<'a>(&'a self, primary: &'a Endpoint) -> BoxFuture<'a, ()>;
+    /// Returns when the restore is known to have been this node's at some time after the call.
+    fn confirm(&self) -> BoxFuture<'_, ()>;
+}
+
+/// Whether the backup must have the data that a restore replaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Undo {
+    /// The restore waits for that, or fails.
+    Required,
+    /// The operator accepts the loss.
+    Optional,
+}
+
+/// A restore in place.
+pub struct InPlace<'a> {
+    /// The moment.
+    pub recipe: &'a Recipe,
+    /// The keys.
+    pub selection: &'a Selection,
+    /// Where the data is built.
+    pub scratch: &'a Scratch,
+    /// How far it has come.
+    pub progress: &'a Progress,
+}
+
+impl Members {
+    async fn replicating(&self) -> Members {
+        let links = self.standbys.iter().map(|standby| timeout(ANSWER_WITHIN, linked(standby)));
+        let standbys = join_all(links).await.into_iter().flatten().flatten().collect();
+        Members { primary: self.primary.clone(), standbys }
+    }
+}
+
+async fn linked(standby: &Endpoint) -> Option<Endpoint> {
+    let info = standby.connect().await.ok()?.info().await.ok()?;
+    (info.text("master_link_status") == Some("up")).then(|| standby.clone())
+}
+
+impl RestoreId {
+    pub(crate) fn key(self, mark: Mark) -> String {
+        let word = match mark {
+            Mark::Probe => "probe",
+            Mark::Begin => "begin",
+            Mark::End => "end",
+        };
+        format!("{}{}:{word}", marks::PREFIX, self.0.0)
+    }
+
+    /// In a transaction they leave a mark in the stream, and no key.
+    fn mark(self, mark: Mark) -> [Vec<u8>; 2] {
+        [cmd!["SET", self.key(mark), ""], cmd!["DEL", self.key(mark)]]
+    }
+
+    fn done(self, keys: u64) -> Vec<u8> {
+        cmd!["SET", marks::DONE, format!("{} {keys}", self.0.0)]
+    }
+}
+
+impl<'a> InPlace<'a> {
+    /// Fills a scratch server and checks the members. Changes nothing.
+    pub fn rehearse(&'a self, members: &'a Members) -> BoxFuture<'a, Result<KeyCount>> {
+        Box::pin(async move {
+            let (mut source, census) = self.load(members).await?;
+            self.check(&mut source, &census, &members.replicating().await).await?;
+            if *self.selection == Selection::All {
+                Swap::plan(&mut members.primary.connect().await?, &census).await?;
+            }
+            source.erase().await.map(|()| census.count)
+        })
+    }
+
+    /// Returns the number of keys when a standby has them, also if an earlier call did the work. After an error, or a
+    /// drop, [`abandon`] tells whether it has happened.
+    pub fn run(&'a self, id: RestoreId, undo: Undo, cluster: &'a dyn Cluster) -> BoxFuture<'a, Result<u64>> {
+        Box::pin(async move {
+            let (mut source, census) = self.load_patiently(cluster).await?;
+            let mut attempts = 1;
+            loop {
+                let members = cluster.members().await;
+                source.connection.skip_replies().await?;
+                let result = tokio::select! {
+                    biased;
+                    result = self.attempt((id, undo), (&mut source, &census), &members, cluster) => result,
+                    () = cluster.replaced(&members.primary) => Err(Error::Interrupted("the primary has changed".to_owned())),
+                };
+                match result {
+                    Err(error) if error.may_pass() && attempts < ATTEMPTS_MAX => {
+                        tracing::info!(%error, "the restore begins its copy again");
+                    }
+                    result => return result,
+                }
+                attempts += 1;
+                sleep(ATTEMPT_EVERY).await;
+            }
+        })
+    }
+
+    async fn load_patiently(&self, cluster: &dyn Cluster) -> Result<(ScratchServer, Census)> {
+        let mut attempts = 1;
+        loop {
+            match self.load(&cluster.members().await).await {
+                Err(error) if error.may_pass() && attempts < ATTEMPTS_MAX => {
+                    tracing::info!(%error, "the restore begins again")
+                }
+                loaded => return loaded,
+            }
+            attempts += 1;
+            sleep(ATTEMPT_EVERY).await;
+        }
+    }
+
+    async fn load(&self, members: &Members) -> Result<(ScratchServer, Census)> {
+        let mut source = self.scratch.open(self.recipe).await?;
+        // A wrong version should not cost the time of a load. A primary that does not answer is checked later.
+        if let Ok(mut primary) = members.primary.connect().await
+            && let Err(refusal @ Error::Refused { .. }) =
+                self.check_member(&mut source, &mut primary, None).await
+        {
+            return Err(refusal);
+        }
+        source.load(self.recipe, self.progress).await?;
+        if *self.selection == Selection::All {
+            copy::check_no_index(&mut source.connection).await?;
+        }
+        let census = copy::census(&mut source.connection, self.selection).await?;
+        Ok((source, census))
+    }
+
+    async fn check(&self, source: &mut ScratchServer, census: &Census, members: &Members) -> Result<()> {
+        for member in members.standbys.iter().chain([&members.primary]) {
+            self.check_member(source, &mut member.connect().await?, Some(census)).await?;
+        }
+        Ok(())
+    }
+
+    async fn check_member(
+        &self,
+        source: &mut ScratchServer,
+        member: &mut Connection,
+        census: Option<&Census>,
+    ) -> Result<()> {
+        let (mut info, version) =
+            (member.info().await?, Version::of_server(&source.connection.info().await?));
+        fit::check_kind(&member.name, &info, self.recipe)?;
+        fit::check_format(&member.name, Version::of_server(&info), version, "the scratch server")?;
+        let Some(census) = census else { return Ok(()) };
+        // The copies of an earlier attempt may still take memory.
+        let until = now().after(STORED_WITHIN);
+        loop {
+            let fits =
+                fit::check_memory(&member.name, &info, info.number("used_memory") + census.memory_bytes);
+            if fits.is_ok() || info.number("lazyfree_pending_objects") == 0 || now() > until {
+                return fits;
+            }
+            sleep(LOOK_EVERY).await;
+            info = member.info().await?;
+        }
+    }
+
+    async fn attempt(
+        &self,
+        (id, undo): (RestoreId, Undo),
+        (source, census): (&mut ScratchServer, &Census),
+        members: &Members,
+        cluster: &dyn Cluster,
+    ) -> Result<u64> {
+        let members = &members.replicating().await;
+        let mut session = Session::open(members, cluster).await?;
+        if let Some(keys) = session.keys_restored(id).await? {
+            return session.wait_for_standbys().await.map(|()| keys);
+        }
+        marks::clear(&mut session.writer).await?;
+        session.wait_for_standbys().await?;
+        self.check(source, census, members).await?;
+        let swap = match self.selection {
+            Selection::All => Some(Swap::plan(&mut session.control, census).await?),
+            Selection::Matching(_) | Selection::MatchingOnly(_) => None,
+        };
+        let evicted = session.writer.info().await?.number("evicted_keys");
+        let mut copier = Copier {
+            source: &mut source.connection,
+            target: &mut session.writer,
+            selection: self.selection,
+            existing: Existing::Overwrite,
+            standbys: members.standbys.len(),
+            progress: self.progress,
+        };
+        let keys = if let Some(mut swap) = swap {
+            self.progress.begin(Phase::Copying, census.count.restored);
+            swap.stage(&mut copier).await?;
+            self.wait_for_backup(copier.target, id, undo).await?;
+            cluster.confirm().await;
+            copy::check_no_eviction(copier.target, evicted).await?;
+            swap.commit(&mut copier, id).await?
+        } else {
+            fit::check_database(copier.target, census.databases.last().copied().unwrap_or(0)).await?;
+            self.wait_for_backup(copier.target, id, undo).await?;
+            self.progress.begin(Phase::Copying, census.count.restored);
+            copier.target.transaction(&id.mark(Mark::Begin)).await?;
+            let keys = copier.copy_over(census).await?;
+            copy::check_no_eviction(copier.target, evicted).await?;
+            copier.target.transaction(&[&id.mark(Mark::End)[..], &[id.done(keys)]].concat()).await?;
+            keys
+        };
+        self.progress.begin(Phase::Confirming, 0);
+        session.wait_for_standbys().await.map(|()| keys)
+    }
+
+    /// Waits until the backup has the present data.
+    async fn wait_for_backup(&self, primary: &mut Connection, id: RestoreId, undo: Undo) -> Result<()> {
+        if undo == Undo::Optional {
+            return Ok(());
+        }
+        self.progress.begin(Phase::Confirming, 0);
+        let info = primary.info().await?;
+        primary.transaction(&id.mark(Mark::Probe)).await?;
+        let (mut stored, mut moved_at) = (None, now());
+        while now().since(moved_at) < STORED_WITHIN {
+            let latest = self.recipe.backup.catalogue().await?.latest()?.position;
+            if info.text("master_replid") == Some(&latest.replid)
+                && latest.offset_bytes > info.number("master_repl_offset")
+            {
+                return Ok(());
+            }
+            if stored.replace(latest.clone()) != Some(latest) {
+                moved_at = now();
+            }
+            sleep(LOOK_EVERY).await;
+        }
+        Err(Check::Undo.refusal(
+            "the backup lacks the present data, so the restore could not be undone; mend the backup, or add --allow-data-loss",
+        ))
+    }
+}
+
+/// Stops all attempts, and removes their copies. Returns the number of keys if the restore has happened.
+pub fn abandon(id: RestoreId, cluster: &dyn Cluster) -> BoxFuture<'_, Result<Option<u64>>> {
+    Box::pin(async move {
+        let members = cluster.members().await;
+        let abandoned = async {
+            let mut session = Session::open(&members, cluster).await?;
+            marks::clear_staging(&mut session.writer).await?;
+            session.keys_restored(id).await
+        };
+        tokio::select! {
+            biased;
+            result = abandoned => result,
+            () = cluster.replaced(&members.primary) => Err(Error::Interrupted("the primary has changed".to_owned())),
+        }
+    })
+}
+
+/// Removes the mark and the user of a restore whose outcome is recorded.
+pub fn forget(cluster: &dyn Cluster) -> BoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        let members = cluster.members().await;
+        let mut session = Session::open(&members, cluster).await?;
+        marks::clear(&mut session.writer).await?;
+        // A former primary has the user too. On one that does not answer, it stays switched off.
+        join_all(
+            members.standbys.iter().map(|standby| timeout(ANSWER_WITHIN, session::remove_user(standby))),
+        )
+        .await;
+        session::remove_user(&members.primary).await
+    })
+}

@@ -1,0 +1,63 @@
+//! How far a restore has come.
+
+use parking_lot::Mutex;
+use std::sync::Arc;
+
+/// A restore writes it, and a display reads a clone.
+#[derive(Clone, Debug, Default)]
+pub struct Progress(Arc<Mutex<Step>>);
+
+/// The present phase, and its share that is done.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Step {
+    /// What the restore does.
+    pub phase: Phase,
+    /// In a unit of the phase.
+    pub done: u64,
+    /// 0 if it is not known.
+    pub total: u64,
+}
+
+/// What a restore does.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Phase {
+    /// It looks for the moment.
+    #[default]
+    Searching,
+    /// It reads the backup, and changes nothing.
+    Checking,
+    /// It reads the backup into a server or into files.
+    Loading,
+    /// It copies keys from the scratch server.
+    Copying,
+    /// It waits for the standbys and the backup.
+    Confirming,
+}
+
+impl Phase {
+    /// The word beside a progress bar.
+    pub fn word(self) -> &'static str {
+        match self {
+            Phase::Searching => "searching",
+            Phase::Checking => "checking",
+            Phase::Loading => "loading",
+            Phase::Copying => "copying",
+            Phase::Confirming => "confirming",
+        }
+    }
+}
+
+impl Progress {
+    /// The present step.
+    pub fn step(&self) -> Step {
+        *self.0.lock()
+    }
+
+    pub(crate) fn begin(&self, phase: Phase, total: u64) {
+        *self.0.lock() = Step { phase, done: 0, total };
+    }
+
+    pub(crate) fn advance(&self, by: usize) {
+        self.0.lock().done += by as u64;
+    }
+}
