@@ -16,6 +16,7 @@ const PROTOS: &[&str] = &[
     "primacy/v1/directory.proto",
     "primacy/v1/event.proto",
     "primacy/v1/raft.proto",
+    "primacy/v1/restore.proto",
     "primacy/v1/series.proto",
     "primacy/v1/site.proto",
     "primacy/v1/state.proto",

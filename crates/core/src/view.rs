@@ -276,6 +276,8 @@ pub struct View {
     pub copy_node_since: BTreeMap<GroupName, Moment>,
     /// What nodes report of their gates, present or not.
     pub gates: BTreeMap<(GroupName, NodeId), GateReport>,
+    /// What nodes report of backups, and which node has the lease of each.
+    pub backups: BTreeMap<GroupName, crate::backup::BackupView>,
     /// What nodes report of their canaries.
     pub canaries: BTreeMap<(GroupName, NodeId), CanaryReport>,
     /// Since when a member has been missing from the primary's list of replicas.

@@ -18,7 +18,7 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// The run with this id.
+    /// The run or the restore with this id.
     pub fn of_run(id: u64) -> Selection {
         Selection { labels: vec![vec![run_label(id)]], ..Selection::default() }
     }
@@ -102,6 +102,11 @@ fn described(record: &v1::RecoveryRecord, key: u64, until_us: u64) -> v1::Archiv
         let groups = run.steps.iter().map(|step| &step.group).chain(drilled.map(|request| &request.subject));
         labels.extend(groups.map(|group| group_label(group)).chain([run_label(run.id)]));
         from_us = run.started_at_us;
+    }
+    if let Some(restore) = &record.restore {
+        let group = restore.request.iter().map(|request| group_label(&request.group));
+        labels.extend(group.chain([run_label(restore.id)]));
+        from_us = restore.started_at_us;
     }
     if labels.is_empty() {
         // A kind of record that this version does not know is given to every reader.

@@ -9,6 +9,7 @@
 //! This crate must not know sockets, files or rules.
 
 pub mod archive;
+pub mod backup;
 pub mod canary;
 mod convert;
 mod error;

@@ -170,8 +170,9 @@ impl State {
     /// The old cluster may have decided each request and taken each step. The next leader records the run as failed.
     fn end_pending_work(&mut self, at: WallTime) {
         self.admin.approvals.clear();
-        let run = Arc::make_mut(&mut self.admin.journal.progress).run.iter_mut();
-        let steps = run.flat_map(|run| &mut run.steps);
+        let progress = Arc::make_mut(&mut self.admin.journal.progress);
+        progress.restores.values_mut().for_each(crate::restore::Restore::cancel);
+        let steps = progress.run.iter_mut().flat_map(|run| &mut run.steps);
         for step in steps.filter(|step| matches!(step.state, StepState::Waiting | StepState::Moving)) {
             (step.state, step.since, step.note) = (StepState::Skipped, at, REASON.to_owned());
         }

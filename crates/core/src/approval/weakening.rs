@@ -1,8 +1,8 @@
 //! Which changes of a group's keys protect its data less.
 
 use crate::{
-    Durability, Entrance, FailoverMode, FencePolicy, GroupKind, GroupSpec, KafkaSpec, LagBudget, MemberSpec,
-    MirrorEngine, MirrorSpec, OnNoSite, RedisSpec, Rejoin,
+    BackupSpec, Durability, Entrance, FailoverMode, FencePolicy, GroupKind, GroupSpec, KafkaSpec, LagBudget,
+    MemberSpec, MirrorEngine, MirrorSpec, OnNoSite, RedisSpec, Rejoin,
 };
 
 impl GroupSpec {
@@ -23,6 +23,7 @@ impl GroupSpec {
             GroupKind::Redis(redis) => {
                 keys.extend(next.redis().into_iter().flat_map(|next| redis.weakened_by(next)));
                 keys.extend([("sentinel_name", self.sentinel_name() != next.sentinel_name()), members]);
+                keys.extend(backup_keys(self.backup(), next.backup()));
             }
             GroupKind::Endpoint => keys.push(members),
             GroupKind::Kafka(kafka) => {
@@ -43,6 +44,18 @@ fn reach(durability: Durability) -> u8 {
         Durability::Local => 1,
         Durability::Site => 2,
     }
+}
+
+/// A new store or key lets other people read the data. A longer retention keeps data that had to be deleted.
+fn backup_keys(present: Option<&BackupSpec>, next: Option<&BackupSpec>) -> Vec<(&'static str, bool)> {
+    let Some((present, next)) = present.zip(next) else { return vec![("backup_store", present != next)] };
+    let pause_ms = |spec: &BackupSpec| spec.test_every_ms.unwrap_or(u64::MAX);
+    vec![
+        ("backup_store", present.store != next.store),
+        ("backup_key", present.key != next.key),
+        ("backup_retention", present.retention_ms != next.retention_ms),
+        ("backup_test", pause_ms(next) > pause_ms(present)),
+    ]
 }
 
 impl RedisSpec {

@@ -2,9 +2,10 @@
 
 use super::writes::{self, Service};
 use super::{
-    Finding, FindingKind, GROUP_RULES, Remedy, Severity, SiteLoss, Source, Surroundings, WriteAccess,
+    Finding, FindingKind, GROUP_RULES, Remedy, Severity, SiteLoss, Source, Surroundings, WriteAccess, backup,
     finding, kafka, objectives, orphans, own_view, restarts, servers, site_loss, standbys,
 };
+use crate::backup::{BackupStatus, GroupBackup};
 use crate::record::{Outlook, PresentOutage};
 use crate::view::Facts;
 use crate::{Group, GroupState, MemberSpec, Period};
@@ -28,6 +29,8 @@ pub struct GroupAssessment {
     pub findings: Vec<Finding>,
     /// What a fault would cost; none without a primary, or without the leader's view.
     pub outlook: Option<Outlook>,
+    /// Set if it has a backup. Only the leader knows how far that reaches.
+    pub backup: Option<BackupStatus>,
 }
 
 impl GroupAssessment {
@@ -62,6 +65,9 @@ pub(super) fn assemble(
     findings.extend(standbys::findings(facts, group, &following, &findings));
     findings.extend(orphans::findings(facts, &around.orphan_files, group));
     findings.extend(hooks(around, group));
+    let backup = GroupBackup::of(facts, group);
+    findings.extend(backup.iter().flat_map(|one| backup::findings(one, around, facts.wall)));
+    let backup = backup.map(|backup| backup.status(facts.wall));
     findings.extend(outlook.iter().flat_map(|outlook| objectives::findings(group, outlook, writes)));
     if findings.iter().any(|finding| finding.kind == FindingKind::ServesAlone) {
         findings.retain(|finding| !matches!(finding.kind, FindingKind::Degraded | FindingKind::NoRemoteCopy));
@@ -73,7 +79,17 @@ pub(super) fn assemble(
         Some(_) | None => Vec::new(),
     };
     let findings = finding::worst_first(findings);
-    GroupAssessment { writes, state, reason, remedies, standbys_ready, site_losses, findings, outlook }
+    GroupAssessment {
+        writes,
+        state,
+        reason,
+        remedies,
+        standbys_ready,
+        site_losses,
+        findings,
+        outlook,
+        backup,
+    }
 }
 
 fn hooks<'a>(around: &'a Surroundings, group: &Group) -> impl Iterator<Item = Finding> + use<'a> {

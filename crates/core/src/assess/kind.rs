@@ -62,6 +62,9 @@ kinds! {
     WouldMiss = "would_miss", Risk, "A fault would miss `rto` or `rpo`.";
     WeakFence = "weak_fence", Risk, "The primary could go on accepting writes when it is cut off.";
     WrongRestart = "wrong_restart", Risk, "A server would restart without its fence or its data, with wrong passwords, or not at all.";
+    BackupBehind = "backup_behind", Risk, "No node records the backup, or it is more than 15 s behind.";
+    RestoreTestFailed = "restore_test_failed", Risk, "The last restore test has found damage, or other data.";
+    BackupNodesDiffer = "backup_nodes_differ", Risk, "Two nodes mean different stores or keys by one name.";
     CanaryFails = "canary_fails", Risk, "The canary cannot write or read.";
     HookFails = "hook_fails", Risk, "A hook fails.";
 
@@ -70,6 +73,11 @@ kinds! {
     MemoryUnbounded = "memory_unbounded", Warning, "A server has no `maxmemory` that keeps it from being killed for its memory.";
     FailoverPauses = "failover_pauses", Warning, "After repeated failovers the next one would pause.";
     MinorDifference = "minor_difference", Warning, "A standby admits more than the primary, persists less, or has an earlier module.";
+    BackupGap = "backup_gap", Warning, "A gap in the backup has ended in the last day.";
+    BackupDamaged = "backup_damaged", Warning, "An earlier restore test has failed, and its time is not pruned yet.";
+    RestoreUnproven = "restore_unproven", Warning, "The last restore test could compare nothing, or the next one is overdue.";
+    BackupUpkeepFails = "backup_upkeep_fails", Warning, "The backup gets no new base, or is not pruned.";
+    BackupNodeUnfit = "backup_node_unfit", Warning, "A node could not take over the backup.";
     DrillFailed = "drill_failed", Warning, "The last drill has failed.";
     DrillOverdue = "drill_overdue", Warning, "A drill has missed its window.";
     DrillWaits = "drill_waits", Warning, "Something holds back a drill that is due.";

@@ -6,6 +6,7 @@
 //! No rule that acts may depend on this module's results.
 
 mod alone;
+mod backup;
 mod blocked;
 mod cluster;
 mod differences;

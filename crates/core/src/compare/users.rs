@@ -2,6 +2,7 @@
 
 use super::rights::{Gap, RightsRule};
 use super::{Difference, Extent, Login, Profile, User};
+use crate::restore::RESTORE_USER;
 use crate::users::{DECLARATION_USER_PREFIX, LEDGER_USER, REPLICATION_USER_PREFIX};
 
 /// Primacy takes these from a `default` with all commands, wholly or in part, and on each member at another moment.
@@ -31,7 +32,7 @@ pub enum UserDifference {
 pub fn is_of_applications(name: &str, control_user: Option<&str>) -> bool {
     name == "default"
         || !(Some(name) == control_user
-            || name == LEDGER_USER
+            || [LEDGER_USER, RESTORE_USER].contains(&name)
             || name.starts_with(DECLARATION_USER_PREFIX)
             || name.starts_with(REPLICATION_USER_PREFIX))
 }

@@ -98,6 +98,7 @@ pub(super) fn open_and_close(
                 | PeriodKind::DrillOverdue
                 | PeriodKind::Degraded
                 | PeriodKind::Canary
+                | PeriodKind::Backup
                 | PeriodKind::Unwatched => None,
             };
             let to = known.filter(|at| *at > period.from).unwrap_or(draft.at);
@@ -144,9 +145,11 @@ fn close(period: Period, to: WallTime, draft: &mut Draft) {
 fn alert(period: &Period, status: AlertStatus, summary: String, draft: &mut Draft) {
     let severity = match period.kind {
         PeriodKind::Outage => "critical",
-        PeriodKind::AboveRpo | PeriodKind::DrillOverdue | PeriodKind::Degraded | PeriodKind::Canary => {
-            "warning"
-        }
+        PeriodKind::AboveRpo
+        | PeriodKind::DrillOverdue
+        | PeriodKind::Degraded
+        | PeriodKind::Canary
+        | PeriodKind::Backup => "warning",
         PeriodKind::Managed | PeriodKind::Unwatched => return,
     };
     draft.alert(period.kind.word(), period.group.as_ref(), (severity, status), summary);

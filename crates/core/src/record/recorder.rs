@@ -109,7 +109,7 @@ impl Recorder {
         let records = facts.state.admin.journal.records.values().filter(|record| has_end(record.at));
         let periods = records.filter_map(|record| match (self.decode)(&record.bytes)? {
             Record::Period(period) => (period.kind == kind).then_some(period),
-            Record::Transition { .. } | Record::Run(_) => None,
+            Record::Transition { .. } | Record::Run(_) | Record::Restore(_) => None,
         });
         periods.collect()
     }
@@ -183,6 +183,7 @@ impl Recorder {
         run::evacuated::forget_returned(state, &mut draft.progress);
         crate::unstable::record(view, &mut draft.progress);
         present.extend(canary::record(facts, draft));
+        present.extend(crate::backup::record(facts, draft));
         periods::open_and_close(present, |name| self.groups.get(name)?.reopened_at, draft);
         run::start_scheduled(facts, &due, times.rtt(), draft);
         if draft.has_changes() {
@@ -227,7 +228,7 @@ impl GroupMemory {
                         }
                         (objectives, at_risk_ms)
                     }
-                    Some(Record::Period(_) | Record::Run(_)) | None => {
+                    Some(Record::Period(_) | Record::Run(_) | Record::Restore(_)) | None => {
                         alert_transition(t, draft);
                         let Policy { rto_ms, rpo, .. } = group.spec.policy;
                         (Policy { rto_ms, rpo, ..Policy::default() }, self.at_risk_ms)

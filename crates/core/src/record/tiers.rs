@@ -20,7 +20,7 @@ pub fn tiers(spec: &GroupSpec, behind_ms: Option<u64>) -> [Tier; 2] {
     let is_lossless = !spec.has_data() || (spec.holds_every_write() && !spec.may_degrade());
     let manual = (spec.failover == FailoverMode::Manual).then_some("a failover waits for an operator");
     let (share, national) = match behind_ms {
-        None => [(0, Some("no standby at another site follows; backups are not seen")); 2].into(),
+        None => [(0, Some("no standby at another site follows; backups are not counted")); 2].into(),
         Some(HALF_AN_HOUR_MS..) => [(4, Some("the standby is more than 30 minutes behind")); 2].into(),
         Some(ms) => {
             let share = if ms > 5_000 {

@@ -3,6 +3,7 @@
 mod action;
 mod archive;
 mod audit;
+mod backup;
 mod canary;
 mod command;
 mod event;
@@ -23,6 +24,7 @@ mod transition;
 pub use action::{Action, ActionKey, ActionKind, ActionVerb, Outcome, Promotion, PromotionResult};
 pub use archive::{ArchiveCommand, ArchiveHead, ArchiveSeries, ArchiveState, Seal};
 pub use audit::{Act, ActOutcome, Approval, AuditAction, AuditEntry, AuditTrail, Retention};
+pub use backup::{BackupNotes, BackupSpec, RestoreTest, TestOutcome};
 pub use canary::{CanaryMode, CanaryResult};
 pub use command::{AdminCommand, Command, StartTransition};
 pub use event::{Event, EventBatch};

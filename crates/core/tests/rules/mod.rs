@@ -4,6 +4,7 @@
 mod acknowledgements;
 mod archive;
 mod assessment;
+mod backup;
 mod budget;
 mod busy;
 mod by_hand;

@@ -31,7 +31,7 @@ const IN_OTHER_FIELDS: &[FindingKind] = &[
 
 /// Sets only the fields that an assessment decides.
 impl From<GroupAssessment> for v1::GroupStatus {
-    fn from(GroupAssessment { writes, site_losses, findings, outlook, .. }: GroupAssessment) -> Self {
+    fn from(GroupAssessment { writes, site_losses, findings, outlook, backup, .. }: GroupAssessment) -> Self {
         let loss = |SiteLoss { site, effect, ends_majority }| v1::SiteLoss {
             site: site.to_string(),
             effect: effect.word().to_owned(),
@@ -44,6 +44,7 @@ impl From<GroupAssessment> for v1::GroupStatus {
         }
         Self {
             outlook,
+            backup: backup.map(Into::into),
             notes: lines(&findings),
             assessment: Some(v1::GroupAssessment {
                 writes: writes.word().to_owned(),

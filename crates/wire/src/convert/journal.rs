@@ -2,6 +2,7 @@
 
 use super::{chosen, each, mirror, optional, parsed, required};
 use crate::{WireError, v1};
+use primacy_core::restore::Restore;
 use primacy_core::unstable::SiteFailures;
 use primacy_core::{
     Alert, DrillTimes, Epoch, EvacuatedGroup, NodeId, OnFailure, Period, PeriodKind, Progress, Record, Run,
@@ -11,7 +12,6 @@ use prost::Message;
 use std::fmt::Display;
 use std::str::FromStr;
 
-mirror!(PeriodKind { Managed, Outage, AboveRpo, DrillOverdue, Degraded, Canary, Unwatched });
 mirror!(RunKind { Drill, Evacuation, Return });
 
 /// Encodes a record of the journal.
@@ -30,6 +30,9 @@ pub fn decode_record(bytes: &[u8]) -> Option<Record> {
             })
         }
         v1::RecoveryRecord { period: Some(period), .. } => period.try_into().ok().map(Record::Period),
+        v1::RecoveryRecord { restore: Some(restore), .. } => {
+            restore.try_into().ok().map(Box::new).map(Record::Restore)
+        }
         v1::RecoveryRecord { run, .. } => run?.try_into().ok().map(Record::Run),
     }
 }
@@ -44,6 +47,7 @@ impl From<&Record> for v1::RecoveryRecord {
                 ..Self::default()
             },
             Record::Period(period) => Self { period: Some(period.into()), ..Self::default() },
+            Record::Restore(restore) => Self { restore: Some(restore.as_ref().into()), ..Self::default() },
             Record::Run(run) => Self { run: Some(run.into()), ..Self::default() },
         }
     }
@@ -94,6 +98,8 @@ pub(super) fn encode_progress(progress: &Progress) -> Vec<u8> {
         failed_at_us: row.failed_at.0,
     });
     let state = v1::RecoveryState {
+        restores: progress.restores.values().map(Into::into).collect(),
+        backups: progress.backups.iter().map(crate::backup::notes_to).collect(),
         site_failures: site_failures.collect(),
         canary_losses: canary_losses.collect(),
         watched_in_term: progress.watched_in.0,
@@ -140,7 +146,10 @@ pub(super) fn decode_progress(bytes: &[u8]) -> Result<Progress, WireError> {
         let (down, failed_at) = (std::time::Duration::from_micros(row.down_us), WallTime(row.failed_at_us));
         Ok((parsed(&row.site, "site_failures.site")?, SiteFailures { count: row.count, down, failed_at }))
     });
+    let restores: Vec<Restore> = each(state.restores, "restores")?;
     Ok(Progress {
+        restores: restores.into_iter().map(|one| (one.request.group.clone(), one)).collect(),
+        backups: state.backups.into_iter().map(crate::backup::notes_from).collect::<Result<_, _>>()?,
         site_failures: site_failures.collect::<Result<_, WireError>>()?,
         canary_losses: canary_losses.collect::<Result<_, WireError>>()?,
         watched_in: Term(state.watched_in_term),
@@ -159,8 +168,19 @@ pub(super) fn decode_progress(bytes: &[u8]) -> Result<Progress, WireError> {
 
 impl From<&Period> for v1::RecordedPeriod {
     fn from(period: &Period) -> Self {
+        let kind = match period.kind {
+            PeriodKind::Managed => v1::PeriodKind::Managed,
+            PeriodKind::Outage => v1::PeriodKind::Outage,
+            PeriodKind::AboveRpo => v1::PeriodKind::AboveRpo,
+            PeriodKind::DrillOverdue => v1::PeriodKind::DrillOverdue,
+            // A client of version 0.4.0 fails on a kind that it does not know.
+            PeriodKind::Degraded | PeriodKind::Backup => v1::PeriodKind::Degraded,
+            PeriodKind::Canary => v1::PeriodKind::Canary,
+            PeriodKind::Unwatched => v1::PeriodKind::Unwatched,
+        };
         Self {
-            kind: v1::PeriodKind::from(period.kind).into(),
+            kind: kind.into(),
+            of_backup: period.kind == PeriodKind::Backup,
             group: text(period.group.as_ref()),
             from_us: period.from.0,
             to_us: period.to.map(|to| to.0),
@@ -176,8 +196,24 @@ impl TryFrom<v1::RecordedPeriod> for Period {
     type Error = WireError;
 
     fn try_from(period: v1::RecordedPeriod) -> Result<Self, WireError> {
+        let kind = match period.kind() {
+            v1::PeriodKind::Unspecified => {
+                return Err(WireError::new(
+                    "kind",
+                    format!("{} is no value that this version knows", period.kind),
+                ));
+            }
+            v1::PeriodKind::Managed => PeriodKind::Managed,
+            v1::PeriodKind::Outage => PeriodKind::Outage,
+            v1::PeriodKind::AboveRpo => PeriodKind::AboveRpo,
+            v1::PeriodKind::DrillOverdue => PeriodKind::DrillOverdue,
+            v1::PeriodKind::Degraded if period.of_backup => PeriodKind::Backup,
+            v1::PeriodKind::Degraded => PeriodKind::Degraded,
+            v1::PeriodKind::Canary => PeriodKind::Canary,
+            v1::PeriodKind::Unwatched => PeriodKind::Unwatched,
+        };
         Ok(Self {
-            kind: chosen::<v1::PeriodKind, _>(period.kind, "kind")?,
+            kind,
             group: name(&period.group, "group")?,
             from: WallTime(period.from_us),
             to: period.to_us.map(WallTime),

@@ -14,6 +14,7 @@ mod journal;
 mod outlook;
 mod proof;
 mod refounding;
+mod restore;
 mod spec;
 mod state;
 mod transition;

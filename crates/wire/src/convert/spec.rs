@@ -32,6 +32,9 @@ pub fn foreign_key(spec: &v1::GroupSpec) -> Option<v1::Problem> {
         }
         v1::GroupKind::Endpoint if spec.durability() != v1::Durability::Async => ("durability", NO_MEANING),
         v1::GroupKind::Endpoint if spec.may_kill => ("may_kill", NO_MEANING),
+        v1::GroupKind::Endpoint | v1::GroupKind::Kafka if spec.backup.is_some() => {
+            ("backup_store", "only Redis has backups")
+        }
         v1::GroupKind::Endpoint
         | v1::GroupKind::Redis
         | v1::GroupKind::Kafka
@@ -39,7 +42,8 @@ pub fn foreign_key(spec: &v1::GroupSpec) -> Option<v1::Problem> {
             return None;
         }
     };
-    let key = format!("endpoint.{}.{key}", spec.name);
+    let kind = if spec.kind() == v1::GroupKind::Kafka { "kafka" } else { "endpoint" };
+    let key = format!("{kind}.{}.{key}", spec.name);
     Some(v1::Problem { key, reason: reason.to_owned(), remedy: "remove the key".to_owned() })
 }
 
@@ -81,6 +85,7 @@ impl From<&GroupSpec> for v1::GroupSpec {
             tail_max_bytes: Some(spec.tail_max_bytes()),
             may_kill: spec.may_kill(),
             copies_users: spec.copies_users(),
+            backup: spec.backup().cloned().map(Into::into),
             busy_max_ms: Some(redis.map_or(BUSY_MAX_MS, |redis| redis.busy_max_ms)),
             durability: Some(v1::Durability::from(spec.durability()).into()),
             on_no_site: Some(
@@ -142,6 +147,7 @@ fn redis(spec: &v1::GroupSpec) -> Result<RedisSpec, WireError> {
         tail_max_bytes: spec.tail_max_bytes.unwrap_or(TAIL_MAX_BYTES),
         may_kill: spec.may_kill,
         users: if spec.copies_users { UserPolicy::Copy } else { UserPolicy::Compare },
+        backup: spec.backup.clone().map(Into::into),
         busy_max_ms: spec.busy_max_ms.unwrap_or(BUSY_MAX_MS),
         durability: durability(spec)?.unwrap_or(match fence {
             FencePolicy::Witness => Durability::Local,

@@ -2,6 +2,7 @@
 
 use super::{group_name, member_name, number, text, wall};
 use primacy_core::apply::AdminState;
+use primacy_core::restore::{Anchor, LaterWrites, Restore, RestoreRequest, RestoreStage, RestoredData};
 use primacy_core::{
     AccessRole, Act, ActOutcome, AdminCommand, Alert, Approval, Command, DrillPlan, DrillTimes, Epoch,
     EvacuatedGroup, Grant, GroupPattern, Identity, JournalChange, JournalRecord, Loss, NodeId, OnFailure,
@@ -92,7 +93,7 @@ prop_compose! {
     fn progress()(
         (at, later, number, words) in (wall(), option::of(wall()), number(), text()),
         (group, of, member, run) in (group_name(), option::of(group_name()), option::of(member_name()), option::of(run())),
-        kind in select(vec![PeriodKind::Managed, PeriodKind::Outage, PeriodKind::AboveRpo, PeriodKind::DrillOverdue, PeriodKind::Canary, PeriodKind::Unwatched]),
+        kind in select(vec![PeriodKind::Managed, PeriodKind::Outage, PeriodKind::AboveRpo, PeriodKind::DrillOverdue, PeriodKind::Canary, PeriodKind::Degraded, PeriodKind::Backup, PeriodKind::Unwatched]),
     ) -> Progress {
         let [name, severity, status] = ["failover", "warning", "event"].map(str::to_owned);
         Progress {
@@ -104,12 +105,56 @@ prop_compose! {
             emptied_sites: [words.clone()].into(),
             gate_nodes: [(group.clone(), [NodeId(number)].into())].into(),
             canary_losses: [((group.clone(), NodeId(number), words.clone()), number)].into(),
+            backups: [(group.clone(), primacy_core::BackupNotes {
+                store: words.clone(),
+                since: at,
+                failed_at: Some(primacy_core::WallTime(8)),
+                begins_at: later,
+                last_gap: primacy_core::WallTime(9)..at,
+                last_test: later.map(|at| primacy_core::RestoreTest { at, node: NodeId(number), outcome: primacy_core::TestOutcome::Failed(words.clone()) }),
+            })].into(),
+            restores: [(group.clone(), restore(&group, &words, number, later))].into(),
             run,
             evacuated: vec![EvacuatedGroup { group: group.clone(), site: "east".to_owned(), member }],
             drills: [(group, DrillTimes { passed_at: later, announced_at: Some(at), tried_at: None })].into(),
             alerts: vec![Alert { number, at, name, group: of, severity, summary: words.clone(), status: status.into() }],
             delivered: [(words, number)].into(),
         }
+    }
+}
+
+fn restore(
+    group: &primacy_core::GroupName,
+    words: &str,
+    id: u64,
+    at: Option<primacy_core::WallTime>,
+) -> Restore {
+    let anchors =
+        [Anchor::Time(Some("ab".to_owned())), Anchor::Command("DEL orders".to_owned()), Anchor::Restore(id)];
+    let (anchor, moment) = (anchors[words.len() % 3].clone(), primacy_core::WallTime(3));
+    let set_aside = Some(LaterWrites { writes: 4, bytes: 5, commands: vec![("SET".to_owned(), 6)] });
+    Restore {
+        id,
+        request: RestoreRequest {
+            group: group.clone(),
+            at: moment,
+            anchor,
+            keys: Some("a*".to_owned()),
+            prune: at.is_some(),
+            allow_data_loss: at.is_none(),
+            hidden_versions: words.is_empty(),
+        },
+        requested_by: "ann".to_owned(),
+        reason: Some(words.to_owned()),
+        started_at: primacy_core::WallTime(7),
+        node: NodeId(8),
+        attempt: 9,
+        stage: RestoreStage::Tidying,
+        rto_ms: Some(10),
+        rpo: Some(primacy_core::Rpo::Ms(2_000)),
+        result: Some(
+            at.map(|at| RestoredData { moment, at, keys: 11, set_aside }).ok_or_else(|| words.to_owned()),
+        ),
     }
 }
 

@@ -305,6 +305,7 @@ prop_compose! {
                     announced: members.iter().take(1).map(|m| (m.name.clone(), m.address.clone())).collect(),
                     sentinel_name: degrade.then(|| "shop:cache".to_owned()),
                     users: if automatic { primacy_core::UserPolicy::Copy } else { primacy_core::UserPolicy::Compare },
+                    backup: degrade.then(|| primacy_core::BackupSpec { store: "vault".to_owned(), key: "main".to_owned(), retention_ms: 9_000, test_every_ms: automatic.then_some(7_000) }),
                 }),
             },
             failover: if automatic { FailoverMode::Automatic } else { FailoverMode::Manual },

@@ -2,8 +2,8 @@
 
 use super::{invalid, of, of_member};
 use crate::{
-    CollectOrdered, Durability, FencePolicy, GroupSpec, MemberSpec, Probe, RedisSpec, Rejected, SiteName,
-    State,
+    BackupSpec, CollectOrdered, Durability, FencePolicy, GroupName, GroupSpec, MemberSpec, Probe, RedisSpec,
+    Rejected, SiteName, State,
 };
 use std::collections::BTreeSet;
 
@@ -12,6 +12,7 @@ const TAIL_MAX_BYTES: std::ops::RangeInclusive<u64> = (64 << 10)..=(16 << 30);
 
 pub(super) fn check(state: &State, spec: &GroupSpec, redis: &RedisSpec) -> Result<(), Rejected> {
     check_keys(spec, redis)?;
+    redis.backup.iter().try_for_each(|backup| check_backup(spec, backup))?;
     state.groups.get(&spec.name).map_or(Ok(()), |known| check_moved(&known.spec, spec))
 }
 
@@ -36,6 +37,30 @@ fn check_keys(spec: &GroupSpec, redis: &RedisSpec) -> Result<(), Rejected> {
         FencePolicy::None => Ok(()),
         FencePolicy::Witness => check_far_replica(spec),
     }
+}
+
+fn check_backup(spec: &GroupSpec, backup: &BackupSpec) -> Result<(), Rejected> {
+    for (key, name, table) in
+        [(".backup_store", &backup.store, "stores"), (".backup_key", &backup.key, "keys")]
+    {
+        // The text is not repeated: it may be a key, or a URL with a password.
+        if GroupName::new(name).is_err() {
+            let remedy = format!("write the name that it has under [backup.{table}] in node.toml");
+            return Err(invalid(of(spec, key), "it is not a name", remedy));
+        }
+    }
+    for (key, ms) in
+        [(".backup_retention", Some(backup.retention_ms)), (".backup_test", backup.test_every_ms)]
+    {
+        if ms.is_some_and(|ms| ms < 1_000) {
+            return Err(invalid(
+                of(spec, key),
+                "it is shorter than a second",
+                "use a duration such as \"7d\"",
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// A member's name stands for one server. Its answers, its proofs of the fence and its place in the fence

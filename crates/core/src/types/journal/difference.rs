@@ -29,6 +29,8 @@ pub struct KeptProgress {
     pub gate_nodes: Vec<KeptItems>,
     /// Of [`Progress::canary_losses`].
     pub canary_losses: Vec<KeptItems>,
+    /// Of [`Progress::backups`].
+    pub backups: Vec<KeptItems>,
     /// Of [`Progress::drills`].
     pub drills: Vec<KeptItems>,
     /// Of [`Progress::alerts`].
@@ -62,6 +64,7 @@ impl KeptProgress {
             canary_losses: leave_out(&mut progress.canary_losses, before.canary_losses, |(path, _)| {
                 path.clone()
             }),
+            backups: leave_out(&mut progress.backups, before.backups, |(group, _)| group.clone()),
             drills: leave_out(&mut progress.drills, before.drills, |(group, _)| group.clone()),
             alerts: leave_out(&mut progress.alerts, before.alerts, |alert| alert.number),
             steps,
@@ -80,6 +83,7 @@ impl KeptProgress {
         put_back(&mut progress.evacuated, before.evacuated, &self.evacuated)?;
         put_back(&mut progress.gate_nodes, before.gate_nodes, &self.gate_nodes)?;
         put_back(&mut progress.canary_losses, before.canary_losses, &self.canary_losses)?;
+        put_back(&mut progress.backups, before.backups, &self.backups)?;
         put_back(&mut progress.drills, before.drills, &self.drills)?;
         put_back(&mut progress.alerts, before.alerts, &self.alerts)?;
         Some(progress)

@@ -1,6 +1,7 @@
 //! The contents of the journal.
 
 use crate::CollectOrdered;
+use crate::restore::{Restore, RestoreStage};
 use crate::{GroupName, MemberName, NodeId, Policy, Run, Term, Transition, WallTime};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +21,8 @@ pub enum Record {
     Period(Period),
     /// A drill, an evacuation or a return.
     Run(Run),
+    /// A restore in place.
+    Restore(Box<Restore>),
 }
 
 /// What held during a period.
@@ -37,6 +40,8 @@ pub enum PeriodKind {
     Degraded,
     /// The canary could not write or read back, or has lost writes.
     Canary,
+    /// The backup was behind, has a gap, or has not passed a test.
+    Backup,
     /// No leader is known to have watched.
     Unwatched,
 }
@@ -51,6 +56,7 @@ impl PeriodKind {
             PeriodKind::DrillOverdue => "drill_overdue",
             PeriodKind::Degraded => "degraded",
             PeriodKind::Canary => "canary",
+            PeriodKind::Backup => "backup",
             PeriodKind::Unwatched => "unwatched",
         }
     }
@@ -97,6 +103,8 @@ pub struct Progress {
     pub open: Vec<Period>,
     /// The run under way.
     pub run: Option<Run>,
+    /// The last restore in place of each group.
+    pub restores: BTreeMap<GroupName, Restore>,
     /// What a return brings back.
     pub evacuated: Vec<EvacuatedGroup>,
     /// The sites that an evacuation has left without a primary.
@@ -107,6 +115,8 @@ pub struct Progress {
     pub gate_nodes: BTreeMap<GroupName, BTreeSet<NodeId>>,
     /// The recorded losses of each canary path whose present clients have lost writes.
     pub canary_losses: BTreeMap<(GroupName, NodeId, String), u64>,
+    /// The groups that have a backup.
+    pub backups: BTreeMap<GroupName, crate::BackupNotes>,
     /// The groups that had a drill, or expect one.
     pub drills: BTreeMap<GroupName, DrillTimes>,
     /// The alerts that a webhook has yet to take, the oldest first.
@@ -120,6 +130,11 @@ impl Progress {
     pub fn outages(&self) -> BTreeMap<&GroupName, &Period> {
         let open = self.open.iter().filter(|period| period.kind == PeriodKind::Outage);
         open.filter_map(|period| Some((period.group.as_ref()?, period))).collect_ordered()
+    }
+
+    /// The restores that have not ended.
+    pub fn restores_under_way(&self) -> impl Iterator<Item = &Restore> {
+        self.restores.values().filter(|restore| restore.stage != RestoreStage::Ended)
     }
 
     /// The number of the last alert that a webhook has taken.

@@ -10,7 +10,7 @@ mod redis;
 pub use kafka::KafkaSpec;
 pub use redis::{Durability, FencePolicy, OnNoSite, RedisSpec, UserPolicy};
 
-use super::{Address, GroupSpec, MaxLoss, MemberSpec, MirrorSpec};
+use super::{Address, BackupSpec, GroupSpec, MaxLoss, MemberSpec, MirrorSpec};
 use std::fmt;
 
 /// The kind of a group's members, and the keys of that kind.
@@ -167,6 +167,11 @@ impl GroupSpec {
     /// Whether the leader keeps the users of applications equal on all members.
     pub fn copies_users(&self) -> bool {
         self.redis().is_some_and(|redis| redis.users == UserPolicy::Copy)
+    }
+
+    /// The backup of a Redis group that has one.
+    pub fn backup(&self) -> Option<&BackupSpec> {
+        self.redis()?.backup.as_ref()
     }
 
     /// How many bytes of the replication stream a witness keeps. Other kinds have no witness.

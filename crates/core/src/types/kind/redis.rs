@@ -1,6 +1,6 @@
 //! The keys of a Redis group.
 
-use crate::{Address, MaxLoss, MemberName};
+use crate::{Address, BackupSpec, MaxLoss, MemberName};
 use std::collections::BTreeMap;
 
 /// The keys of `[[redis]]`.
@@ -26,6 +26,8 @@ pub struct RedisSpec {
     pub sentinel_name: Option<String>,
     /// What the leader does about the users of applications.
     pub users: UserPolicy,
+    /// Its backup, if it has one.
+    pub backup: Option<BackupSpec>,
 }
 
 /// The defaults of groups.toml.
@@ -42,6 +44,7 @@ impl Default for RedisSpec {
             announced: BTreeMap::new(),
             sentinel_name: None,
             users: UserPolicy::Compare,
+            backup: None,
         }
     }
 }

@@ -1,0 +1,20 @@
+//! Which node records the backup of a group, from which standby, and how well that goes.
+//!
+//! The problem: a backup must outlive its node, its standby and the leader. The idea: each node that has the store reports
+//! to the leader, and gets an [`Order`] in return. Two recorders do no harm, so a node records until it is told to
+//! stop. Only the node with the lease deletes objects and runs tests.
+//!
+//! No rule about the primary may depend on this module.
+
+mod lease;
+mod record;
+mod report;
+mod source;
+mod status;
+
+pub use lease::{BackupView, Order, order};
+pub(crate) use record::record;
+pub use report::{BackupReport, Recording, StoreAccess, StoreView, Trouble};
+pub use source::{lineages, sources};
+pub use status::{BackupStatus, is_test_due, last_test, may_prune};
+pub(crate) use status::{GroupBackup, Pace};

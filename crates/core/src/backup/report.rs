@@ -1,0 +1,105 @@
+//! What a node reports of the backup of one group.
+
+use crate::{BackupSpec, MemberName, RestoreTest, WallTime};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+/// One node and one group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackupReport {
+    /// The keys of the group, as far as the node has applied the log.
+    pub spec: BackupSpec,
+    /// The time by its clock.
+    pub at: WallTime,
+    /// Whether it could record.
+    pub access: StoreAccess,
+    /// Set while it records.
+    pub recording: Option<Recording>,
+    /// The last restore test that it has run, until that is in the journal.
+    pub test: Option<RestoreTest>,
+}
+
+/// Whether a node could record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StoreAccess {
+    /// Its node.toml does not name the store, so it takes no part.
+    Unnamed,
+    /// It cannot, for this reason.
+    Fails(String),
+    /// It can.
+    Open(StoreView),
+}
+
+/// What tells whether two nodes mean the same store and the same key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoreView {
+    /// What the node has written into the store.
+    pub mark: String,
+    /// The marks that it has read there afterwards.
+    pub marks: Vec<String>,
+    /// The public id of the key with which it encrypts.
+    pub key_id: String,
+}
+
+/// The progress of a recorder.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Recording {
+    /// How long it has run.
+    pub age: Duration,
+    /// The standby that it reads.
+    pub source: Option<MemberName>,
+    /// The age of the newest moment that can be restored; none if there is none.
+    pub lag: Option<Duration>,
+    /// The times that can be restored, the oldest first. Gaps lie between them.
+    pub windows: Vec<Range<WallTime>>,
+    /// The size of all objects.
+    pub stored_bytes: u64,
+    /// What fails, and why.
+    pub troubles: BTreeMap<Trouble, String>,
+}
+
+/// What fails in a backup. The smaller one may cause the greater one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Trouble {
+    /// The store takes no objects.
+    Store,
+    /// No standby passes the stream on.
+    Standby,
+    /// No new base can be taken.
+    Base,
+    /// Old objects cannot be deleted.
+    Prune,
+}
+
+impl BackupReport {
+    pub(crate) fn store(&self) -> Option<&StoreView> {
+        match &self.access {
+            StoreAccess::Open(store) => Some(store),
+            StoreAccess::Unnamed | StoreAccess::Fails(_) => None,
+        }
+    }
+}
+
+impl StoreView {
+    /// Each node reads after it has written. So of two nodes with one store, at least one has read the other's mark.
+    pub(crate) fn is_shared_with(&self, other: &StoreView) -> bool {
+        self.marks.contains(&other.mark) || other.marks.contains(&self.mark)
+    }
+}
+
+impl Recording {
+    /// A report has only so many windows, the newest.
+    pub const WINDOWS_MAX: usize = 32;
+    /// A segment closes after a second, and must then be stored.
+    const CURRENT_WITHIN: Duration = Duration::from_secs(5);
+
+    /// Whether it reads a standby, and has stored what that had a moment ago.
+    pub fn is_current(&self) -> bool {
+        self.source.is_some() && self.lag.is_some_and(|lag| lag <= Self::CURRENT_WITHIN)
+    }
+
+    pub(crate) fn gaps(&self) -> impl Iterator<Item = Range<WallTime>> {
+        self.windows.windows(2).map(|pair| pair[0].end..pair[1].start)
+    }
+}
