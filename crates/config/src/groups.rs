@@ -206,6 +206,7 @@ fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
         sentinel_name: section
             .optional("sentinel_name", |v| string(v, "a name", "\"shop:cache\"").map(str::to_owned)),
         users: section.optional("users", |v| word(v, &policies)).unwrap_or(default.users),
+        backup: super::backup::read_spec(&section),
         announced: default.announced,
     };
     let shape = MemberKeys { example: "east-a", addresses: one_address, probe: |_, _| Probe::Native };

@@ -5,6 +5,7 @@
 //! that this version does not have are refused, so that no accepted setting is without effect. This crate
 //! opens no connection.
 
+mod backup;
 mod canary;
 mod credentials;
 mod gate;
@@ -25,6 +26,7 @@ mod tls;
 mod web;
 mod webhook;
 
+pub use backup::{BackupConfig, BackupStore, Pruner};
 pub use canary::CanaryLogin;
 pub use credentials::NAME_CERTIFICATE;
 pub use credentials::{ByGroup, Credentials, RedisAccess, Secret, Tls};

@@ -53,6 +53,8 @@ pub struct NodeConfig {
     pub webhooks: Vec<super::Webhook>,
     /// `[[hook]]`.
     pub hooks: Vec<super::Hook>,
+    /// `[backup.*]`.
+    pub backup: super::BackupConfig,
     /// `[canary.*]`.
     pub canary: ByGroup<super::CanaryLogin>,
     /// Problems that do not stop the node but should be corrected.
@@ -187,6 +189,8 @@ impl NodeConfig {
         let webhooks = super::webhook::read_all(&root, base, &warned);
         let hooks = super::hook::read_all(&root, base, &warned);
         let canary = super::canary::read(&root, base, &warned);
+        let data_dir = node.as_ref().map_or(base, |node| &node.data_dir);
+        let backup = super::backup::read(&root, base, data_dir, &warned);
         root.finish();
         if let (Some(node), Some(cluster)) = (&node, &cluster) {
             check_self(&findings, node, cluster);
@@ -213,6 +217,7 @@ impl NodeConfig {
             gates,
             webhooks,
             hooks,
+            backup,
             canary,
             warnings: warned.into_vec(),
         })

@@ -3,8 +3,8 @@
 use super::{quoted, tables};
 use crate::{FileSettings, GroupsFile};
 use primacy_core::{
-    DrillPlan, FailoverMode, FencePolicy, GroupKind, GroupPattern, GroupSpec, KafkaSpec, LossBudget,
-    MemberSpec, MirrorSpec, OnNoSite, Policy, Probe, RedisSpec, Settings,
+    BackupSpec, DrillPlan, FailoverMode, FencePolicy, GroupKind, GroupPattern, GroupSpec, KafkaSpec,
+    LossBudget, MemberSpec, MirrorSpec, OnNoSite, Policy, Probe, RedisSpec, Settings,
 };
 use std::fmt::Display;
 use std::time::Duration;
@@ -98,12 +98,13 @@ fn redis_keys(redis: &RedisSpec) -> Keys {
         announced: _,
         sentinel_name,
         users,
+        backup,
     } = redis;
     let fence = match fence {
         FencePolicy::Witness => "witness",
         FencePolicy::None => "none",
     };
-    vec![
+    let mut keys = vec![
         word("max_loss", max_loss),
         word("fence", fence),
         word("tail_max", LossBudget::Bytes(*tail_max_bytes)),
@@ -113,7 +114,16 @@ fn redis_keys(redis: &RedisSpec) -> Keys {
         word("on_no_site", answer(*on_no_site)),
         ("sentinel_name", sentinel_name.as_ref().map(quoted)),
         word("users", users.word()),
-    ]
+    ];
+    if let Some(BackupSpec { store, key, retention_ms, test_every_ms }) = backup {
+        keys.extend([
+            word("backup_store", store),
+            word("backup_key", key),
+            ("backup_retention", Some(time(*retention_ms))),
+            ("backup_test", Some(test_every_ms.map_or_else(|| quoted("off"), time))),
+        ]);
+    }
+    keys
 }
 
 fn kafka_keys(kafka: &KafkaSpec) -> Keys {
@@ -210,6 +220,9 @@ name = "features"
 max_loss = "1500ms"
 approvals = 2
 failback = "90s"
+backup_store = "vault"
+backup_retention = "45d"
+backup_test = "off"
 sentinel_name = "shop:cache"
 [[redis.member]]
 name = "a"

@@ -45,7 +45,7 @@ fn needs(path: &str) -> Needs {
         "Directory/ListGroups" => (Viewer, Scope::Some, "groups"),
         "Directory/Watch" => (Viewer, Scope::Some, "watch"),
         "Admin/Status" | "Admin/ClusterStatus" => (Viewer, Scope::Some, "status"),
-        "Admin/History" => (Viewer, Scope::Some, "history"),
+        "Admin/History" | "Restores/GetRestore" => (Viewer, Scope::Some, "history"),
         "Admin/Clients" => (Viewer, Scope::Some, "clients"),
         "Access/GetSettings" => (Viewer, Scope::Some, "access list"),
         "Recovery/Records" | "Recovery/GetRun" | "Series/ReadSeries" => (Viewer, Scope::Some, "report"),
@@ -57,7 +57,11 @@ fn needs(path: &str) -> Needs {
         "Admin/Resume" => (Operator, Scope::Some, "resume"),
         "Access/Approve" => (Operator, Scope::Some, "approve"),
         "Admin/ApplyGroups" => (Admin, Scope::Some, "apply"),
+        "Backups/ListBackup" | "Backups/ReadBackup" => (Admin, Scope::Some, super::backups::ACTION),
         "Admin/CopyUsers" => (Admin, Scope::Some, "users"),
+        "Restores/PlanRestore" | "Restores/StartRestore" | "Restores/CancelRestore" => {
+            (Admin, Scope::Some, "restore")
+        }
         "Admin/AddNode" => (Admin, Scope::Cluster, "cluster add"),
         "Admin/PromoteNode" => (Admin, Scope::Cluster, "cluster promote"),
         "Admin/RemoveNode" => (Admin, Scope::Cluster, "cluster remove"),

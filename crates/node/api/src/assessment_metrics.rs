@@ -3,7 +3,8 @@
 use super::Api;
 use parking_lot::Mutex;
 use primacy_core::assess::{Assessment, Finding, FindingKind, GroupAssessment, Source, Surroundings, assess};
-use primacy_core::{GroupName, GroupState};
+use primacy_core::backup::BackupStatus;
+use primacy_core::{GroupName, GroupState, TestOutcome};
 use primacy_node::telemetry::Gauges;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -42,7 +43,28 @@ pub(super) fn record(api: &Api) {
     for ((name, labels), value) in counts.0 {
         gauges.set(name, &labels, value.into());
     }
+    for (name, group) in assessment.groups.iter().filter(|_| assessment.source == Source::Leader) {
+        for (metric, value) in group.backup.iter().flat_map(of_backup) {
+            gauges.set(metric, &[("group", name.to_string())], value.unwrap_or(f64::NAN));
+        }
+    }
     gauges.end();
+}
+
+fn of_backup(backup: &BackupStatus) -> [(&'static str, Option<f64>); 6] {
+    let (test, window) = (backup.last_test.as_ref(), backup.windows.last());
+    let took = test.and_then(|test| match test.outcome {
+        TestOutcome::Passed { took, .. } => Some(took.as_secs_f64()),
+        TestOutcome::Failed(_) | TestOutcome::Unproven(_) => None,
+    });
+    [
+        ("primacy_backup_lag_seconds", backup.lag.map(|lag| lag.as_secs_f64())),
+        ("primacy_backup_window_seconds", window.map(|window| window.end.since(window.start).as_secs_f64())),
+        ("primacy_backup_stored_bytes", backup.stored_bytes.map(|bytes| bytes as f64)),
+        ("primacy_backup_proven", Some(u8::from(backup.is_proven).into())),
+        ("primacy_backup_test_timestamp_seconds", test.map(|test| test.at.0 as f64 / 1e6)),
+        ("primacy_backup_test_duration_seconds", took),
+    ]
 }
 
 impl Counts {

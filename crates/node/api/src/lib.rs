@@ -16,6 +16,7 @@ mod answer;
 mod archive;
 mod assessment;
 mod assessment_metrics;
+mod backups;
 mod caller;
 mod clients;
 mod directory;
@@ -87,6 +88,7 @@ pub(crate) struct Api {
     trail: Arc<Trail>,
     guard: Arc<Guard>,
     turns: admin::Turns,
+    restores: admin::RestoreReports,
     watchers: Arc<Semaphore>,
     /// Becomes true when the node stops, which ends the streams.
     stopping: Receiver<bool>,
@@ -129,6 +131,7 @@ impl Api {
             trail,
             guard,
             turns: admin::Turns::default(),
+            restores: admin::RestoreReports::default(),
             watchers,
             stopping: engine.stopping.clone(),
         }

@@ -78,6 +78,7 @@ impl Node {
             engine.tasks.add("health", spawn(health::run(api.clone(), health)));
             engine.tasks.add("clients", spawn(clients::follow(api.clone())));
             engine.tasks.add("leaderless", spawn(crate::leaderless::keep_record(api.clone())));
+            engine.tasks.add("restores", spawn(crate::admin::keep_restores(api.clone())));
             engine.tasks.add("audit", spawn(api.clone().keep_trail()));
             if let Some((section, listener)) = config.sentinel.clone().zip(sentinel) {
                 engine.tasks.add("sentinel", spawn(sentinel::serve(api.clone(), section, listener)));

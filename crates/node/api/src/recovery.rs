@@ -60,9 +60,10 @@ impl Recovery for RecoveryService {
 /// The record, if the caller may see all its groups.
 fn shown(caller: &Caller, state: &State, record: v1::RecoveryRecord) -> Option<v1::RecoveryRecord> {
     let steps = record.run.iter().flat_map(|run| &run.steps).map(|step| &step.group);
-    let mut groups =
+    let groups =
         record.transition.iter().map(|t| &t.group).chain(record.period.iter().map(|p| &p.group)).chain(steps);
-    let is_seen = groups.all(|group| group.is_empty() || caller.sees(state, group));
+    let restored = record.restore.iter().flat_map(|restore| &restore.request).map(|request| &request.group);
+    let is_seen = groups.chain(restored).all(|group| group.is_empty() || caller.sees(state, group));
     is_seen.then_some(record)
 }
 
@@ -99,7 +100,11 @@ impl Api {
                 ..Period::new(PeriodKind::Unwatched, None, from, String::new())
             });
             let periods = progress.open.iter().cloned().chain(gap).map(Record::Period);
-            let open = periods.chain(progress.run.clone().map(Record::Run)).map(|record| (&record).into());
+            let restores = progress.restores_under_way().cloned().map(Box::new).map(Record::Restore);
+            let open = periods
+                .chain(restores)
+                .chain(progress.run.clone().map(Record::Run))
+                .map(|record| (&record).into());
             let selection = Selection::from(&request);
             page.records.extend(open.filter(|record| selection.contains_record(record)));
             page.memory = self.standby_memory(caller, &request.groups).await;

@@ -144,6 +144,15 @@ impl SiteService {
         Response::new(Box::pin(ReceiverStream::new(outgoing)))
     }
 
+    /// Queues an entry of another node for the audit trail. Returns false if there is no room for it.
+    fn queue_act(&self, request: Request<v1::Act>, outcome: ActOutcome) -> Result<bool, Status> {
+        let via = Caller::of(request.metadata()).identity.map(|node| node.to_string());
+        let act = Act::try_from(request.into_inner())?;
+        // No other action counts as done on the word of a follower.
+        let action = if outcome == ActOutcome::Done { super::backups::ACTION.to_owned() } else { act.action };
+        Ok(self.0.trail.queue(Act { proven: act.proven && via.is_some(), via, action, outcome, ..act }))
+    }
+
     fn member_of_cluster(&self, node: u64) -> Result<NodeId, Status> {
         let from = NodeId(node);
         if self.0.consensus.membership().nodes.contains_key(&from) {
@@ -280,6 +289,18 @@ impl Site for SiteService {
             mirrors: grant.mirrors.iter().map(ToString::to_string).collect(),
         });
         Ok(Response::new(v1::RenewResponse { grants: grants.collect() }))
+    }
+
+    async fn report_backups(
+        &self,
+        request: Request<v1::BackupReports>,
+    ) -> Result<Response<v1::BackupOrders>, Status> {
+        ProvenNode::check(request.extensions().get().copied(), request.get_ref().node_id)?;
+        let from = self.member_of_cluster(request.get_ref().node_id)?;
+        let reports = request.into_inner().reports.into_iter().map(primacy_wire::backup::from_wire);
+        let orders =
+            self.0.cluster_view.order_backups(&self.0.consensus, from, reports.collect::<Result<_, _>>()?);
+        Ok(Response::new(orders.ok_or_else(|| self.0.router.refuse_as_follower())?))
     }
 
     async fn rescue(
@@ -458,15 +479,12 @@ impl Site for SiteService {
     }
 
     async fn record_refusal(&self, request: Request<v1::Act>) -> Result<Response<v1::Nothing>, Status> {
-        let via = Caller::of(request.metadata()).identity.map(|node| node.to_string());
-        let act = Act::try_from(request.into_inner())?;
-        self.0.trail.queue_refusal(Act {
-            proven: act.proven && via.is_some(),
-            via,
-            outcome: ActOutcome::Refused,
-            ..act
-        });
-        Ok(Response::new(v1::Nothing {}))
+        self.queue_act(request, ActOutcome::Refused).map(|_| Response::new(v1::Nothing {}))
+    }
+
+    async fn record_read(&self, request: Request<v1::Act>) -> Result<Response<v1::Nothing>, Status> {
+        let queued = self.queue_act(request, ActOutcome::Done)?.then(|| Response::new(v1::Nothing {}));
+        queued.ok_or_else(|| Status::unavailable("too many entries wait for the audit trail"))
     }
 
     async fn kill(&self, request: Request<v1::KillRequest>) -> Result<Response<v1::KillResponse>, Status> {

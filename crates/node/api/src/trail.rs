@@ -36,8 +36,8 @@ pub(super) struct Trail {
     consensus: Opaque<Consensus>,
     router: Arc<Router>,
     versions: Arc<Versions>,
-    /// The refusals that wait for their entries.
-    refusals: Mutex<VecDeque<Act>>,
+    /// The refusals and the reads that wait for their entries.
+    queued: Mutex<VecDeque<Act>>,
     /// What requests at this node have started, each with the entry for its failure.
     under_way: Mutex<Vec<(Work, Act)>>,
 }
@@ -132,7 +132,7 @@ impl Trail {
             consensus: consensus.into(),
             router,
             versions,
-            refusals: Mutex::default(),
+            queued: Mutex::default(),
             under_way: Mutex::default(),
         }
     }
@@ -166,11 +166,7 @@ impl Trail {
             WorkState::UnderWay => true,
             WorkState::Ended => false,
             WorkState::Failed(why) => {
-                self.queue_refusal(Act {
-                    at: wall(),
-                    detail: clip(&with_result(&why, &act.detail)),
-                    ..act.clone()
-                });
+                self.queue(Act { at: wall(), detail: clip(&with_result(&why, &act.detail)), ..act.clone() });
                 false
             }
         });
@@ -231,7 +227,7 @@ impl Trail {
     /// Queues the refusal of an operation that the trail has as begun, also for a caller without an identity.
     pub(crate) fn note_failure(&self, requester: &Requester, operation: Operation, refusal: &Refusal) {
         let detail = with_result(&refusal.to_string(), &operation.detail);
-        self.queue_refusal(requester.act(&Operation { detail, ..operation }, ActOutcome::Refused));
+        self.queue(requester.act(&Operation { detail, ..operation }, ActOutcome::Refused));
     }
 
     /// Queues the refusal of a caller that has any role.
@@ -249,20 +245,25 @@ impl Trail {
             within: UNARY_WITHIN,
         };
         let act = requester.act(&Operation::new("", groups, detail), ActOutcome::Refused);
-        self.queue_refusal(Act { action: action.to_owned(), ..act });
+        self.queue(Act { action: action.to_owned(), ..act });
     }
 
-    pub(super) fn queue_refusal(&self, act: Act) {
-        let mut waiting = self.refusals.lock();
-        if waiting.len() < 10 * WAITING_MAX
-            && waiting.iter().filter(|other| other.by == act.by).count() < WAITING_MAX
-        {
-            waiting.push_back(act);
-        }
+    /// Queues a read of data. Returns false if there is no room for it.
+    pub(crate) fn note_read(&self, requester: &Requester, operation: &Operation) -> bool {
+        self.queue(requester.act(operation, ActOutcome::Done))
     }
 
-    /// Commits a refusal, or passes it to the leader. Returns false if it should be tried again.
-    async fn record_refusal(&self, act: &Act) -> bool {
+    /// Returns false if there is no room for the entry.
+    pub(super) fn queue(&self, act: Act) -> bool {
+        let mut waiting = self.queued.lock();
+        let has_room = waiting.len() < 10 * WAITING_MAX
+            && waiting.iter().filter(|other| other.by == act.by).count() < WAITING_MAX;
+        waiting.extend(has_room.then_some(act));
+        has_room
+    }
+
+    /// Commits a queued entry, or passes it to the leader. Returns false if it should be tried again.
+    async fn record_queued(&self, act: &Act) -> bool {
         match self.router.route(&MetadataMap::new()) {
             Ok(Route::Here) if self.versions.begin_audit(UNARY_WITHIN).await.is_err() => true,
             Ok(Route::Here) => {
@@ -270,8 +271,12 @@ impl Trail {
                 self.consensus.propose(command, UNARY_WITHIN).await.is_ok()
             }
             Ok(Route::Leader(channel)) => {
-                let answer =
-                    timeout(UNARY_WITHIN, SiteClient::new(channel).record_refusal(v1::Act::from(act))).await;
+                let (mut leader, message) = (SiteClient::new(channel), v1::Act::from(act));
+                let answer = if act.outcome == ActOutcome::Done {
+                    timeout(UNARY_WITHIN, leader.record_read(message)).await
+                } else {
+                    timeout(UNARY_WITHIN, leader.record_refusal(message)).await
+                };
                 answer.is_ok_and(|answer| {
                     answer.err().is_none_or(|status| status.code() == tonic::Code::Unimplemented)
                 })
@@ -289,11 +294,11 @@ impl Trail {
                 let _ = self.versions.begin_audit(UNARY_WITHIN).await;
             }
             self.queue_failed_work();
-            let next = self.refusals.lock().front().cloned();
+            let next = self.queued.lock().front().cloned();
             if let Some(act) = next
-                && self.record_refusal(&act).await
+                && self.record_queued(&act).await
             {
-                self.refusals.lock().pop_front();
+                self.queued.lock().pop_front();
             }
         }
     }

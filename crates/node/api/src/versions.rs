@@ -26,6 +26,7 @@ pub(super) const WITHOUT_AUDIT: [&str; 3] = ["", "0.1.0", "0.2.0"];
 const WITHOUT_TIME_BUDGETS: [&str; 4] = ["", "0.1.0", "0.2.0", "0.3.0"];
 const WITHOUT_HIDDEN_FILLERS: [&str; 4] = WITHOUT_TIME_BUDGETS;
 const WITHOUT_USER_COPIES: [&str; 5] = ["", "0.1.0", "0.2.0", "0.3.0", "0.4.0"];
+const WITHOUT_BACKUPS: [&str; 5] = WITHOUT_USER_COPIES;
 const WITHOUT_FAILBACK: [&str; 4] = WITHOUT_TIME_BUDGETS;
 
 /// Each node that runs reports to a new leader within this time.
@@ -140,6 +141,11 @@ impl Versions {
     /// The same for `users = "copy"`. An older node drops the key, and would copy no user while it leads.
     pub(super) async fn check_users(&self, groups: &[GroupSpec]) -> Option<Problem> {
         self.check_new_key(groups, &WITHOUT_USER_COPIES, "users", GroupSpec::copies_users).await
+    }
+
+    /// The same for a backup. An older node drops its keys, and would end it with its next snapshot.
+    pub(super) async fn check_backup(&self, groups: &[GroupSpec]) -> Option<Problem> {
+        self.check_new_key(groups, &WITHOUT_BACKUPS, "backup_store", |group| group.backup().is_some()).await
     }
 
     /// Refuses a key that a group gets, until every node has reported a version that is not `old`.

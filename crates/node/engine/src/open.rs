@@ -101,6 +101,7 @@ impl Engine {
             let series = series.keep(config.node.id, dir, consensus.clone(), site.peers.clone());
             engine.tasks.add("series", spawn(series));
             engine.tasks.add("comparisons", spawn(site.clone().keep_comparing(neighbours.clone())));
+            engine.tasks.add("backups", spawn(crate::site::backup::run(site.clone())));
             engine.tasks.add("canary", spawn(crate::site::canary::run(site.clone())));
             engine.tasks.add("gates", spawn(crate::site::sample_gates(site.clone(), neighbours.clone())));
             engine.tasks.add("gates without a group", spawn(site.clone().close_gates_without_group()));

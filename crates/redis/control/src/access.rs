@@ -44,7 +44,8 @@ impl Passwords {
         &self.first
     }
 
-    pub(crate) fn all(&self) -> impl Iterator<Item = &str> {
+    /// The first one, and the second if there is one.
+    pub fn all(&self) -> impl Iterator<Item = &str> {
         std::iter::once(&self.first).chain(&self.second).map(String::as_str)
     }
 
@@ -54,7 +55,7 @@ impl Passwords {
     }
 
     /// The password to send now.
-    fn present(&self) -> &str {
+    pub(crate) fn present(&self) -> &str {
         self.known().nth(self.present.load(Ordering::Relaxed)).unwrap_or(&self.first)
     }
 }
@@ -119,7 +120,7 @@ impl Access {
 
     /// Primacy's own ACL user, if it has one. Only nodes log in as that user. Applications log in as
     /// `default` too.
-    pub(crate) fn own_user(&self) -> Option<&str> {
+    pub fn own_user(&self) -> Option<&str> {
         let named = self.username.as_deref().filter(|name| *name != "default");
         named.filter(|_| self.password.is_some())
     }

@@ -1,7 +1,7 @@
 //! Applies groups.toml. First the rules are checked, then the servers are inspected, and only then a command
 //! goes into the log. Nothing changes while a problem is left.
 
-use super::approvals::ProtectedRequest;
+use super::approvals::{Change, ProtectedRequest};
 use super::{budgets, diff, members};
 use crate::Api;
 use crate::trail::{Operation, Requester};
@@ -53,6 +53,7 @@ impl Api {
         problems.extend(self.versions.check_sentinel_name(&groups).await);
         problems.extend(self.versions.check_failback(&groups).await);
         problems.extend(self.versions.check_users(&groups).await);
+        problems.extend(self.versions.check_backup(&groups).await);
         problems.extend(self.versions.check_canary(&groups).await);
         problems.extend(self.versions.check_sync_standby(&groups).await);
         problems.extend(
@@ -72,6 +73,7 @@ impl Api {
             let results = members::inspect_new(self, &groups, &known).await;
             problems.extend(results.problems);
             add_notes(&mut changes, results.notes);
+            add_notes(&mut changes, self.unnamed_stores(&groups));
             add_notes(&mut changes, self.consensus.read(|state| unreleased(state, &groups, prune)));
             add_notes(
                 &mut changes,
@@ -104,6 +106,16 @@ impl Api {
         Ok(v1::ApplyGroupsResponse { changes, problems: vec![], revision })
     }
 
+    /// Not every node needs the store of a backup, so a name that this one lacks is only worth a note.
+    fn unnamed_stores(&self, groups: &[GroupSpec]) -> Vec<(GroupName, String)> {
+        let (config, me) = (self.services.latest(), self.services.me);
+        let note = |spec: &GroupSpec| {
+            let why = config.backup.parts(spec).err()?;
+            Some((spec.name.clone(), format!("note: n{me} cannot record the backup: {why}")))
+        };
+        groups.iter().filter(|spec| spec.backup().is_some()).filter_map(note).collect()
+    }
+
     /// Commits the groups, and returns the changes and their revision. Other requests may have changed groups during
     /// the inspection, so the roles and the need for an approval are decided here.
     async fn configure(
@@ -134,7 +146,7 @@ impl Api {
         self.guard.permit_all(&requester.caller, AccessRole::Admin, &named(&changes), operation.action)?;
         if let Some(effect) = effect {
             let protected = ProtectedRequest {
-                request: Request::Apply(request),
+                request: Change::Other(Request::Apply(request)),
                 effect,
                 role: AccessRole::Admin,
                 epoch: 0,

@@ -23,13 +23,19 @@ use tonic::Status;
 
 /// A request that needs a second person.
 pub(super) struct ProtectedRequest {
-    pub(super) request: Request,
+    pub(super) request: Change,
     /// What it would do now.
     pub(super) effect: Effect,
     /// The role that the second person needs.
     pub(super) role: AccessRole,
     /// The epoch of the primary that a failover replaces, or 0.
     pub(super) epoch: u64,
+}
+
+/// What waits. A new variant of [`Request`] would break the programs that match it.
+pub(super) enum Change {
+    Restore(v1::StartRestoreRequest),
+    Other(Request),
 }
 
 impl Api {
@@ -111,7 +117,11 @@ impl Api {
         ProtectedRequest { request, effect, role, epoch }: ProtectedRequest,
         requested_by: Identity,
     ) -> Result<Approval, Refusal> {
-        let (at, request) = (wall(), Some(request));
+        let at = wall();
+        let (request, restore) = match request {
+            Change::Restore(restore) => (None, Some(restore)),
+            Change::Other(request) => (Some(request), None),
+        };
         let own: Vec<Approval> = self.consensus.read(|state| {
             let waiting = state.admin.approvals.values();
             waiting.filter(|a| a.ends_at > at && a.requested_by == requested_by).cloned().collect()
@@ -127,8 +137,13 @@ impl Api {
             covered.map(|covered| format!(" (the approval holds up to: {covered})")).unwrap_or_default();
         let (id, detail) = (format!("{:08x}", random_u64() as u32), format!("{}{covered}", operation.detail));
         let operation = Operation { detail: format!("request {id}: {detail}"), ..operation };
-        let waiting =
-            v1::WaitingRequest { request, epoch, loss_max: effect.loss_max(), effect: effect.digest };
+        let waiting = v1::WaitingRequest {
+            request,
+            restore,
+            epoch,
+            loss_max: effect.loss_max(),
+            effect: effect.digest,
+        };
         let approval = Approval {
             id,
             requested_by,
@@ -222,6 +237,11 @@ impl Api {
         approval: &Approval,
     ) -> Result<Vec<String>, Status> {
         let waiting = decoded(approval)?;
+        if let Some(request) = waiting.restore {
+            let started = self.start_restore(&requester, request).await?;
+            let (id, group) = (started.id, started.request.group);
+            return Ok(vec![format!("restore {id} has started; primacy history {group} shows how it ends")]);
+        }
         match waiting.request.ok_or_else(|| WireError::missing("request"))? {
             Request::Settings(request) => Ok(self.change_settings(&requester, request).await?),
             Request::Apply(request) => match self.apply_groups(&requester, request).await?.problems.pop() {

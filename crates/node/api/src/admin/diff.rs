@@ -1,8 +1,8 @@
 //! Describes what an apply would change, in readable lines.
 
 use primacy_core::{
-    CollectOrdered, FailoverMode, FencePolicy, Group, GroupKind, GroupName, GroupSpec, LossBudget,
-    MemberSpec, MirrorSpec, OnNoSite, Probe, RedisSpec, State,
+    BackupSpec, CollectOrdered, FailoverMode, FencePolicy, Group, GroupKind, GroupName, GroupSpec,
+    LossBudget, MemberSpec, MirrorSpec, OnNoSite, Probe, RedisSpec, State,
 };
 use primacy_wire::v1;
 use std::collections::BTreeMap;
@@ -81,6 +81,9 @@ fn one(known: Option<&Group>, wanted: &GroupSpec) -> v1::Change {
 fn settings(spec: &GroupSpec) -> Vec<(&'static str, String)> {
     let approvals = ("approvals", (1 + u8::from(spec.policy.needs_approval)).to_string());
     let durability = ("durability", spec.durability().word().to_owned());
+    let backup = |of: fn(&BackupSpec) -> Option<String>| {
+        spec.backup().and_then(of).unwrap_or_else(|| "off".to_owned())
+    };
     let of_kind = match &spec.kind {
         GroupKind::Redis(redis) => vec![
             ("max_loss", redis.max_loss.to_string()),
@@ -92,6 +95,10 @@ fn settings(spec: &GroupSpec) -> Vec<(&'static str, String)> {
             ("on_no_site", answer(redis.on_no_site).to_owned()),
             approvals,
             ("users", redis.users.word().to_owned()),
+            ("backup_store", backup(|backup| Some(backup.store.clone()))),
+            ("backup_key", backup(|backup| Some(backup.key.clone()))),
+            ("backup_retention", backup(|backup| Some(time(backup.retention_ms)))),
+            ("backup_test", backup(|backup| backup.test_every_ms.map(time))),
             ("announce", announced(redis)),
             (
                 "sentinel_name",

@@ -10,6 +10,7 @@ mod gate_clients;
 mod members;
 mod nodes;
 mod periods;
+mod restore;
 mod settings;
 mod shared_clusters;
 mod status;
@@ -18,6 +19,7 @@ mod turn;
 mod users;
 
 pub(super) use access::{AccessService, settings};
+pub(super) use restore::{RestoreReports, RestoreService, keep_restores};
 pub(super) use turn::Turns;
 
 use super::caller::Caller;
@@ -423,5 +425,9 @@ pub(super) fn history(state: &State, name: &GroupName, last: usize) -> Option<v1
     let group = state.groups.get(name)?;
     let all: Vec<v1::Transition> = group.transitions_as_they_stand().iter().map(Into::into).collect();
     let skipped = if last == 0 { 0 } else { all.len().saturating_sub(last) };
-    Some(v1::HistoryResponse { transitions: all.into_iter().skip(skipped).collect(), mirrors: Vec::new() })
+    Some(v1::HistoryResponse {
+        transitions: all.into_iter().skip(skipped).collect(),
+        mirrors: Vec::new(),
+        has_restores: state.admin.journal.progress.restores.contains_key(name),
+    })
 }

@@ -1,6 +1,6 @@
 //! Changes the grants, the tokens and the retention of the audit trail.
 
-use super::approvals::ProtectedRequest;
+use super::approvals::{Change, ProtectedRequest};
 use crate::Api;
 use crate::trail::{Operation, Requester};
 use primacy_core::approval::Effect;
@@ -55,7 +55,8 @@ impl Api {
             if caller.emergency.as_ref().is_none_or(|reason| reason.trim().is_empty()) {
                 caller.emergency = approval::emergency_of_node(caller.identity.as_ref());
             }
-            let (request, effect) = (Request::Settings(request), Effect::of_settings(&before, &next));
+            let (request, effect) =
+                (Change::Other(Request::Settings(request)), Effect::of_settings(&before, &next));
             let protected = ProtectedRequest { request, effect, role: AccessRole::Admin, epoch: 0 };
             operation = self.require_approval(&turn, &requester, operation, protected).await?;
         }

@@ -8,7 +8,7 @@
 mod host_off;
 
 use super::Progress;
-use super::approvals::ProtectedRequest;
+use super::approvals::{Change, ProtectedRequest};
 use crate::trail::{Operation, Requester};
 use crate::{Api, refuse};
 use futures::StreamExt;
@@ -178,7 +178,10 @@ impl TransitionCall {
             && (needs_approval || requester.approved.is_some())
         {
             let protected = ProtectedRequest {
-                request: Waiting::Failover(v1::FailoverRequest { to: Some(start.to.to_string()), ..message }),
+                request: Change::Other(Waiting::Failover(v1::FailoverRequest {
+                    to: Some(start.to.to_string()),
+                    ..message
+                })),
                 effect: api.consensus.read(|state| Effect::of_failover(state, &start)),
                 role: AccessRole::Operator,
                 epoch: start.from.as_ref().map_or(0, |(_, epoch)| epoch.0),

@@ -499,6 +499,7 @@ pub fn learners(consensus: &Consensus) -> BTreeMap<NodeId, SiteName> {
         .collect_ordered()
 }
 
+mod backups;
 mod canaries;
 mod comparisons;
 mod in_step;

@@ -44,7 +44,7 @@ impl NodeRecords {
             .flat_map(|one| &one.leaderless)
             .filter_map(|bytes| match decode_record(bytes)? {
                 Record::Period(period) => Some(period),
-                Record::Transition { .. } | Record::Run(_) => None,
+                Record::Transition { .. } | Record::Run(_) | Record::Restore(_) => None,
             })
             .collect()
     }

@@ -13,6 +13,7 @@
 
 mod addresses;
 mod ask;
+pub(crate) mod backup;
 pub(crate) mod canary;
 mod comparisons;
 mod covered;

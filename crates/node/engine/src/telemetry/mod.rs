@@ -197,6 +197,21 @@ fn describe_recovery() {
     describe_counter!("primacy_webhook_dropped_total", "Alerts that a webhook refused for good.");
     describe_counter!("primacy_hook_runs_total", "Runs of the program of a hook, by result.");
     describe_gauge!("primacy_hook_failing", "Groups for which the last run of a hook failed.");
+    describe_gauge!("primacy_backup_lag_seconds", "How far the backup is behind the primary.");
+    describe_gauge!(
+        "primacy_backup_window_seconds",
+        "The length of the newest time without a gap that can be restored."
+    );
+    describe_gauge!("primacy_backup_stored_bytes", "The size of all objects of the backup.");
+    describe_gauge!(
+        "primacy_backup_proven",
+        "1 while the backup keeps up, and its last restore test has passed in time."
+    );
+    describe_gauge!("primacy_backup_test_timestamp_seconds", "When the last restore test ended.");
+    describe_gauge!(
+        "primacy_backup_test_duration_seconds",
+        "How long the last restore test took, if it has passed."
+    );
     describe_gauge!("primacy_canary_failing", "1 while the canary cannot write or read back on a path.");
     describe_counter!("primacy_canary_writes_total", "Acknowledged writes of the canary.");
     describe_counter!("primacy_canary_errors_total", "Errors of the canary's client library.");

@@ -47,6 +47,7 @@ pub(super) async fn perform(attempt: &Attempt<'_>, promotion: &Promotion) -> Res
     let mut act = Commands::default();
     // Again, for connections that were opened since the first round trip: a rescue that read "replica" over
     // one of them must not point this member at a tail after its promotion.
+    // Nor may the reader of a backup attach then: it would count for the fence.
     attempt.close_others(&mut act);
     // Fenced again in the same write: whatever changed since the first round trip, the member refuses writes
     // when it becomes primary.

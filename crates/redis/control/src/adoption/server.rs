@@ -11,6 +11,7 @@ use crate::users::User;
 use crate::{Access, ConfSecrets, InspectError, info, redis_conf, sentinels};
 use futures::future::BoxFuture;
 use futures::future::join_all;
+use primacy_core::restore::RESTORE_USER;
 use primacy_core::users::{DECLARATION_USER_PREFIX, LEDGER_USER};
 use primacy_core::view::{BootFence, MemberRole};
 use primacy_core::{MemberName, MemberSpec};
@@ -277,7 +278,7 @@ impl Servers {
 
 /// Whether `primacy redis-conf` prints that user, or the leader creates it.
 pub(super) fn is_own(user: &str, control: &str) -> bool {
-    [control, "primacy-backup", LEDGER_USER].contains(&user)
+    [control, "primacy-backup", LEDGER_USER, RESTORE_USER].contains(&user)
         || user.starts_with(DECLARATION_USER_PREFIX)
         || user.starts_with(REPLICATION_USER_PREFIX)
 }

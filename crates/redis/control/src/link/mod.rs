@@ -219,6 +219,19 @@ impl Link {
         Ok(Raw { stream, inbox, ending })
     }
 
+    /// Opens a connection for the reader of a backup. Also returns the arguments of its `AUTH`, if it needs one.
+    ///
+    /// # Errors
+    /// The server cannot be reached, or refuses both passwords.
+    pub async fn open_reader(&self, within: Duration) -> std::io::Result<(Box<dyn Stream>, Vec<String>)> {
+        let (access, failed) = (self.access(), |error: DialError| std::io::Error::other(error.to_string()));
+        // The control connection outlives a change of the password, and does not tell which one holds now.
+        log_in(&self.address, &access, "primacy-login", within).await.map_err(failed)?;
+        let password = access.password.iter().map(|passwords| passwords.present().to_owned());
+        let login = access.username.iter().cloned().chain(password).collect();
+        Ok((self.open_raw(within).await.map_err(failed)?.stream, login))
+    }
+
     fn held(&self) -> MutexGuard<'_, Option<Arc<Session>>> {
         self.session.lock()
     }

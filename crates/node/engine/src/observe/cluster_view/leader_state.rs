@@ -200,6 +200,7 @@ impl LeaderState {
         self.view.witness_granted.retain(|(g, _), grant| kept(g, grant.at));
         self.view.witnesses.retain(|(g, _), _| known(g));
         self.view.gates.retain(|(g, _), _| known(g));
+        self.view.backups.retain(|g, _| known(g));
         self.view.canaries.retain(|(g, _), _| known(g));
         self.view.remote_copies.retain(|(g, _), _| known(g));
         self.view.mirrors.retain(|(g, _), _| known(g));

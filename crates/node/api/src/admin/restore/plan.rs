@@ -1,0 +1,199 @@
+//! Finds a node that can restore a group, and the moment of a request.
+
+use super::ACTION;
+use crate::Api;
+use crate::caller::Caller;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use primacy_backup_restore::{
+    Check, Endpoint, Error, InPlace, Members, Moment, Progress, Recipe, RestoreId, Scratch, Selection, Step,
+    later_writes,
+};
+use primacy_backup_store::{Backup, Versions};
+use primacy_core::check::Rule;
+use primacy_core::restore::{Anchor, LaterWrites, RestoreRequest};
+use primacy_core::{AccessRole, GroupName, MemberSpec};
+use primacy_node::credentials::access_for;
+use primacy_runtime::{spawn, timeout};
+use primacy_wire::v1::restores_client::RestoresClient;
+use primacy_wire::{Refusal, WireError, v1};
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::Status;
+
+const NEWS_EVERY: Duration = Duration::from_millis(200);
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const COMMANDS_MAX: usize = 5;
+
+pub(crate) type News = BoxStream<'static, Result<v1::RestoreNews, Status>>;
+
+/// Prefers a node at the primary's site, because each batch of keys costs a round trip.
+pub(super) async fn on_any_node(
+    api: &Arc<Api>,
+    caller: &Caller,
+    message: v1::PlanRestoreRequest,
+) -> Result<News, Status> {
+    let group = request_of(&message)?.0.group;
+    api.guard.permit_all(caller, AccessRole::Admin, std::slice::from_ref(&group), ACTION)?;
+    api.belongs()?;
+    api.backed_up(&group)?;
+    let site = api.consensus.read(|state| Some(state.groups.get(&group)?.primary_member()?.site.clone()));
+    let mut nodes: Vec<_> = api.consensus.membership().nodes.into_iter().collect();
+    nodes.sort_by_key(|(id, node)| (Some(&node.site) != site.as_ref(), *id != api.config.node.id));
+    let mut reasons = Vec::new();
+    for (id, node) in nodes {
+        let news = if id == api.config.node.id {
+            here(api, &message)
+        } else {
+            at(api, &node.address, message.clone()).await
+        };
+        match news {
+            Ok(news) => return Ok(news),
+            Err(status) => reasons.push(format!("n{id}: {}", status.message())),
+        }
+    }
+    Err(Refusal::rule(Check::Scratch.word(), format!("no node can restore {group}; {}", reasons.join("; ")))
+        .into())
+}
+
+/// The work ends when its caller leaves.
+pub(super) fn here(api: &Arc<Api>, message: &v1::PlanRestoreRequest) -> Result<News, Status> {
+    let (mut request, moment) = request_of(message)?;
+    let (backup, scratch) = api.means_to_restore(&request).map_err(refusal)?;
+    let no_primary =
+        || Refusal::rule(Rule::NoPrimary.word(), format!("{} has no primary to check", request.group));
+    let rehearsal = message.rehearse.then(|| api.members_to_restore(&request.group).ok_or_else(no_primary));
+    let (node_id, progress) = (api.config.node.id.0, Progress::default());
+    let shown = progress.clone();
+    let planning = spawn(async move {
+        let recipe = &Recipe::find(&backup, &moment).await.map_err(refusal)?;
+        let work =
+            InPlace { recipe, selection: &selection(&request), scratch: &scratch, progress: &progress };
+        let count = match rehearsal {
+            Some(members) => Some(work.rehearse(&members?).await.map_err(refusal)?),
+            None => None,
+        };
+        if !matches!(request.anchor, Anchor::Restore(_)) {
+            request.at = recipe.time;
+        }
+        Ok::<_, Refusal>(v1::RestorePlan {
+            request: Some((&request).into()),
+            node_id,
+            moment_us: recipe.time.0,
+            base_us: recipe.plan.base.time.0,
+            bytes: recipe.bytes(),
+            untimed_from_us: recipe.untimed_from.map(|from| from.0),
+            later: later_writes(recipe).await.ok().map(|later| summary(later).into()),
+            keys: count.map(|count| count.restored),
+            expired_keys: count.map(|count| count.expired),
+        })
+    });
+    let news = futures::stream::unfold(Some((planning, shown)), |state| async move {
+        let (mut planning, shown) = state?;
+        let Ok(ended) = timeout(NEWS_EVERY, &mut planning).await else {
+            return Some((
+                Ok(v1::RestoreNews { step: Some(step(&shown)), plan: None }),
+                Some((planning, shown)),
+            ));
+        };
+        let plan =
+            ended.unwrap_or_else(|cancelled| Err(Refusal::Unavailable { message: cancelled.to_string() }));
+        Some((plan.map(|plan| v1::RestoreNews { step: None, plan: Some(plan) }).map_err(Status::from), None))
+    });
+    Ok(news.boxed())
+}
+
+impl Api {
+    pub(super) fn means_to_restore(&self, request: &RestoreRequest) -> Result<(Backup, Scratch), Error> {
+        let spec = self.backed_up(&request.group).map_err(|refusal| Error::Failed(refusal.to_string()))?;
+        let config = self.services.latest();
+        let versions = if request.hidden_versions { Versions::Hidden } else { Versions::Current };
+        let backup = config.backup.open(&spec, versions).map_err(Error::Failed)?;
+        if !config.backup.scratch.is_available() {
+            let message = "it has no scratch server; install the server of the group there, or name one in [backup] of node.toml";
+            return Err(Error::Failed(message.to_owned()));
+        }
+        Ok((backup, config.backup.scratch.clone()))
+    }
+
+    /// None while no primary accepts writes.
+    pub(super) fn members_to_restore(&self, name: &GroupName) -> Option<Members> {
+        let access = access_for(&self.services.latest().redis, name);
+        let endpoint = |member: &MemberSpec| Endpoint {
+            address: member.address.clone(),
+            username: access.username.clone(),
+            passwords: access
+                .password
+                .iter()
+                .flat_map(primacy_redis::Passwords::all)
+                .map(str::to_owned)
+                .collect(),
+            tls: access.tls.clone(),
+        };
+        self.consensus.read(|state| {
+            let group = state.groups.get(name)?;
+            let primary = &group.open_primary()?.member;
+            let standbys = group.spec.members.iter().filter(|member| member.name != *primary);
+            Some(Members {
+                primary: endpoint(group.spec.member(primary)?),
+                standbys: standbys.map(endpoint).collect(),
+            })
+        })
+    }
+}
+
+pub(super) fn moment(request: &RestoreRequest) -> Moment {
+    match request.anchor.clone() {
+        Anchor::Time(branch) => Moment::At(request.at, branch),
+        Anchor::Command(command) => Moment::Before(command, Some(request.at)),
+        Anchor::Restore(_) => Moment::BeforeRestore(RestoreId(request.at)),
+    }
+}
+
+pub(super) fn selection(request: &RestoreRequest) -> Selection {
+    let matching = if request.prune { Selection::MatchingOnly } else { Selection::Matching };
+    request.keys.clone().map_or(Selection::All, matching)
+}
+
+pub(super) fn step(progress: &Progress) -> v1::RestoreStep {
+    let Step { phase, done, total } = progress.step();
+    v1::RestoreStep { phase: phase.word().to_owned(), done, total }
+}
+
+pub(super) fn summary(later: primacy_backup_restore::LaterWrites) -> LaterWrites {
+    let (writes, mut commands) = (later.commands.values().sum(), Vec::from_iter(later.commands));
+    commands.sort_by_key(|(_, count)| Reverse(*count));
+    commands.truncate(COMMANDS_MAX);
+    LaterWrites { writes, bytes: later.bytes, commands }
+}
+
+async fn at(api: &Api, address: &str, message: v1::PlanRestoreRequest) -> Result<News, Status> {
+    let silent = || Status::unavailable("it does not answer");
+    let mut client = RestoresClient::new(api.services.peers.channel(address).ok_or_else(silent)?);
+    let answer = timeout(ANSWER_WITHIN, client.plan_restore_here(message)).await;
+    Ok(answer.map_err(|_| silent())??.into_inner().boxed())
+}
+
+/// The request for a plan may lack its time.
+fn request_of(message: &v1::PlanRestoreRequest) -> Result<(RestoreRequest, Moment), WireError> {
+    let asked = message.request.clone().ok_or_else(|| WireError::missing("request"))?;
+    let at_us = asked.at_us;
+    let request = RestoreRequest::try_from(v1::RestoreRequest { at_us: at_us.or(Some(0)), ..asked })?;
+    let moment = match (at_us, &request.anchor) {
+        (Some(_), _) => moment(&request),
+        (None, Anchor::Time(_)) => Moment::Latest,
+        (None, Anchor::Command(command)) => Moment::Before(command.clone(), None),
+        (None, Anchor::Restore(_)) => return Err(WireError::missing("at_us")),
+    };
+    Ok((request, moment))
+}
+
+fn refusal(error: Error) -> Refusal {
+    match error {
+        Error::Refused { check, message } => Refusal::rule(check.word(), message),
+        Error::Backup(_) | Error::Interrupted(_) | Error::Failed(_) | Error::WrongData(_) => {
+            Refusal::rule(ACTION, error.to_string())
+        }
+    }
+}

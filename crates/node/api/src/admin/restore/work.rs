@@ -1,0 +1,192 @@
+//! Carries out the restores that the committed state gives to this node.
+
+use super::{RestoreService, plan};
+use crate::Api;
+use futures::future::BoxFuture;
+use primacy_backup_restore::{
+    Cluster, Endpoint, Error, InPlace, Members, Progress, Recipe, RestoreId, Undo, abandon, forget, set_aside,
+};
+use primacy_core::restore::{Restore, RestoreStage, RestoredData};
+use primacy_runtime::{Task, sleep, sleep_until, slot_within, spawn, timeout, wall};
+use primacy_wire::v1;
+use primacy_wire::v1::restores_server::Restores;
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::Request;
+
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+const TIDY_WITHIN: Duration = Duration::from_secs(30);
+/// A node that lacks the store or a scratch server lets a restore move on, until it has moved so often.
+const ATTEMPTS_MAX: u32 = 10;
+
+/// One stage of one restore on this node.
+struct Work {
+    api: Arc<Api>,
+    restore: Restore,
+    progress: Progress,
+}
+
+/// Runs until it is dropped.
+pub(crate) async fn keep_restores(api: Arc<Api>) {
+    let mut tasks: Vec<(Restore, Task<()>)> = Vec::new();
+    loop {
+        sleep_until(slot_within(LOOK_EVERY)).await;
+        let under_way: Vec<Restore> =
+            api.consensus.read(|state| state.admin.journal.progress.restores_under_way().cloned().collect());
+        tasks.retain(|(begun, _)| under_way.iter().any(|restore| restore.is_same_work(begun)));
+        for restore in under_way.iter().filter(|restore| restore.node == api.config.node.id) {
+            if !tasks.iter().any(|(begun, _)| begun.is_same_work(restore)) {
+                let work = Work { api: api.clone(), restore: restore.clone(), progress: Progress::default() };
+                tasks.push((restore.clone(), spawn(work.run())));
+            }
+        }
+        api.move_silent_restores(&under_way).await;
+    }
+}
+
+impl Work {
+    async fn run(self) {
+        let (restore, group) = (&self.restore, &self.restore.request.group);
+        let may_move_on = restore.stage == RestoreStage::Running && restore.attempt < ATTEMPTS_MAX;
+        if may_move_on
+            && self.api.backed_up(group).is_ok()
+            && self.api.means_to_restore(&restore.request).is_err()
+        {
+            return;
+        }
+        // A node that has restarted may know only an earlier state.
+        self.confirm().await;
+        let removed = async {
+            while self.api.consensus.read(|state| state.groups.contains_key(group)) {
+                self.confirm().await;
+                sleep(LOOK_EVERY).await;
+            }
+        };
+        let result = tokio::select! {
+            biased;
+            result = Box::pin(self.complete_stage()) => result,
+            () = removed => Some(Err("the group was removed; its data may or may not be restored".to_owned())),
+        };
+        let restore = Some((&Restore { result, ..restore.clone() }).into());
+        self.report(v1::ReportRestoreRequest { restore, completes: true }).await;
+    }
+
+    async fn complete_stage(&self) -> Option<Result<RestoredData, String>> {
+        let keys = match self.restore.stage {
+            RestoreStage::Running => match self.restore_keys().await {
+                Ok(keys) => Ok(keys),
+                Err(error) => self.give_up(&error.to_string()).await,
+            },
+            RestoreStage::Cancelling => self.give_up("it was cancelled").await,
+            RestoreStage::Tidying | RestoreStage::Ended => {
+                let tidied = timeout(TIDY_WITHIN, repeated(|| forget(self))).await;
+                if !matches!(tidied, Ok(Ok(()))) {
+                    tracing::warn!(
+                        restore = self.restore.id,
+                        ?tidied,
+                        "the mark of a restore stays until the next one"
+                    );
+                }
+                return None;
+            }
+        };
+        Some(match keys {
+            Ok(keys) => Ok(self.measure(keys).await),
+            Err(why) => Err(why),
+        })
+    }
+
+    async fn restore_keys(&self) -> Result<u64, Error> {
+        let request = &self.restore.request;
+        let (recipe, (_, scratch)) = (&self.recipe().await?, self.api.means_to_restore(request)?);
+        let work = InPlace {
+            recipe,
+            selection: &plan::selection(request),
+            scratch: &scratch,
+            progress: &self.progress,
+        };
+        work.run(self.id(), if request.allow_data_loss { Undo::Optional } else { Undo::Required }, self).await
+    }
+
+    /// No failure is reported before the primary has said that the restore has not happened.
+    async fn give_up(&self, why: &str) -> Result<u64, String> {
+        match repeated(|| abandon(self.id(), self)).await {
+            Ok(Some(keys)) => Ok(keys),
+            Ok(None) if self.restore.request.keys.is_some() => {
+                Err(format!("{why} (some keys may be restored)"))
+            }
+            Ok(None) => Err(format!("{why} (no data was replaced)")),
+            Err(error) => {
+                Err(format!("{why} (the primary does not tell whether data was replaced: {error})"))
+            }
+        }
+    }
+
+    async fn measure(&self, keys: u64) -> RestoredData {
+        let mut data = RestoredData { moment: self.restore.request.at, at: wall(), keys, set_aside: None };
+        let counted = async {
+            let recipe = self.recipe().await?;
+            data.moment = recipe.untimed_from.unwrap_or(recipe.time);
+            set_aside(&recipe, self.id()).await
+        };
+        match counted.await {
+            Ok(later) => (data.at, data.set_aside) = (later.until, Some(plan::summary(later))),
+            Err(error) => {
+                tracing::warn!(restore = self.restore.id, %error, "the writes that were set aside are unknown")
+            }
+        }
+        data
+    }
+
+    async fn recipe(&self) -> Result<Recipe, Error> {
+        let (backup, _) = self.api.means_to_restore(&self.restore.request)?;
+        Recipe::find(&backup, &plan::moment(&self.restore.request)).await
+    }
+
+    fn id(&self) -> RestoreId {
+        RestoreId(self.restore.started_at)
+    }
+
+    /// Returns when the leader has accepted it. Work that has moved on waits here until it is dropped.
+    async fn report(&self, report: v1::ReportRestoreRequest) {
+        while RestoreService(self.api.clone()).report_restore(Request::new(report.clone())).await.is_err() {
+            sleep(LOOK_EVERY).await;
+        }
+    }
+}
+
+impl Cluster for Work {
+    fn members(&self) -> BoxFuture<'_, Members> {
+        Box::pin(async {
+            loop {
+                match self.api.members_to_restore(&self.restore.request.group) {
+                    Some(members) => return members,
+                    None => sleep(LOOK_EVERY).await,
+                }
+            }
+        })
+    }
+
+    fn replaced<'a>(&'a self, primary: &'a Endpoint) -> BoxFuture<'a, ()> {
+        Box::pin(async {
+            while self.members().await.primary.address == primary.address {
+                sleep(LOOK_EVERY).await;
+            }
+        })
+    }
+
+    fn confirm(&self) -> BoxFuture<'_, ()> {
+        let restore = v1::Restore { step: Some(plan::step(&self.progress)), ..(&self.restore).into() };
+        Box::pin(self.report(v1::ReportRestoreRequest { restore: Some(restore), completes: false }))
+    }
+}
+
+async fn repeated<'a, T>(attempt: impl Fn() -> BoxFuture<'a, Result<T, Error>>) -> Result<T, Error> {
+    loop {
+        match attempt().await {
+            Err(Error::Interrupted(_)) => {}
+            result => return result,
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}

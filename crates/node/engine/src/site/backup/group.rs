@@ -1,0 +1,266 @@
+//! The recorder of one group on this node, and its pruning.
+
+use super::restore_test::Tests;
+use super::store::{self, StoreCheck};
+use super::take_result;
+use crate::site::SiteServices;
+use futures::FutureExt;
+use primacy_backup_recorder::{self as recorder, Connection, Options, Recorder, Source, Standby, Status};
+use primacy_backup_store::Pruning;
+use primacy_config::NodeConfig;
+use primacy_core::backup::{self, BackupReport, Order, Recording, StoreAccess, StoreView, Trouble};
+use primacy_core::{BackupSpec, Group, GroupSpec, MemberName, MemberSpec, Moment};
+use primacy_runtime::{Task, blocking, now, spawn, timeout, wall};
+use std::sync::Arc;
+use std::time::Duration;
+use tracing::{debug, info, warn};
+
+const DIAL_WITHIN: Duration = Duration::from_secs(2);
+/// A recorder that stops may take so long to store what it has read.
+const STOP_WITHIN: Duration = Duration::from_secs(10);
+/// A short retention is pruned four times in its length.
+const PRUNE_EVERY: Duration = Duration::from_hours(1);
+
+/// One group with one store.
+pub(super) struct GroupWork {
+    services: Arc<SiteServices>,
+    spec: BackupSpec,
+    group: Group,
+    store: StoreCheck,
+    running: Option<RunningRecorder>,
+    lease_until: Moment,
+    pruning: Option<Task<Result<(), String>>>,
+    pruned_at: Moment,
+    prune_failure: Option<String>,
+    pub(super) tests: Tests,
+}
+
+struct RunningRecorder {
+    recorder: Recorder,
+    since: Moment,
+    /// The store and the key of its start.
+    view: StoreView,
+    /// The standbys that it knows, the best first.
+    standbys: Vec<MemberName>,
+}
+
+impl GroupWork {
+    pub(super) fn new(services: Arc<SiteServices>, spec: BackupSpec, group: Group) -> GroupWork {
+        GroupWork {
+            tests: Tests::new(services.me),
+            services,
+            spec,
+            group,
+            store: StoreCheck::default(),
+            running: None,
+            lease_until: Moment(0),
+            pruning: None,
+            pruned_at: Moment(0),
+            prune_failure: None,
+        }
+    }
+
+    pub(super) fn records(&self) -> bool {
+        self.running.is_some()
+    }
+
+    pub(super) fn has_store_of(&self, spec: &BackupSpec) -> bool {
+        self.spec.store == spec.store
+    }
+
+    /// Takes in a committed change of the group.
+    pub(super) fn follow(&mut self, spec: BackupSpec, group: Group) {
+        if self.spec != spec {
+            // The pruning under way goes by the former retention.
+            (self.pruning, self.pruned_at) = (None, Moment(0));
+        }
+        (self.spec, self.group) = (spec, group);
+        self.pass_source_on();
+    }
+
+    /// The node has read its node.toml again, so what has failed may work now.
+    pub(super) fn reload(&mut self) {
+        self.tests.note_reload();
+        if self.prune_failure.is_some() {
+            self.pruned_at = Moment(0);
+        }
+    }
+
+    pub(super) fn obey(&mut self, order: Order, lease_until: Moment) {
+        match order {
+            Order::Stop => self.stop(),
+            Order::Record => self.start(),
+            Order::Lease => {
+                self.start();
+                self.lease_until = lease_until;
+            }
+        }
+    }
+
+    /// Takes in the work that has ended, and begins what is due. There is no report before the store was checked.
+    pub(super) fn advance(&mut self) -> Option<BackupReport> {
+        let config = self.services.latest();
+        self.follow_store(&config);
+        if self
+            .running
+            .as_ref()
+            .is_some_and(|running| !running.standbys.iter().eq(self.standbys().iter().map(|m| &m.name)))
+        {
+            self.pass_source_on();
+        }
+        let recording = self.running.as_ref().map(|running| self.recording(running));
+        let may_begin = now() < self.lease_until && recording.as_ref().is_some_and(Recording::is_current);
+        self.prune(config);
+        let recorded = self.services.consensus.read(|state| backup::last_test(state, &self.group).cloned());
+        self.tests.last.take_if(|own| {
+            recorded.as_ref().is_some_and(|test| test == own || (own.at..=wall()).contains(&test.at))
+        });
+        if let Some(RunningRecorder { recorder, .. }) = &self.running {
+            self.tests.take_in(&self.group.spec.name, recorder);
+            if may_begin {
+                self.tests.plan(&self.spec, recorded, recorder);
+            }
+        }
+        let (spec, test) = (self.spec.clone(), self.tests.last.clone());
+        Some(BackupReport { spec, at: wall(), access: self.store.access.clone()?, recording, test })
+    }
+
+    pub(super) fn start_test(&mut self) {
+        if let Some((backup, _)) = &self.store.opened {
+            self.tests.start(backup.clone(), self.services.latest().backup.scratch.clone());
+        }
+    }
+
+    /// A new recorder finds out what the store has, and takes a base if that is nothing.
+    fn follow_store(&mut self, config: &Arc<NodeConfig>) {
+        let is_reopened = self.store.advance(config, self.services.consensus.store_id(), &self.group.spec);
+        let Some(running) = &self.running else { return };
+        let is_same =
+            |view: &StoreView| (&view.mark, &view.key_id) == (&running.view.mark, &running.view.key_id);
+        let is_outdated = self.store.opened.as_ref().is_none_or(|(_, view)| !is_same(view))
+            || (is_reopened && running.recorder.status().troubles.contains_key(&recorder::Trouble::Store));
+        if is_outdated || store::refusal(config, &self.group.spec).is_some() {
+            self.stop();
+            self.start();
+        }
+    }
+
+    fn start(&mut self) {
+        if self.records() || store::refusal(&self.services.latest(), &self.group.spec).is_some() {
+            return;
+        }
+        let Some(((backup, view), source)) = self.store.opened.clone().zip(self.source()) else { return };
+        info!(group = %self.group.spec.name, store = self.spec.store, "this node records the backup");
+        let standbys = source.standbys.iter().map(|standby| standby.name.clone()).collect();
+        let recorder = Recorder::start(backup, Options::default(), source);
+        self.running = Some(RunningRecorder { recorder, since: now(), view, standbys });
+    }
+
+    fn stop(&mut self) {
+        let Some(RunningRecorder { recorder, .. }) = self.running.take() else { return };
+        info!(group = %self.group.spec.name, "this node stops recording the backup");
+        (self.lease_until, self.pruning) = (Moment(0), None);
+        self.tests.cancel();
+        let stopping = async move {
+            if timeout(STOP_WITHIN, recorder.stop()).await.is_err() {
+                debug!("a recorder has not stored its last writes");
+            }
+        };
+        spawn(stopping).detach();
+    }
+
+    fn standbys(&self) -> Vec<&MemberSpec> {
+        let answers = |member: &MemberName| self.services.cluster_view.reaches(&self.group.spec.name, member);
+        backup::sources(&self.group, &self.services.config.node.site, &answers)
+    }
+
+    fn source(&self) -> Option<Source> {
+        let standby = |member: &MemberSpec| {
+            let link = self.services.links.link(&self.group.spec.name, &member.name, &member.address);
+            let dial = move || {
+                let link = link.clone();
+                async move {
+                    link.open_reader(DIAL_WITHIN).await.map(|(stream, login)| Connection { stream, login })
+                }
+                .boxed()
+            };
+            Standby { name: member.name.clone(), dial: Arc::new(dial) }
+        };
+        let primary = self.group.primary.as_ref()?;
+        Some(Source {
+            epoch: primary.epoch,
+            replid: primary.lineage.start.replid.clone(),
+            lineages: backup::lineages(&self.group),
+            standbys: self.standbys().into_iter().map(standby).collect(),
+        })
+    }
+
+    fn pass_source_on(&mut self) {
+        let source = self.running.as_ref().and_then(|_| self.source());
+        if let Some((running, source)) = self.running.as_mut().zip(source) {
+            running.standbys = source.standbys.iter().map(|standby| standby.name.clone()).collect();
+            running.recorder.follow(source);
+        }
+    }
+
+    fn recording(&self, running: &RunningRecorder) -> Recording {
+        let Status { reading, complete_until, windows, stored_bytes, troubles, .. } =
+            running.recorder.status();
+        let troubles = troubles.into_iter().map(|(trouble, why)| match trouble {
+            recorder::Trouble::NoStandby | recorder::Trouble::Standby => (Trouble::Standby, why),
+            recorder::Trouble::Store => (Trouble::Store, why),
+            recorder::Trouble::Base => (Trouble::Base, why),
+        });
+        // A recorder that hangs in a lost mount reports nothing.
+        let of_check = self.store.access.iter().filter_map(|access| match access {
+            StoreAccess::Fails(why) => Some((Trouble::Store, why.clone())),
+            StoreAccess::Unnamed | StoreAccess::Open(_) => None,
+        });
+        let troubles = of_check.chain(troubles);
+        let newest = &windows[windows.len().saturating_sub(Recording::WINDOWS_MAX)..];
+        Recording {
+            age: now().since(running.since),
+            source: reading,
+            lag: complete_until.or(newest.last().map(|window| window.until)).map(|until| wall().since(until)),
+            windows: newest.iter().map(|window| window.from..window.until).collect(),
+            stored_bytes,
+            troubles: troubles.chain(self.prune_failure.clone().map(|why| (Trouble::Prune, why))).collect(),
+        }
+    }
+
+    /// Pruning also runs while the backup is behind: the store may be full.
+    fn prune(&mut self, config: Arc<NodeConfig>) {
+        let Some(running) = self.running.as_ref().filter(|_| now() < self.lease_until) else {
+            self.pruning = None;
+            return;
+        };
+        if let Some(ended) = take_result(&mut self.pruning) {
+            (self.prune_failure, self.pruned_at) =
+                (ended.map_or_else(|error| Some(error.to_string()), Result::err), now());
+            if let Some(error) = &self.prune_failure {
+                warn!(group = %self.group.spec.name, error, "cannot prune the backup");
+            }
+            running.recorder.relist();
+        }
+        let retention = Duration::from_millis(self.spec.retention_ms);
+        let pause = if self.prune_failure.is_some() { PRUNE_EVERY / 12 } else { PRUNE_EVERY };
+        if self.pruning.is_none()
+            && now().since(self.pruned_at) >= pause.min(retention / 4)
+            && self.services.consensus.read(|state| backup::may_prune(state, &self.group, wall()))
+        {
+            self.pruning = Some(spawn(prune(config, self.group.spec.clone(), retention)));
+        }
+    }
+}
+
+impl Drop for GroupWork {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+async fn prune(config: Arc<NodeConfig>, group: GroupSpec, retention: Duration) -> Result<(), String> {
+    let opened = blocking(move || config.backup.open_to_prune(&group)).await;
+    let Some(backup) = opened.map_err(|error| error.to_string())?? else { return Ok(()) };
+    backup.prune(retention, wall(), Pruning::Delete).await.map(drop).map_err(|error| error.to_string())
+}

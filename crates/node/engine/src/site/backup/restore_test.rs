@@ -1,0 +1,120 @@
+//! The scheduled restore tests of one group: a new base, then a turn at the scratch server.
+
+use super::take_result;
+use primacy_backup_recorder::Recorder;
+use primacy_backup_restore::{Check, Error, Proof, Scratch, prove};
+use primacy_backup_store::Backup;
+use primacy_core::backup::is_test_due;
+use primacy_core::{BackupSpec, GroupName, Moment, NodeId, RestoreTest, TestOutcome, WallTime};
+use primacy_runtime::{Task, now, spawn, wall};
+use std::time::Duration;
+use tracing::{info, warn};
+
+/// The pause when a restore has the scratch server.
+const BUSY_PAUSE: Duration = Duration::from_secs(10);
+
+pub(super) struct Tests {
+    me: NodeId,
+    /// The last test of this node, until it is in the journal.
+    pub(super) last: Option<RestoreTest>,
+    loaded_at: WallTime,
+    stage: Stage,
+    /// Whether a base was requested for the present test.
+    has_own_base: bool,
+    running: Option<Task<Result<Option<Proof>, Error>>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Idle,
+    /// It waits for the base after this one.
+    Base(Option<WallTime>),
+    /// It runs when it has its turn, from this time on.
+    Turn(Moment),
+}
+
+impl Tests {
+    pub(super) fn new(me: NodeId) -> Tests {
+        Tests { me, last: None, loaded_at: wall(), stage: Stage::Idle, has_own_base: false, running: None }
+    }
+
+    pub(super) fn note_reload(&mut self) {
+        self.loaded_at = wall();
+    }
+
+    pub(super) fn cancel(&mut self) {
+        (self.stage, self.has_own_base, self.running) = (Stage::Idle, false, None);
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
+    /// Since when a test waits for its turn.
+    pub(super) fn ready_since(&self) -> Option<Moment> {
+        match self.stage {
+            Stage::Turn(from) => Some(from).filter(|from| *from <= now()),
+            Stage::Idle | Stage::Base(_) => None,
+        }
+    }
+
+    /// Begins a test that is due. `recorded` is the last one in the journal.
+    pub(super) fn plan(&mut self, spec: &BackupSpec, recorded: Option<RestoreTest>, recorder: &Recorder) {
+        if self.stage != Stage::Idle
+            || self.last.is_some()
+            || !is_test_due(spec, recorded.as_ref(), self.loaded_at, wall())
+        {
+            return;
+        }
+        // A base costs the standby a fork. One is enough that no test has compared yet.
+        let is_untested = |base: WallTime| {
+            recorded.is_none_or(|test| base > test.at || matches!(test.outcome, TestOutcome::Unproven(_)))
+        };
+        if recorder.status().last_base.is_some_and(is_untested) {
+            self.stage = Stage::Turn(now());
+        } else {
+            self.request_base(recorder);
+        }
+    }
+
+    pub(super) fn start(&mut self, backup: Backup, scratch: Scratch) {
+        self.running = Some(spawn(async move { prove(&backup, &scratch).await }));
+    }
+
+    /// Takes in a new base, or the end of a test.
+    pub(super) fn take_in(&mut self, group: &GroupName, recorder: &Recorder) {
+        if matches!(self.stage, Stage::Base(before) if recorder.status().last_base != before) {
+            self.stage = Stage::Turn(now());
+        }
+        let Some(ended) = take_result(&mut self.running) else { return };
+        // Two bases from before a gap say nothing about the present backup.
+        let begin = recorder.status().windows.last().map(|window| window.from);
+        let outcome = match ended {
+            Ok(Ok(Some(Proof { at, keys, took, .. }))) if Some(at) >= begin => {
+                TestOutcome::Passed { keys, took }
+            }
+            Ok(Ok(_)) if !self.has_own_base => return self.request_base(recorder),
+            Ok(Ok(_)) => TestOutcome::Unproven("the stream does not join the last two bases".to_owned()),
+            Ok(Err(Error::Refused { check: Check::Busy, .. })) => {
+                self.stage = Stage::Turn(now().after(BUSY_PAUSE));
+                return;
+            }
+            Ok(Err(error)) if error.is_of_the_backup() => TestOutcome::Failed(error.to_string()),
+            Ok(Err(error)) => TestOutcome::Unproven(error.to_string()),
+            Err(cancelled) => TestOutcome::Unproven(cancelled.to_string()),
+        };
+        match &outcome {
+            TestOutcome::Passed { keys, took } => info!(%group, keys, ?took, "the restore test has passed"),
+            TestOutcome::Failed(why) | TestOutcome::Unproven(why) => {
+                warn!(%group, why, "the restore test has not passed")
+            }
+        }
+        self.last = Some(RestoreTest { at: wall(), node: self.me, outcome });
+        self.cancel();
+    }
+
+    fn request_base(&mut self, recorder: &Recorder) {
+        (self.stage, self.has_own_base) = (Stage::Base(recorder.status().last_base), true);
+        recorder.take_base();
+    }
+}
