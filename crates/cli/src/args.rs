@@ -1,10 +1,10 @@
 //! The command line: the global options, and the list of commands.
 
 use crate::command::{
-    access, adopt, apply, approve, audit, cert, check, clients, cluster, completions, demo, failback,
+    access, adopt, apply, approve, audit, backup, cert, check, clients, cluster, completions, demo, failback,
     failover, groups, history, import_sentinel, init, kafka, man, pause, primary, redis_conf, redis_prepare,
-    redis_set, redis_try, release, reload, report, resume, runs, serve, site, status, switchover, users,
-    watch,
+    redis_set, redis_try, release, reload, report, restore, resume, runs, serve, site, status, switchover,
+    users, watch,
 };
 use crate::screen::Format;
 use clap::{ArgAction, Args, Parser, Subcommand};
@@ -115,8 +115,11 @@ pub(crate) enum Command {
     Resume(resume::ResumeArgs),
     Apply(apply::ApplyArgs),
     Users(users::UsersArgs),
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
     Adopt(adopt::AdoptArgs),
     Release(release::ReleaseArgs),
+    Restore(Box<restore::RestoreArgs>),
     Report(report::ReportArgs),
     Drill(runs::DrillArgs),
     Evacuate(runs::EvacuateArgs),

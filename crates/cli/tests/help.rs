@@ -40,6 +40,8 @@ fn every_documented_command_exists() {
         "resume",
         "history",
         "clients",
+        "backup",
+        "restore",
         "report",
         "drill",
         "evacuate",

@@ -20,6 +20,7 @@
 
 mod access;
 mod admin;
+mod backups;
 mod builder;
 mod cache;
 mod call;
@@ -32,6 +33,7 @@ mod pool;
 mod recovery;
 #[cfg(feature = "redis")]
 mod redis_group;
+mod restore;
 mod series;
 
 pub use admin::Admin;

@@ -1,5 +1,7 @@
 //! Three sites on this machine: a cluster of nodes, and one Redis group that it controls.
 
+use std::fmt::Write;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -65,6 +67,24 @@ impl DeploymentOptions {
             member_hosts: Vec::new(),
             member_env: Vec::new(),
         }
+    }
+
+    /// Backs the group up into `store` of the returned directory, with this key in its `backup.key`.
+    pub fn back_up(&mut self, key: &str) -> Result<Workdir> {
+        let dir = Workdir::create()?;
+        let (store, file) = (dir.subdir("store")?, dir.path().join("backup.key"));
+        std::fs::write(&file, key)?;
+        std::fs::set_permissions(&file, PermissionsExt::from_mode(0o600))?;
+        let (lines, store, file) = (&mut self.cluster.node_toml, store.display(), file.display());
+        writeln!(
+            lines,
+            "\n[backup.stores.default]\nurl = '{store}'\n[backup.keys.default]\nfile = '{file}'"
+        )?;
+        if let Some(program) = &self.member_program {
+            writeln!(lines, "[backup.scratch]\nprogram = '{}'", program.display())?;
+        }
+        self.group_settings.push("backup_store = 'default'".to_owned());
+        Ok(dir)
     }
 
     fn member_sites(&self) -> &[String] {

@@ -55,7 +55,7 @@ pub use ledger::Ledger;
 pub use load::{Load, LoadOptions, Locate, Target};
 pub use loopback::on_loopback;
 pub use missing::report_missing;
-pub use newest_servers::{REDIS_8_VERSION, VALKEY_VERSION, redis_8_server, valkey_server};
+pub use newest_servers::{REDIS_8_VERSION, VALKEY_VERSION, minio_server, redis_8_server, valkey_server};
 pub use process::{Process, ProcessSpec, Signal};
 pub use redis_address::{Credentials, RedisAddress};
 pub use redis_application::RedisApplication;

@@ -42,6 +42,11 @@ impl RedisAddress {
             .with_context(|| format!("cannot connect to Redis at {}", self.address))
     }
 
+    /// Deletes all keys.
+    pub async fn flush_all(&self) -> Result<()> {
+        Ok(redis::cmd("FLUSHALL").exec_async(&mut self.connect().await?).await?)
+    }
+
     /// A connection that gives up connecting after `connect`, and each command after `response`.
     pub(crate) async fn connect_within(
         &self,

@@ -1,8 +1,10 @@
 use super::{Ask, failure_of, now_us, records, understood};
 use crate::exit::Failure;
 use crate::show::period::{periods, periods_text};
+use crate::show::restore::{RestoreReport, restores_text};
 use crate::show::transition::{TransitionReport, history_text};
 use clap::Args;
+use primacy_core::restore::Restore;
 use primacy_core::{Group, Transition};
 use primacy_wire::v1;
 
@@ -31,11 +33,22 @@ pub(crate) struct HistoryArgs {
     /// List only what the mirrors of a Kafka group did: first copy, catch-up, live, a cluster out of reach
     #[arg(long)]
     mirrors: bool,
+
+    /// List only the restores in place, and the writes that each has set aside
+    #[arg(long, conflicts_with = "mirrors")]
+    restores: bool,
 }
 
 pub(crate) async fn run(args: HistoryArgs, ask: &Ask) -> Result<(), Failure> {
     let request = v1::HistoryRequest { group: args.group.clone(), last: args.last };
     let answer = ask.client.admin().history(request).await.map_err(|error| failure_of(&error))?;
+    let is_shown = args.restores || !(ask.screen.json() || args.mirrors);
+    let restores = if answer.has_restores && is_shown { restores(&args, ask).await? } else { vec![] };
+    if args.restores && ask.screen.json() {
+        return Ok(restores.iter().try_for_each(|restore| ask.screen.object(restore))?);
+    } else if args.restores {
+        return Ok(ask.screen.write(&restores_text(&restores, now_us(), ask.screen))?);
+    }
     let transitions = with_earlier(answer.transitions, &args, ask).await?.into_iter().map(|transition| {
         let transition = understood(Transition::try_from(transition))?;
         Ok(TransitionReport::from(&transition))
@@ -50,6 +63,9 @@ pub(crate) async fn run(args: HistoryArgs, ask: &Ask) -> Result<(), Failure> {
             if !only {
                 ask.screen.write(&history_text(&transitions, now_us, ask.screen))?;
             }
+            if !restores.is_empty() {
+                ask.screen.write(&format!("\n{}", restores_text(&restores, now_us, ask.screen)))?;
+            }
             if !only && !periods.is_empty() {
                 ask.screen.write("\n")?;
             }
@@ -59,6 +75,14 @@ pub(crate) async fn run(args: HistoryArgs, ask: &Ask) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+async fn restores(args: &HistoryArgs, ask: &Ask) -> Result<Vec<RestoreReport>, Failure> {
+    let request = v1::RecordsRequest { groups: vec![args.group.clone()], ..Default::default() };
+    let records = records::fetch(ask, request).await?.records;
+    let mut all: Vec<_> = records.into_iter().filter_map(|record| record.restore).collect();
+    all.drain(..all.len().saturating_sub(args.last as usize));
+    all.into_iter().map(|restore| Ok((&understood(Restore::try_from(restore))?).into())).collect()
 }
 
 /// A group keeps only its latest transitions. The record has the earlier ones.

@@ -1,3 +1,4 @@
+pub(super) mod backup;
 pub(super) mod hosts;
 mod kafka;
 
@@ -60,6 +61,9 @@ pub(crate) struct InitArgs {
     /// Do nothing if the files exist already
     #[arg(long)]
     keep: bool,
+
+    #[command(flatten)]
+    backup: backup::BackupOptions,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
@@ -140,6 +144,7 @@ pub(crate) fn run(args: &InitArgs, screen: Screen) -> Result<(), Failure> {
             );
         }
     }
+    lines.push(args.backup.advice(&args.dir));
     lines.push("Next, on each host: install the package, copy the directory of its site there, and run its `setup` as root".to_owned());
     ChangedReport { changes: lines, token: None }.show(screen)
 }
@@ -189,8 +194,9 @@ impl InitArgs {
         format!(
             "# Clients write through the gate at their site, port {}. A member at each site keeps a standby when one is lost.\n\
              [[redis]]\nname       = \"{name}\"\nrto        = \"{rto}\"\nrpo        = \"{rpo}\"\ndurability = {durability}\n\
-             users      = \"copy\"   # standbys get the users and passwords of the primary\n{own}{}",
+             users      = \"copy\"   # standbys get the users and passwords of the primary\n{own}{}{}",
             GATE_PORT + n,
+            self.backup.group_line(),
             self.members("redis", self.sites.len(), n, |at| format!(
                 "address  = \"{}\"",
                 at(SERVER_PORT + n)
@@ -321,6 +327,7 @@ impl InitArgs {
             format!("\n[[passwords.{group}.user]]\nname          = \"default\"\npassword_file = \"app.password\"\n")
         });
         let passwords = passwords.collect::<Vec<_>>().concat();
+        let backup = self.backup.node_lines();
         let tls = if self.no_tls {
             String::new()
         } else {
@@ -335,7 +342,7 @@ impl InitArgs {
              # sentinel = \"{any}:26379\"  # for clients of Redis Sentinel\n\n\
              [sentinel]\nprimary = \"gate\"  # these clients write through a gate too\n\n\
              [cluster]\nname    = \"prod\"\nprofile = \"{profile}\"  # for round trips of {} ms\n{}\n\
-             [redis.default]\nusername      = \"primacy\"\npassword_file = \"redis.password\"\n{passwords}{tls}{gates}",
+             [redis.default]\nusername      = \"primacy\"\npassword_file = \"redis.password\"\n{passwords}{tls}{backup}{gates}",
             self.rtt.as_millis(),
             peers.collect::<Vec<_>>().concat()
         )

@@ -7,6 +7,8 @@ pub(crate) mod apply;
 pub(crate) mod approve;
 mod ask;
 pub(crate) mod audit;
+pub(crate) mod backup;
+mod bar;
 pub(crate) mod cert;
 pub(crate) mod check;
 pub(crate) mod clients;
@@ -33,6 +35,7 @@ mod rejoin;
 pub(crate) mod release;
 pub(crate) mod reload;
 pub(crate) mod report;
+pub(crate) mod restore;
 pub(crate) mod resume;
 pub(crate) mod runs;
 pub(crate) mod serve;
@@ -106,9 +109,11 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Resume(args) => resume::run(args, &ask()?).await,
         Command::Apply(args) => apply::run(args, &ask()?).await,
         Command::Users(args) => users::run(args, &ask()?).await,
+        Command::Backup(command) => Box::pin(backup::run(command, global, screen)).await,
         Command::Adopt(args) => adopt::run(args, &ask()?).await,
         Command::Release(args) => release::run(args, &ask()?).await,
         Command::Report(args) => report::run(args, &ask()?).await,
+        Command::Restore(args) => Box::pin(restore::run(*args, global, screen)).await,
         Command::Drill(args) => runs::drill(args, &ask()?).await,
         Command::Evacuate(args) => runs::evacuate(args, &ask()?).await,
         Command::Return(args) => runs::bring_home(args, &ask()?).await,

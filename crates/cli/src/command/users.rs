@@ -55,14 +55,17 @@ pub(crate) async fn run(args: UsersArgs, ask: &Ask) -> Result<(), Failure> {
         .show(ask.screen)
 }
 
-/// A node before version 0.5.0 drops the key `users` from a request, also if it only passes it on to the leader.
+/// A node before version 0.5.0 drops `users` and `backup_store` from a request, also if it only passes it on to the leader.
 pub(super) async fn check_key(groups: &[GroupSpec], client: &Client) -> Result<(), Failure> {
-    let Some(group) = groups.iter().find(|group| group.copies_users()) else { return Ok(()) };
+    let new_key = |group: &GroupSpec| {
+        group.copies_users().then_some("users = \"copy\"").or(group.backup().map(|_| "backup_store"))
+    };
+    let Some((group, key)) = groups.iter().find_map(|group| Some((group, new_key(group)?))) else {
+        return Ok(());
+    };
     let Some(node) = old_node(client).await? else { return Ok(()) };
-    let message = format!(
-        "{} has users = \"copy\", and n{node} runs a version before 0.5.0; nothing was changed",
-        group.name
-    );
+    let message =
+        format!("{} has {key}, and n{node} runs a version before 0.5.0; nothing was changed", group.name);
     Err(Failure::usage(message).remedy("upgrade that node first"))
 }
 

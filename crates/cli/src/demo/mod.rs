@@ -12,6 +12,7 @@ mod kafka;
 mod locate;
 mod page;
 mod redis;
+mod restore;
 mod timeline;
 mod verdict;
 

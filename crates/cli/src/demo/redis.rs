@@ -2,18 +2,20 @@
 
 use super::locate::ByPrimacy;
 use super::page::{Remains, announce};
+use super::restore::flush_and_restore;
 use super::timeline::{SAMPLE_MS, Timeline};
 use super::verdict::DemoEvent;
 use crate::screen::units::{count, millis};
 use crate::show::transition::{LostReport, PhaseReport, TransitionReport};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use futures::StreamExt;
+use primacy_backup_store::Keys;
 use primacy_client::Client;
 use primacy_core::{Event, Transition};
 use primacy_testbed::ledger::Lost;
 use primacy_testbed::{
     ClusterOptions, Credentials, Deployment, DeploymentOptions, Ledger, Load, LoadOptions, RedisAddress,
-    RedisServer, wait_for,
+    RedisServer, Workdir, wait_for,
 };
 use primacy_wire::v1::{self, Consistency, transition_progress::News};
 use std::pin::pin;
@@ -48,6 +50,7 @@ struct Stage {
     load: Arc<Load>,
     watchers: JoinSet<()>,
     deployment: Deployment,
+    backup: Workdir,
     acts: Vec<Act>,
 }
 
@@ -73,10 +76,16 @@ impl Stage {
             redis: Some(Credentials { username: "primacy".to_owned(), password: password() }),
             ..options.cluster
         };
+        options.member_program = std::env::var_os("PRIMACY_REDIS_SERVER").map(Into::into);
+        let backup = options.back_up(&Keys::new_line()?)?;
+        options.group_settings.push("backup_test = \"off\"".to_owned());
         timeline.say(
             "starting three nodes with TLS and three redis-servers, at the sites east, north and west of this machine",
         );
-        let deployment = Deployment::start_serving(options).await?;
+        let deployment = Deployment::start(options).await?;
+        // A group gets a backup only when every node has reported its version.
+        wait_for("the group to be applied", PATIENCE, async || deployment.apply().await?.success()).await?;
+        deployment.wait_settled(PATIENCE).await?;
         let group = deployment.group.name().to_owned();
         let [ca, certificate, key] =
             deployment.cluster.admin_pems()?.context("the demo has no certificates")?;
@@ -89,7 +98,7 @@ impl Stage {
         )?;
         let load = Arc::new(load);
         let (timeline, watchers) = (timeline.clone(), JoinSet::new());
-        let mut stage = Stage { client, group, timeline, load, watchers, deployment, acts: vec![] };
+        let mut stage = Stage { client, group, timeline, load, watchers, deployment, backup, acts: vec![] };
         let primary = stage.primary().await?;
         stage.timeline.say(&format!(
             "{} is served by {primary}; {WRITERS} writers at full speed, and a direct writer at each member",
@@ -225,7 +234,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Stops the load, and counts the lost writes.
+    /// Stops the load, counts the lost writes, and repairs a `FLUSHALL`.
     async fn finish(mut self, page: String) -> Result<(Vec<DemoEvent>, Remains)> {
         let primary = self.calm().await?;
         self.timeline.say("stopping the writers, and reading every record back");
@@ -239,7 +248,9 @@ impl Stage {
             count(ledger.acked()),
             count(lost.count())
         ));
-        Ok((rows(&self.acts, &ledger, &lost), Remains::new(page, self.deployment)))
+        let mut rows = rows(&self.acts, &ledger, &lost);
+        rows.push(flush_and_restore(&self.deployment, &address, (&ledger, &lost), &self.timeline).await?);
+        Ok((rows, Remains::new(page, (self.deployment, self.backup))))
     }
 
     /// Waits a few seconds. Returns the name of the primary after that.

@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod adoption;
 pub(crate) mod apply;
+pub(crate) mod catalogue;
 pub(crate) mod export;
 pub(crate) mod refound;
 pub(crate) mod users;

@@ -12,6 +12,7 @@
 pub mod assessment;
 pub mod audit;
 pub mod away;
+pub mod backup;
 pub mod canary;
 pub mod clients;
 pub mod cluster;
@@ -28,6 +29,7 @@ pub mod period;
 pub mod primary;
 pub mod recovery;
 pub mod remark;
+pub mod restore;
 pub mod run;
 pub mod screen;
 pub mod status;

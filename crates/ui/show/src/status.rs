@@ -7,6 +7,7 @@ use self::findings::FindingLines;
 use super::Stamp;
 use super::assessment::{AssessmentReport, Condition, FindingReport, older};
 use super::away::AwayReport;
+use super::backup::BackupStatusReport;
 use super::cluster::ClusterReport;
 use super::fence::FenceReport;
 use super::group::{GroupReport, REASON_WIDTH};
@@ -71,6 +72,8 @@ pub struct GroupStatusReport {
     pub hooks: Vec<HookReport>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outlook: Option<OutlookReport>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupStatusReport>,
 }
 
 /// `status -o json`.
@@ -136,6 +139,7 @@ impl StatusReport {
                 }
             }
             status.outlook.iter_mut().for_each(OutlookReport::rest);
+            status.backup.iter_mut().for_each(BackupStatusReport::rest);
             if let Some(away) = &mut status.away {
                 away.returns_in_ms = away.returns_in_ms.map(|_| 0);
             }
@@ -250,6 +254,7 @@ impl TryFrom<v1::GroupStatus> for GroupStatusReport {
 
     fn try_from(status: v1::GroupStatus) -> Result<Self, WireError> {
         let assessment = AssessmentReport::of(&status);
+        let backup = BackupStatusReport::of(&status);
         let mut group = GroupReport::try_from(status.summary.ok_or_else(|| WireError::missing("summary"))?)?;
         // A node before version 0.5.0 goes by the committed state.
         if group.state == GroupState::Serving && assessment.condition == Condition::Outage {
@@ -282,6 +287,7 @@ impl TryFrom<v1::GroupStatus> for GroupStatusReport {
             notes: status.notes,
             hooks: HookReport::all(status.hooks),
             outlook: status.outlook.map(Into::into),
+            backup,
         })
     }
 }
@@ -401,6 +407,7 @@ mod tests {
             notes: Vec::new(),
             hooks: Vec::new(),
             outlook: None,
+            backup: None,
         };
         let members = vec![member("east-a", "east"), member("north-a", "north"), dead()];
         StatusReport {

@@ -89,6 +89,11 @@ vocabulary! {
         Settled = "settled",
         RolledBack = "rolled_back",
     }
+    RestoreOutcome {
+        Running = "running",
+        Restored = "restored",
+        Failed = "failed",
+    }
     RunKind {
         Drill = "drill",
         Evacuation = "evacuation",
@@ -114,8 +119,14 @@ vocabulary! {
         AboveRpo = "above_rpo",
         DrillOverdue = "drill_overdue",
         Degraded = "degraded",
+        Backup = "backup",
         Canary = "canary",
         Unwatched = "unwatched",
+    }
+    TestOutcome {
+        Passed = "passed",
+        Failed = "failed",
+        Unproven = "unproven",
     }
     HookState {
         Running = "running",

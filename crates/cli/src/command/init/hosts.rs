@@ -46,6 +46,7 @@ pub(super) fn files(args: &InitArgs, groups: &str, profile: &str) -> Result<Vec<
         ]);
         files.extend(servers(site, &at.host, &specs, &secrets, &common)?);
     }
+    files.extend(args.backup.files(args.sites.iter().map(|(site, _)| site))?);
     if !args.no_tls {
         files.extend(certificates(args)?);
     }

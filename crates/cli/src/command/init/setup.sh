@@ -83,13 +83,22 @@ fi
 
 install -d /etc/primacy
 install -m 644 groups.toml node.toml /etc/primacy/
-for file in *.password *.password.old; do
-    # A password that was changed on this host stays.
+for file in *.password *.password.old backup.key s3.toml; do
+    # A secret that was changed on this host stays.
     [ ! -e "$file" ] || [ -e "/etc/primacy/${file%.old}" ] || echo "$file"
 done | sort | xargs -r install -m 640 -g primacy -t /etc/primacy
 if [ -d certs ] && [ ! -d /etc/primacy/certs ]; then
     install -d /etc/primacy/certs
     install -m 640 -g primacy certs/* /etc/primacy/certs/
+fi
+# The service may write only where its unit says.
+store=$(sed -n 's|^url *= "\(/[^"]*\)".*|\1|p' node.toml | head -n 1)
+if [ -n "$store" ]; then
+    install -d /etc/systemd/system/primacy.service.d
+    printf '[Unit]\nAfter=remote-fs.target\n\n[Service]\nReadWritePaths="-%s"\n' "$store" \
+        >/etc/systemd/system/primacy.service.d/backup.conf
+    runuser -u primacy -- test -w "$store" ||
+        echo "warning: the user primacy cannot write the backup into $store; mount it, and restart the node" >&2
 fi
 # In the server's group the node can read its configuration, and tell how it would restart.
 usermod -aG "$server" primacy

@@ -33,6 +33,7 @@ pub(super) enum FindingKind {
     WouldBlock,
     WouldMiss,
     AtRisk,
+    Backup,
     AboveRpo,
     DrillOverdue,
     NeverDrilled,
@@ -54,6 +55,7 @@ impl FindingKind {
             FindingKind::WouldBlock => "failover would wait",
             FindingKind::WouldMiss => "objective at risk",
             FindingKind::AtRisk => "at risk",
+            FindingKind::Backup => "backup not proven",
             FindingKind::AboveRpo => "lag above RPO",
             FindingKind::DrillOverdue => "drill overdue",
             FindingKind::NeverDrilled => "never drilled",
@@ -76,6 +78,7 @@ impl FindingKind {
             FindingKind::WouldBlock => "A failover would wait for an operator; Readiness has the remedies.",
             FindingKind::WouldMiss => "A fault would miss an objective now; Readiness has the remedies.",
             FindingKind::AtRisk => "`primacy status` has the causes and the remedies.",
+            FindingKind::Backup => "A deletion may be beyond repair; see Backups.",
             FindingKind::AboveRpo => "A lost site would have missed the RPO at times; see Risks.",
             FindingKind::DrillOverdue => "`primacy drill GROUP --rehearse` says what holds it back.",
             FindingKind::NeverDrilled => "Run `primacy drill GROUP`, and schedule drills in groups.toml.",
@@ -130,7 +133,9 @@ pub(super) fn longest_miss(group: &GroupRecoveryReport) -> Option<(f64, Stamp, O
     let changes = group.incidents.iter().filter(|one| one.rto_met == Some(false));
     // Of two with the same length the last counts, and only an outage begins with the fault.
     let changes = changes.map(|one| (one.recovery_ms, one.transition.started_at, one.rto_ms));
-    changes.chain(outages).max_by(|a, b| a.0.total_cmp(&b.0))
+    let restores = group.restores.iter().filter(|one| one.rto_met == Some(false));
+    let restores = restores.filter_map(|one| Some((one.recovery_ms?, one.moment, one.rto_ms)));
+    restores.chain(changes).chain(outages).max_by(|a, b| a.0.total_cmp(&b.0))
 }
 
 fn of_record(group: &GroupRecoveryReport) -> Vec<RecoveryFinding> {
@@ -139,6 +144,17 @@ fn of_record(group: &GroupRecoveryReport) -> Vec<RecoveryFinding> {
     });
     let lossy =
         [(FindingKind::RpoMissed, Some(false)), (FindingKind::RpoNotProven, None)].map(|(kind, met)| {
+            if let Some(one) = group
+                .restores
+                .iter()
+                .rfind(|one| one.restored_at.is_some() && one.counts_for_rpo() && one.rpo_met == met)
+            {
+                return Some(kind.because(&format!(
+                    "At {} a restore set aside {}",
+                    date(one.started_at),
+                    one.loss_words()
+                )));
+            }
             let t = &group.incidents.iter().rfind(|one| one.rpo.is_some() && one.rpo_met == met)?.transition;
             Some(kind.because(&format!("At {}: {}", date(t.started_at), t.loss_words())))
         });
@@ -165,7 +181,11 @@ fn of_record(group: &GroupRecoveryReport) -> Vec<RecoveryFinding> {
 /// Gives a finding of the assessment its heading in the report.
 fn of_present(group: &GroupRecoveryReport, finding: &FindingReport) -> Option<RecoveryFinding> {
     use assess::FindingKind as Assessed;
-    const HEADINGS: [(Assessed, FindingKind); 7] = [
+    const HEADINGS: [(Assessed, FindingKind); 11] = [
+        (Assessed::BackupDamaged, FindingKind::Backup),
+        (Assessed::BackupBehind, FindingKind::Backup),
+        (Assessed::RestoreTestFailed, FindingKind::Backup),
+        (Assessed::RestoreUnproven, FindingKind::Backup),
         (Assessed::CanaryFails, FindingKind::CanaryFails),
         (Assessed::StandbyDown, FindingKind::StandbyDown),
         (Assessed::StandbyUnready, FindingKind::StandbyDown),

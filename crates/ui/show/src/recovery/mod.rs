@@ -20,12 +20,15 @@ pub use verdict::{LastDrill, Standing, Verdict, caveat, headline, json, verdicts
 pub use words::{date, percent};
 
 use super::outlook::{OutlookReport, affected_clients};
+use super::restore::RestoreReport;
 use super::run::RunReport;
 use super::transition::{LostReport, TransitionReport};
 use super::{Stamp, ms};
 use crate::assessment::{AssessmentReport, FindingReport};
+use crate::backup::BackupStatusReport;
 use crate::vocabulary::{AffectedClients, SpanKind};
 use primacy_core::record::{self, Availability, ClientLoss, Incident, Outage, Tier};
+use primacy_core::restore::Restore;
 use primacy_core::{GroupName, GroupSpec, Period, PeriodKind, Policy, Rpo, Transition, WallTime};
 use primacy_wire::WireError;
 use primacy_wire::v1;
@@ -71,6 +74,8 @@ pub struct GroupRecoveryReport {
     pub availability: AvailabilityReport,
     /// Its changes of primary, the oldest first.
     pub incidents: Vec<IncidentReport>,
+    /// Its restores in place, the oldest first.
+    pub restores: Vec<RestoreReport>,
     /// Its unplanned times without writes, with or without a failover, the oldest first.
     pub outages: Vec<OutageReport>,
     /// The periods in its outages, and the times above `rpo` or with an overdue drill.
@@ -79,6 +84,8 @@ pub struct GroupRecoveryReport {
     pub outlook: Option<OutlookReport>,
     /// What it is technically capable of, by each standard.
     pub tiers: Vec<TierReport>,
+    /// Its backup. `null` without one.
+    pub backup: Option<BackupStatusReport>,
     /// The traffic between sites in 30 days, at the present rate.
     pub traffic_bytes: u64,
     /// The memory of its Redis standbys.
@@ -211,8 +218,10 @@ pub struct Prices {
 struct GroupRecords {
     transitions: Vec<(Transition, Policy)>,
     periods: Vec<Period>,
+    restores: Vec<RestoreReport>,
     present: Option<(GroupSpec, Option<v1::Outlook>, String)>,
     memory: Option<u64>,
+    backup: Option<BackupStatusReport>,
     findings: Vec<FindingReport>,
     /// When the last transition that may have lost writes began, if the journal does not have it yet.
     unrecorded_at: Option<WallTime>,
@@ -228,7 +237,7 @@ impl RecoveryReport {
     ) -> Result<Self, WireError> {
         let (mut groups, mut runs) = (BTreeMap::<String, GroupRecords>::new(), Vec::new());
         let is_wanted = |group: &str| only.is_empty() || only.iter().any(|name| name.as_str() == group);
-        for v1::RecoveryRecord { transition, period, run, objectives, .. } in all.records {
+        for v1::RecoveryRecord { transition, period, run, restore, objectives, .. } in all.records {
             if let Some(transition) = transition {
                 let recorded = &mut groups.entry(transition.group.clone()).or_default().transitions;
                 recorded.push((transition.try_into()?, objectives.unwrap_or_default().try_into()?));
@@ -236,12 +245,17 @@ impl RecoveryReport {
             if let Some(period) = period {
                 groups.entry(period.group.clone()).or_default().periods.push(period.try_into()?);
             }
+            if let Some(restore) = restore {
+                let restore = RestoreReport::from(&Restore::try_from(restore)?);
+                groups.entry(restore.group.clone()).or_default().restores.push(restore);
+            }
             runs.extend(
                 run.filter(|run| only.is_empty() || run.steps.iter().any(|step| is_wanted(&step.group)))
                     .map(RunReport::from),
             );
         }
         for group in status.groups {
+            let backup = BackupStatusReport::of(&group);
             let mut findings = AssessmentReport::of(&group).findings;
             findings.extend(
                 status.cluster.iter().flat_map(|cluster| &cluster.findings).cloned().map(FindingReport::from),
@@ -258,6 +272,7 @@ impl RecoveryReport {
             let unrecorded = latest.iter().flatten().find(is_unrecorded);
             recorded.unrecorded_at = unrecorded.map(|t| WallTime(t.started_at_us));
             recorded.findings = findings;
+            recorded.backup = backup;
             recorded.present = Some((spec, group.outlook, site));
         }
         for memory in all.memory {
@@ -405,7 +420,9 @@ impl GroupRecords {
             [prices.traffic.zip(Some(traffic_bytes)), prices.memory.zip(self.memory)].into_iter().flatten();
         let Policy { rto_ms, rpo, .. } = spec.as_ref().map(|spec| spec.policy.clone()).unwrap_or_default();
         let in_time = outages.iter().map(Outage::rto_met).chain(incidents.iter().map(|one| one.rto_met));
-        let with_rpo = incidents.iter().filter(|one| one.rpo.is_some());
+        let in_time = in_time.chain(self.restores.iter().map(|one| one.rto_met));
+        let with_rpo = incidents.iter().filter(|one| one.rpo.is_some()).map(|one| one.rpo_met);
+        let restored = self.restores.iter().filter(|one| one.counts_for_rpo()).map(|one| one.rpo_met);
         GroupRecoveryReport {
             group,
             rto_ms,
@@ -413,10 +430,11 @@ impl GroupRecords {
             rto_met: all_met(in_time.flatten().map(Some), rto_ms.is_some()).filter(|met| {
                 !met || availability.could_show_miss(rto_ms.or(incidents.last().and_then(|one| one.rto_ms)))
             }),
-            rpo_met: all_met(with_rpo.map(|one| one.rpo_met), rpo.is_some())
+            rpo_met: all_met(with_rpo.chain(restored), rpo.is_some())
                 .filter(|met| !met || (availability.could_show_miss(None) && !has_open_loss)),
             availability: availability.into(),
             incidents,
+            restores: self.restores,
             outages: outages.iter().map(Into::into).collect(),
             spans: self
                 .periods
@@ -433,6 +451,7 @@ impl GroupRecords {
             outlook,
             managed: self.periods.iter().filter(|p| p.kind == PeriodKind::Managed).map(span).collect(),
             findings: self.findings,
+            backup: self.backup,
             traffic_bytes,
             standby_memory_bytes: self.memory,
             cost: costs.map(|(price, bytes)| price * bytes as f64 / GIB).reduce(|a, b| a + b),

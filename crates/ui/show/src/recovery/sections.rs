@@ -11,6 +11,7 @@ use super::{
 use crate::evidence::gathered;
 use crate::ms;
 use crate::outlook::{AtRiskReport, ForecastReport, OutlookReport};
+use crate::restore::RestoreReport;
 use crate::run::RunReport;
 use crate::screen::table::Tone;
 use crate::screen::units::{bytes, millis};
@@ -46,7 +47,7 @@ pub(super) fn of_evidence(report: &RecoveryReport) -> Vec<Section> {
         .collect()
 }
 
-fn of_record(report: &RecoveryReport) -> [Section; 6] {
+fn of_record(report: &RecoveryReport) -> [Section; 7] {
     let groups = || report.groups.iter();
     let risks = groups()
         .flat_map(|g| g.spans.iter().filter(|s| s.kind != SpanKind::Outage).map(|s| risk(&g.group, s)));
@@ -72,8 +73,14 @@ fn of_record(report: &RecoveryReport) -> [Section; 6] {
             rows: groups().flat_map(|group| &group.incidents).flat_map(incident).collect(),
         },
         Section {
+            title: "Recoveries from the backup",
+            remark: "Each restore in place. It took from the moment that it brought back until that data served again.",
+            columns: "GROUP,TIME,TOOK,RTO,RPO",
+            rows: groups().flat_map(|group| &group.restores).map(restore).collect(),
+        },
+        Section {
             title: "Risks",
-            remark: "Times in which a fault would have missed the RPO, a drill was overdue, the canary failed, or no leader watched.",
+            remark: "Times in which a fault would have missed the RPO, a drill was overdue, the canary or the backup failed, or no leader watched.",
             columns: "GROUP,FROM,LASTED,KIND,DETAIL",
             rows: risks.chain(report.unwatched.iter().map(|span| risk("all", span))).collect(),
         },
@@ -92,7 +99,7 @@ fn of_record(report: &RecoveryReport) -> [Section; 6] {
     ]
 }
 
-fn of_present(report: &RecoveryReport) -> [Section; 5] {
+fn of_present(report: &RecoveryReport) -> [Section; 6] {
     let present = || report.groups.iter().filter_map(|group| Some((group, group.outlook.as_ref()?)));
     let links = present().flat_map(|(group, outlook)| outlook.links.iter().map(move |link| (group, link)));
     let cost = |(g, _): (&GroupRecoveryReport, _)| {
@@ -109,9 +116,20 @@ fn of_present(report: &RecoveryReport) -> [Section; 5] {
         },
         Section {
             title: "Tiers",
-            remark: "Technically capable of, not certified: the standards also ask for people, premises and procedures.",
+            remark: "Technically capable of, not certified: the standards also ask for backups, people, premises and procedures.",
             columns: "STANDARD,TIER,WHY NOT HIGHER",
             rows: tiers(report),
+        },
+        Section {
+            title: "Backups",
+            remark: "A standby does not protect against a deletion. A backup is proven while it keeps up, and its last \
+                     restore test has passed in time. Primacy backs up only Redis.",
+            columns: "GROUP,BACKUP,LAG,RESTORABLE,LAST RESTORE TEST",
+            rows: present()
+                .map(|(group, _)| group)
+                .filter(|group| !group.tiers.is_empty())
+                .map(backup)
+                .collect(),
         },
         Section {
             title: "Links",
@@ -239,6 +257,14 @@ fn incident(incident: &IncidentReport) -> Vec<Row> {
     vec![first, row!["", "", "", "", "direct", loss(direct), rpo(direct)].noting(evidence)]
 }
 
+fn restore(one: &RestoreReport) -> Row {
+    let in_time = Cell::judged(Standing::of(one.rto_met.is_some(), one.rto_met), rto(one.rto_ms));
+    let rpo = Cell::judged(Standing::of(one.counts_for_rpo(), one.rpo_met), one.rpo.clone());
+    let loss = one.restored_at.map(|_| format!("Set aside: {}", one.loss_words()));
+    row![&*one.group, date(one.started_at), or_dash(one.recovery_ms.map(time)), in_time, rpo]
+        .noting(loss.into_iter().chain([one.note()]))
+}
+
 fn risk(group: &str, span: &SpanReport) -> Row {
     let lasted = span.to.map_or_else(|| "still".to_owned(), |to| time(ms(to.0.saturating_sub(span.from.0))));
     row![group, date(span.from), lasted, span.kind.word().replace('_', " "), &*span.detail]
@@ -291,6 +317,16 @@ fn readiness((group, outlook): (&GroupRecoveryReport, &OutlookReport)) -> Row {
             .chain(&outlook.drill_waits_because)
             .cloned(),
     )
+}
+
+fn backup(group: &GroupRecoveryReport) -> Row {
+    let Some(backup) = &group.backup else {
+        return row![&*group.group, Cell::new("none", Tone::Busy), "-", "-", "-"];
+    };
+    let verdict =
+        if backup.proven { Cell::new("proven", Tone::Good) } else { Cell::new("not proven", Tone::Bad) };
+    row![&*group.group, verdict, or_dash(backup.lag_ms.map(time)), backup.window_words(), backup.test_words()]
+        .noting(backup.last_test.iter().filter_map(|test| test.reason.clone()))
 }
 
 /// Each tier once, with its groups.

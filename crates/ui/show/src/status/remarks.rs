@@ -2,6 +2,7 @@
 
 use super::GroupStatusReport;
 use crate::assessment::Severity;
+use crate::backup::BackupStatusReport;
 use crate::fence::FenceReport;
 use crate::member::MemberReport;
 use crate::mirror::Bar;
@@ -63,6 +64,7 @@ impl GroupStatusReport {
             .chain(paused)
             .chain(self.hooks.iter().map(|hook| hook.line(now_us)))
             .chain(self.outlook.iter().flat_map(OutlookReport::lines))
+            .chain(self.backup.iter().flat_map(BackupStatusReport::lines))
             .chain(losses)
             .chain(notes)
             .collect()

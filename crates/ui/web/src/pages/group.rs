@@ -50,7 +50,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
             h2 { "Members" } (topology::picture(visit, &visit.sites(), &[group], "")) (members(visit, group))
         }
         div.columns #fence {
-            section { h2 { "Fence, lease and outlook" } (remarks(visit, group)) }
+            section { h2 { "Fence, lease" @if status.backup.is_some() { ", backup" } " and outlook" } (remarks(visit, group)) }
             section { h2 { "Gates" } (gates(group)) }
         }
         @for (member, mirror) in status.members.iter().filter_map(|member| Some((&member.member, member.mirror.as_ref()?))) {

@@ -1,0 +1,195 @@
+//! `primacy backup`: reads and prunes the backup of a group, and makes its key.
+
+mod store;
+
+pub(crate) use store::StoreArgs;
+
+use super::bar::Bar;
+use super::{Ask, cert, now_us, records};
+use crate::args::{Global, duration};
+use crate::exit::Failure;
+use crate::screen::Screen;
+use crate::show::catalogue::{
+    BackupKeyReport, BackupSearchReport, CatalogueReport, PruningReport, VerificationReport,
+};
+use clap::{Args, Subcommand};
+use primacy_backup_store::{Keys, Pruning, Search, Subject};
+use primacy_core::{GroupName, WallTime};
+use serde::Serialize;
+use std::ffi::OsString;
+use std::fmt::Display;
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use store::{Purpose, failure};
+
+/// Shows, searches, verifies and prunes the backup of a Redis group
+///
+/// With --store or --config these commands read the store themselves, and need no node. Otherwise they read through a
+/// node, which needs the role admin.
+#[derive(Debug, Subcommand)]
+#[command(after_long_help = "Examples:
+  primacy backup list features
+  primacy backup find features --since 2h")]
+pub(crate) enum BackupCommand {
+    /// Shows the windows that can be restored, the gaps, the branches and the bases
+    #[command(after_long_help = "Examples:
+  primacy backup list features
+  primacy backup list features --store /mnt/backup --backup-key-file backup.key")]
+    List(Target),
+    /// Finds destructive commands and bursts of deletions, or the writes of one key
+    #[command(after_long_help = "Examples:
+  primacy backup find features --since 2h
+  primacy backup find features --key user:17")]
+    Find(FindArgs),
+    /// Reads every object, and fails if one is damaged, missing or foreign
+    #[command(after_long_help = "Examples:
+  primacy backup verify features -c /etc/primacy/node.toml")]
+    Verify(Target),
+    /// Deletes what neither the retention nor the newest moment needs
+    #[command(after_long_help = "Examples:
+  primacy backup prune features --dry-run
+  primacy backup prune features --retention 7d -c node.toml --credentials-file pruner.toml")]
+    Prune(PruneArgs),
+    /// Creates a key file, or shows the ids of the keys in one that exists
+    #[command(after_long_help = "Examples:
+  primacy backup key /etc/primacy/backup.key")]
+    Key {
+        /// The file; it is never replaced
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Target {
+    /// The group
+    #[arg(value_name = "GROUP")]
+    group: GroupName,
+
+    #[command(flatten)]
+    store: StoreArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct FindArgs {
+    /// Find the writes of this key
+    #[arg(long, value_name = "KEY")]
+    key: Option<OsString>,
+
+    /// Find the commands that begin with up to three words, such as 'DEL orders'
+    #[arg(long, value_name = "COMMAND", conflicts_with = "key")]
+    command: Option<String>,
+
+    /// Search from this time on: a duration ago, a date or a time
+    #[arg(long, value_name = "TIME", value_parser = records::time)]
+    since: Option<WallTime>,
+
+    /// Search up to this time
+    #[arg(long, value_name = "TIME", value_parser = records::time)]
+    until: Option<WallTime>,
+
+    /// Show this many of the newest matches
+    #[arg(long, value_name = "N", default_value = "50", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    last: u32,
+
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct PruneArgs {
+    /// How far back every moment stays; without it, a node is asked for backup_retention
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    retention: Option<Duration>,
+
+    /// Count the objects, and delete none
+    #[arg(long)]
+    dry_run: bool,
+
+    #[command(flatten)]
+    target: Target,
+}
+
+pub(crate) async fn run(command: BackupCommand, global: &Global, screen: Screen) -> Result<(), Failure> {
+    match command {
+        BackupCommand::List(Target { group, store }) => {
+            let catalogue = store.open(global, &group).await?.catalogue().await.map_err(failure)?;
+            print(screen, &CatalogueReport::of(&group, &catalogue))?;
+            catalogue.latest().map(drop).map_err(failure)
+        }
+        BackupCommand::Find(args) => find(args, global, screen).await,
+        BackupCommand::Verify(target) => verify(target, global, screen).await,
+        BackupCommand::Prune(args) => prune(args, global, screen).await,
+        BackupCommand::Key { file } => print(screen, &key(&file)?),
+    }
+}
+
+async fn find(args: FindArgs, global: &Global, screen: Screen) -> Result<(), Failure> {
+    let FindArgs { key, command, since, until, last, target: Target { group, store } } = args;
+    records::check_period(since.unwrap_or_default(), until)?;
+    let subject = key.map(|key| Subject::Key(key.into_vec())).or(command.map(Subject::Command));
+    let search =
+        Search { subject: subject.unwrap_or(Subject::Destructive), since, until, limit: last as usize };
+    let (backup, bar) = (store.open(global, &group).await?, Bar);
+    bar.show("searching", 0, 0);
+    let catalogue = backup.catalogue().await.map_err(failure)?;
+    catalogue.latest().map_err(failure)?;
+    let matches = backup.find(&catalogue, &search).await.map_err(failure)?;
+    drop(bar);
+    print(screen, &BackupSearchReport::of(&group, &catalogue, &search, &matches))?;
+    matches
+        .unreadable
+        .first()
+        .map_or(Ok(()), |first| Err(Failure::failed(format!("the search is not complete: {first}"))))
+}
+
+async fn verify(Target { group, store }: Target, global: &Global, screen: Screen) -> Result<(), Failure> {
+    let (backup, bar) = (store.open(global, &group).await?, Bar);
+    let verified = backup.verify(&|done, total| bar.show("verifying", done, total)).await.map_err(failure)?;
+    drop(bar);
+    print(screen, &VerificationReport::of(&group, &verified))?;
+    if verified.faults.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::failed(format!("the backup of {group} has objects that cannot be used")).remedy(
+        "add the missing key, or copy the objects back; in a bucket with versions, try --hidden-versions",
+    ))
+}
+
+async fn prune(args: PruneArgs, global: &Global, screen: Screen) -> Result<(), Failure> {
+    let PruneArgs { retention, dry_run, target: Target { group, store } } = args;
+    let (purpose, pruning) =
+        if dry_run { (Purpose::Read, Pruning::DryRun) } else { (Purpose::Delete, Pruning::Delete) };
+    let backup = store.open_for(purpose, global, &group).await?;
+    let retention = match retention {
+        Some(retention) => retention,
+        None => retention_of(&group, &Ask::new(global, screen)?)
+            .await
+            .map_err(|why| why.remedy("give --retention"))?,
+    };
+    let pruned = backup.prune(retention, WallTime(now_us()), pruning).await.map_err(failure)?;
+    print(screen, &PruningReport::of(&group, pruning, pruned))
+}
+
+async fn retention_of(group: &GroupName, ask: &Ask) -> Result<Duration, Failure> {
+    let retention_ms = ask.spec_of(group.as_str()).await?.backup().map(|backup| backup.retention_ms);
+    retention_ms
+        .map(Duration::from_millis)
+        .ok_or_else(|| Failure::usage(format!("{group} has no backup_store")))
+}
+
+fn key(file: &Path) -> Result<BackupKeyReport, Failure> {
+    let created = !file.exists();
+    if created {
+        let line = Keys::new_line().map_err(failure)?;
+        cert::create(file, &line, 0o600)
+            .map_err(|why| why.remedy("name a file in a directory that you may write"))?;
+    }
+    let ids = Keys::read(file).map_err(failure)?.ids().iter().map(ToString::to_string).collect();
+    Ok(BackupKeyReport { file: file.display().to_string(), created, ids })
+}
+
+fn print(screen: Screen, report: &(impl Serialize + Display)) -> Result<(), Failure> {
+    Ok(if screen.json() { screen.object(report) } else { screen.write(&report.to_string()) }?)
+}

@@ -1,0 +1,180 @@
+//! The ways from a command to a backup: its flags, a node.toml, or a node.
+
+use crate::args::Global;
+use crate::command::{Ask, failure_of, invalid_file};
+use crate::exit::Failure;
+use crate::screen::Screen;
+use bytes::Bytes;
+use clap::Args;
+use futures::future::BoxFuture;
+use primacy_backup_store::{Backup, Entry, Error, Fault, Keys, Objects, Store, Versions};
+use primacy_client::{Client, ClientError};
+use primacy_config::{BackupConfig, BackupStore, NodeConfig, Pruner};
+use primacy_core::GroupName;
+use primacy_wire::v1;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+const WITHOUT_NODE: &str = "give --store with --backup-key-file, or --config with a node.toml that has them";
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Without a node")]
+pub(crate) struct StoreArgs {
+    /// Take the store and the keys from this node.toml
+    #[arg(short, long, value_name = "FILE")]
+    config: Option<PathBuf>,
+
+    /// The store: a directory, s3://BUCKET/PREFIX, or a name from --config
+    #[arg(long, value_name = "STORE")]
+    store: Option<String>,
+
+    /// A key file of the backup; give it once for each
+    #[arg(long, value_name = "FILE")]
+    backup_key_file: Vec<PathBuf>,
+
+    /// The endpoint and the login of the bucket
+    #[arg(long, value_name = "FILE")]
+    credentials_file: Option<PathBuf>,
+
+    /// Also read the objects that were deleted or overwritten in a bucket with versions
+    #[arg(long)]
+    pub(crate) hidden_versions: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Read,
+    Delete,
+}
+
+struct ThroughNode {
+    client: Client,
+    group: GroupName,
+}
+
+impl StoreArgs {
+    pub(crate) async fn open(&self, global: &Global, group: &GroupName) -> Result<Backup, Failure> {
+        self.open_for(Purpose::Read, global, group).await
+    }
+
+    pub(super) async fn open_for(
+        &self,
+        purpose: Purpose,
+        global: &Global,
+        group: &GroupName,
+    ) -> Result<Backup, Failure> {
+        let StoreArgs { config: None, store: None, credentials_file: None, hidden_versions: false, .. } =
+            self
+        else {
+            return self.direct(purpose, group);
+        };
+        if purpose == Purpose::Delete || !self.backup_key_file.is_empty() {
+            return self.direct(purpose, group);
+        }
+        let node = ThroughNode {
+            client: Ask::new(global, Screen::stdout(global.output))?.client,
+            group: group.clone(),
+        };
+        // A refusal of this first request keeps its exit code.
+        node.client.admin().list_backup(node.request("")).await.map_err(|error| match error {
+            ClientError::Unreachable { .. } => failure_of(&error)
+                .remedy(format!("name a node that has the store by --endpoints, or {WITHOUT_NODE}")),
+            _ => failure_of(&error),
+        })?;
+        Ok(Backup::remote(group.clone(), Arc::new(node)))
+    }
+
+    fn direct(&self, purpose: Purpose, group: &GroupName) -> Result<Backup, Failure> {
+        // Hidden objects are about to expire, so no visible one may be deleted in their favour.
+        if purpose == Purpose::Delete && self.hidden_versions {
+            return Err(Failure::usage("hidden versions cannot be pruned")
+                .remedy("let a rule of the bucket expire them"));
+        }
+        let load = |path: &PathBuf| NodeConfig::load(path).map_err(|problems| invalid_file(path, &problems));
+        let config = self.config.as_ref().map(load).transpose()?.map(|config| config.backup);
+        let BackupStore { location, credentials_file, pruner } = self.named_store(config.as_ref())?;
+        let of_config = match (purpose, pruner) {
+            (Purpose::Delete, Pruner::Node { credentials_file }) => credentials_file,
+            (Purpose::Delete, Pruner::Operator) | (Purpose::Read, _) => credentials_file,
+        };
+        let versions = if self.hidden_versions { Versions::Hidden } else { Versions::Current };
+        let credentials_file = self.credentials_file.as_deref().or(of_config.as_deref());
+        let store = Store::open(&location, credentials_file, versions).map_err(failure)?;
+        let given = self.backup_key_file.iter().map(|file| Keys::read(file)).collect::<Result<Vec<_>, _>>();
+        let keys = given
+            .map_err(failure)?
+            .into_iter()
+            .chain(config.into_iter().flat_map(|config| config.keys.into_values()));
+        let keys = keys.reduce(|keys, more| keys.with_older(&more));
+        let keys =
+            keys.ok_or_else(|| Failure::usage("a backup needs its key").remedy("give --backup-key-file"))?;
+        Ok(Backup::new(store, group.clone(), keys))
+    }
+
+    fn named_store(&self, config: Option<&BackupConfig>) -> Result<BackupStore, Failure> {
+        let stores: Vec<_> = config.iter().flat_map(|config| &config.stores).collect();
+        let Some(text) = &self.store else {
+            let names: Vec<_> = stores.iter().map(|(name, _)| name.as_str()).collect();
+            return match stores[..] {
+                [] => Err(Failure::usage("no store is named").remedy(WITHOUT_NODE)),
+                [(_, store)] => Ok(store.clone()),
+                _ => Err(Failure::usage(format!("the file has the stores {}", names.join(", ")))
+                    .remedy("choose by --store")),
+            };
+        };
+        if let Some((_, store)) = stores.into_iter().find(|(name, _)| *name == text) {
+            return Ok(store.clone());
+        }
+        let absolute =
+            std::fs::canonicalize(text).map_or_else(|_| text.clone(), |path| path.display().to_string());
+        Ok(BackupStore {
+            location: absolute.parse().map_err(failure)?,
+            credentials_file: None,
+            pruner: Pruner::Operator,
+        })
+    }
+}
+
+impl ThroughNode {
+    fn request(&self, name: &str) -> v1::BackupObjectRequest {
+        v1::BackupObjectRequest { group: self.group.to_string(), name: name.to_owned() }
+    }
+}
+
+impl Objects for ThroughNode {
+    fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<Entry>, Error>> {
+        Box::pin(async move {
+            let listing = self
+                .client
+                .admin()
+                .list_backup(self.request(folder))
+                .await
+                .map_err(|error| unread(&error))?;
+            Ok(listing
+                .entries
+                .into_iter()
+                .map(|entry| Entry { name: entry.name, bytes: entry.bytes })
+                .collect())
+        })
+    }
+
+    fn read<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Bytes, Error>> {
+        Box::pin(async move {
+            let object =
+                self.client.admin().read_backup(self.request(name)).await.map_err(|error| unread(&error))?;
+            object.fault.map_or(Ok(object.content.into()), |fault| Err(Fault::Reported(fault).of(name)))
+        })
+    }
+}
+
+fn unread(error: &ClientError) -> Error {
+    Error::Store { action: "read the backup through a node".to_owned(), reason: error.to_string() }
+}
+
+pub(super) fn failure(error: Error) -> Failure {
+    if let Error::Config(message) = error {
+        Failure::usage(message)
+    } else {
+        Failure::failed(error.to_string())
+    }
+}

@@ -1,0 +1,79 @@
+//! What `primacy init --backup` adds to the files.
+
+use super::hosts::{File, SECRET, file};
+use crate::exit::Failure;
+use clap::Args;
+use primacy_backup_store::{Keys, Location};
+use primacy_core::SiteName;
+use std::path::{Path, PathBuf};
+
+pub(in crate::command) const KEY_FILE: &str = "backup.key";
+pub(in crate::command) const CREDENTIALS_FILE: &str = "s3.toml";
+
+#[derive(Debug, Args)]
+pub(super) struct BackupOptions {
+    /// Back up each Redis group there: s3://BUCKET/PREFIX, or a directory that all hosts mount
+    #[arg(long, value_name = "STORE")]
+    backup: Option<Location>,
+
+    /// For S3: the file with the endpoint and the login, which each host gets
+    #[arg(long, value_name = "FILE", requires = "backup")]
+    backup_credentials_file: Option<PathBuf>,
+}
+
+impl BackupOptions {
+    pub(super) fn group_line(&self) -> &'static str {
+        self.backup
+            .as_ref()
+            .map_or("", |_| "backup_store = \"default\"  # any moment of the last 7 days can be restored\n")
+    }
+
+    pub(super) fn node_lines(&self) -> String {
+        let Some(store) = &self.backup else { return String::new() };
+        let login = self
+            .backup_credentials_file
+            .as_ref()
+            .map(|_| format!("credentials_file = \"{CREDENTIALS_FILE}\"\n"));
+        let (url, login) = (serde_json::Value::from(store.to_string()), login.unwrap_or_default());
+        format!(
+            "\n[backup.stores.default]\nurl = {url}\n{login}\n[backup.keys.default]\nfile = \"{KEY_FILE}\"\n"
+        )
+    }
+
+    pub(super) fn files<'a>(&self, sites: impl Iterator<Item = &'a SiteName>) -> Result<Vec<File>, Failure> {
+        let login = match (&self.backup, &self.backup_credentials_file) {
+            (None, _) => return Ok(Vec::new()),
+            (Some(Location::Directory(_)), None) => None,
+            (Some(Location::S3 { .. }), Some(path)) => Some(
+                std::fs::read_to_string(path)
+                    .map_err(|error| Failure::usage(format!("{} cannot be read: {error}", path.display())))?,
+            ),
+            (Some(Location::Directory(_)), Some(_)) => {
+                return Err(
+                    Failure::usage("a directory has no login").remedy("remove --backup-credentials-file")
+                );
+            }
+            (Some(Location::S3 { .. }), None) => {
+                return Err(Failure::usage("a bucket needs an endpoint and a login")
+                    .remedy("add --backup-credentials-file, as deploy/manual/backup-store.md describes it"));
+            }
+        };
+        let key = Keys::new_line().map_err(|error| Failure::failed(error.to_string()))?;
+        let mut files = vec![file(KEY_FILE, &key, SECRET)];
+        for site in sites {
+            files.push(file(&format!("{site}/{KEY_FILE}"), &key, SECRET));
+            files.extend(login.iter().map(|text| file(&format!("{site}/{CREDENTIALS_FILE}"), text, SECRET)));
+        }
+        Ok(files)
+    }
+
+    pub(super) fn advice(&self, dir: &Path) -> String {
+        match self.backup {
+            Some(_) => format!(
+                "Keep a copy of {} away from the hosts and the store: no restore works without it",
+                dir.join(KEY_FILE).display()
+            ),
+            None => "These groups have no backup, so a deletion is final; --backup adds one".to_owned(),
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Starts a restore in place, and watches it.
+
+use super::{RestoreArgs, say};
+use crate::command::bar::Bar;
+use crate::command::{Ask, failure_of, now_us, requested_by, understood};
+use crate::exit::{Exit, Failure};
+use crate::show::Stamp;
+use crate::show::restore::{RestorePlanReport, RestoreReport, set_aside_words};
+use futures::TryStreamExt;
+use primacy_client::ClientError;
+use primacy_core::restore::{LaterWrites, Restore};
+use primacy_wire::v1;
+use std::time::{Duration, Instant};
+use tokio::time::{sleep, timeout};
+
+/// The longest wait for the last writes to reach the store.
+const STORED_WITHIN: Duration = Duration::from_secs(10);
+
+pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
+    let (admin, screen) = (ask.client_in(&args.emergency)?.admin(), ask.screen);
+    if args.cancel {
+        let request =
+            v1::CancelRestoreRequest { group: args.group.to_string(), requested_by: requested_by() };
+        let ended =
+            follow(admin.cancel_restore(request).await.map_err(|error| failure_of(&error))?, ask).await?;
+        return match ended.failure {
+            Some(_) => say(screen, &ended.summary),
+            None => Err(Failure::failed("the restore had happened already")),
+        };
+    }
+    let plan = plan(request(&args, ask).await?, &args, ask).await?;
+    let report = RestorePlanReport {
+        group: args.group.to_string(),
+        moment: Stamp(plan.moment_us),
+        before: args.before,
+        base: Stamp(plan.base_us),
+        bytes: plan.bytes,
+        untimed_from: plan.untimed_from_us.map(Stamp),
+        dry_run: args.dry_run,
+        keys: plan.keys,
+        expired_keys: plan.expired_keys,
+        set_aside: plan.later.map(|later| LaterWrites::from(later).into()),
+    };
+    let pattern = plan.request.as_ref().and_then(|request| request.keys.as_deref());
+    let later = set_aside_words(report.set_aside.as_ref(), pattern);
+    say(
+        screen,
+        &format!("{}\nthis sets aside what came later, so far {later}", report.moment_text(now_us())),
+    )?;
+    if args.dry_run {
+        return if screen.json() { Ok(screen.object(&report)?) } else { say(screen, &report.dry_run_text()) };
+    }
+    let (request, node_id, reason) = (plan.request, plan.node_id, args.asked.reason);
+    let start =
+        v1::StartRestoreRequest { request, node_id, again: args.again, requested_by: requested_by(), reason };
+    let started = admin.start_restore(start).await.map_err(|error| failure_of(&error))?;
+    let (id, node, group) = (started.id, started.node_id, args.group);
+    say(
+        screen,
+        &format!(
+            "restore {id} runs on n{node}, also without this command; to end it: primacy restore {group} --cancel"
+        ),
+    )?;
+    let failure = follow(started, ask).await?.failure;
+    failure.map_or(Ok(()), |why| Err(Failure::failed(format!("restore {id} has failed: {why}"))))
+}
+
+async fn request(args: &RestoreArgs, ask: &Ask) -> Result<v1::RestoreRequest, Failure> {
+    let request = v1::RestoreRequest {
+        group: args.group.to_string(),
+        at_us: args.time().map(|time| time.0),
+        branch: args.branch.clone(),
+        before: args.before.clone(),
+        undoes: args.undo,
+        keys: args.keys.clone(),
+        prune: args.prune,
+        allow_data_loss: args.allow_data_loss,
+        hidden_versions: args.store.hidden_versions,
+    };
+    let Some(id) = args.undo else {
+        wait_for_backup(&request, ask).await?;
+        return Ok(request);
+    };
+    let undone = ask.client.admin().get_restore(v1::GetRestoreRequest { id }).await;
+    let undone = understood(Restore::try_from(undone.map_err(|error| failure_of(&error))?))?;
+    if undone.request.group != args.group {
+        return Err(Failure::usage(format!("restore {id} is one of {}", undone.request.group)));
+    }
+    let keys = undone.request.keys;
+    Ok(v1::RestoreRequest { at_us: Some(undone.started_at.0), prune: keys.is_some(), keys, ..request })
+}
+
+/// The command of a moment ago is not in the store yet, and a search would find an earlier one of its name.
+async fn wait_for_backup(request: &v1::RestoreRequest, ask: &Ask) -> Result<(), Failure> {
+    let (wanted_us, began) = (request.at_us.unwrap_or(u64::MAX).min(now_us()), Instant::now());
+    while began.elapsed() < STORED_WITHIN {
+        let status =
+            ask.client.admin().status(v1::StatusRequest { group: Some(request.group.clone()) }).await;
+        let backup = status.map_err(|error| failure_of(&error))?.groups.pop().and_then(|group| group.backup);
+        if backup
+            .is_none_or(|backup| backup.windows.last().is_some_and(|window| window.until_us >= wanted_us))
+        {
+            return Ok(());
+        }
+        sleep(2 * Bar::EVERY).await;
+    }
+    tracing::warn!("the backup is behind, and may lack the newest commands; check the time below");
+    Ok(())
+}
+
+async fn plan(
+    request: v1::RestoreRequest,
+    args: &RestoreArgs,
+    ask: &Ask,
+) -> Result<v1::RestorePlan, Failure> {
+    let request = v1::PlanRestoreRequest { request: Some(request), rehearse: args.dry_run };
+    let mut news = ask.client.admin().plan_restore(request).await.map_err(|error| failure_of(&error))?;
+    let bar = Bar;
+    loop {
+        match timeout(ask.timeout, news.try_next()).await {
+            Ok(Ok(Some(v1::RestoreNews { plan: Some(plan), .. }))) => return Ok(plan),
+            Ok(Ok(Some(v1::RestoreNews { step, .. }))) => show(&bar, step),
+            Ok(Ok(None) | Err(ClientError::TimedOut { .. })) | Err(_) => {
+                let message = "the node that reads the backup has stopped answering; nothing was changed";
+                return Err(Failure::new(Exit::NoLeader, message).remedy("repeat the command"));
+            }
+            Ok(Err(error)) => return Err(failure_of(&error)),
+        }
+    }
+}
+
+/// Waits for the end, and prints what has come back.
+async fn follow(mut restore: v1::Restore, ask: &Ask) -> Result<RestoreReport, Failure> {
+    let (id, bar) = (restore.id, Bar);
+    while restore.stage() != v1::RestoreStage::Ended {
+        show(&bar, restore.step);
+        sleep(Bar::EVERY).await;
+        restore = ask.client.admin().get_restore(v1::GetRestoreRequest { id }).await.map_err(|error| {
+            Failure::new(Exit::Unknown, format!("restore {id} goes on without this command: {error}"))
+                .remedy("`primacy history GROUP` shows how it ends")
+        })?;
+    }
+    drop(bar);
+    let restore = understood(Restore::try_from(restore))?;
+    let report = RestoreReport::from(&restore);
+    if ask.screen.json() {
+        ask.screen.object(&report)?;
+    } else if report.failure.is_none() {
+        ask.screen.line(&format!("{}\nset aside: {}", report.summary, report.loss_words()))?;
+        let group = &report.group;
+        ask.screen.line(&match report.set_aside {
+            Some(_) => format!("to undo it: primacy restore {group} --undo {id}"),
+            None => format!("the backup has a gap; to see whether it can be undone: primacy restore {group} --undo {id} --dry-run"),
+        })?;
+    }
+    Ok(report)
+}
+
+fn show(bar: &Bar, step: Option<v1::RestoreStep>) {
+    let step = step.unwrap_or_else(|| v1::RestoreStep { phase: "waiting".to_owned(), done: 0, total: 0 });
+    bar.show(&step.phase, step.done, step.total);
+}

@@ -1,0 +1,200 @@
+//! Restores into a server or into files.
+
+use super::{RestoreArgs, say};
+use crate::args::Global;
+use crate::command::bar::Bar;
+use crate::command::{invalid_file, now_us};
+use crate::exit::Failure;
+use crate::screen::Screen;
+use crate::screen::units::plural;
+use crate::show::Stamp;
+use crate::show::restore::RestorePlanReport;
+use clap::Args;
+use futures::future::BoxFuture;
+use primacy_backup_restore::{
+    Check, Endpoint, Error, Existing, IntoOptions, KeyCount, Moment, Phase, Progress, Recipe, Scratch,
+    Selection, check_directory, into_files, into_server, keys_into_files, rehearse, rehearse_into,
+};
+use primacy_config::{Secret, TlsFiles};
+use primacy_core::Address;
+use std::path::PathBuf;
+
+/// The server of `--into`, and the scratch server on this host.
+#[derive(Debug, Args)]
+pub(super) struct ServerArgs {
+    /// The user at the server of --into
+    #[arg(long, value_name = "NAME", requires = "into_password_file")]
+    into_user: Option<String>,
+
+    /// A file with the password at that server
+    #[arg(long, value_name = "FILE")]
+    into_password_file: Option<PathBuf>,
+
+    /// The authority of that server, if its address begins with rediss://
+    #[arg(long, value_name = "FILE")]
+    into_ca_file: Option<PathBuf>,
+
+    /// The client certificate for that server
+    #[arg(long, value_name = "FILE", requires_all = ["into_ca_file", "into_key_file"])]
+    into_cert_file: Option<PathBuf>,
+
+    /// Its key
+    #[arg(long, value_name = "FILE", requires = "into_cert_file")]
+    into_key_file: Option<PathBuf>,
+
+    /// Copy the keys from a scratch server; for a server that cannot replicate from this host
+    #[arg(long)]
+    copy: bool,
+
+    /// The program of the scratch server, instead of redis-server or valkey-server
+    #[arg(long, value_name = "PROGRAM")]
+    scratch_program: Option<PathBuf>,
+
+    /// A module that the scratch server loads; may be repeated
+    #[arg(long, value_name = "FILE")]
+    scratch_module: Vec<PathBuf>,
+}
+
+pub(super) async fn run(args: &RestoreArgs, global: &Global, screen: Screen) -> Result<(), Failure> {
+    let (options, progress) = (&options(args), &Progress::default());
+    let endpoint = args.into.as_ref().map(|address| args.server.endpoint(address)).transpose()?;
+    args.files
+        .iter()
+        .try_for_each(|directory| check_directory(directory, options.existing))
+        .map_err(failure)?;
+    let moment = match (args.before.clone(), args.time()) {
+        (Some(command), time) => Moment::Before(command, time),
+        (None, Some(time)) => Moment::At(time, args.branch.clone()),
+        (None, None) => Moment::Latest,
+    };
+    let backup = args.store.open(global, &args.group).await?;
+    let recipe = &shown(Recipe::find(&backup, &moment), progress).await.map_err(failure)?;
+    let mut report = report(args, recipe);
+    say(screen, &report.moment_text(now_us()))?;
+    if args.dry_run {
+        let count = count(recipe, endpoint.as_ref(), options, progress).await.map_err(failure)?;
+        (report.keys, report.expired_keys) = count.map(|count| (count.restored, count.expired)).unzip();
+        say(screen, &report.dry_run_text())?;
+    } else if let Some(endpoint) = &endpoint {
+        let keys =
+            shown(into_server(recipe, endpoint, options, progress), progress).await.map_err(|error| {
+                let is_partial = progress.step().phase == Phase::Copying;
+                let remedy = is_partial
+                    .then(|| "the server has only some of the keys; repeat it with --overwrite".to_owned());
+                Failure { remedy, ..failure(error) }
+            })?;
+        report.keys = Some(keys);
+        say(screen, &format!("restored {} into {}", plural(keys, "key"), endpoint.address))?;
+    } else if let Some(directory) = &args.files {
+        let writing = match options.selection {
+            Selection::All => into_files(recipe, directory, options.existing, progress),
+            Selection::Matching(_) | Selection::MatchingOnly(_) => {
+                keys_into_files(recipe, directory, options, progress)
+            }
+        };
+        shown(writing, progress).await.map_err(failure)?;
+        let (base, directory) = (&recipe.base, directory.display());
+        let server = format!("{}-server {} or later, with `appendonly yes`", base.server, base.version);
+        say(
+            screen,
+            &format!(
+                "wrote {directory}/appendonlydir; give it to the user of the server, and start {server}"
+            ),
+        )?;
+    }
+    if screen.json() { Ok(screen.object(&report)?) } else { Ok(()) }
+}
+
+impl ServerArgs {
+    fn endpoint(&self, address: &Address) -> Result<Endpoint, Failure> {
+        let load = |file: &PathBuf| Secret::load(file).map_err(|problems| invalid_file(file, &problems));
+        let password = self.into_password_file.as_ref().map(load).transpose()?;
+        let passwords = password.iter().map(|password| password.expose().to_owned()).collect();
+        let endpoint =
+            Endpoint { address: address.clone(), username: self.into_user.clone(), passwords, tls: None };
+        if address.tls != self.into_ca_file.is_some() {
+            return Err(Failure::usage("TLS needs both an address with rediss:// and --into-ca-file"));
+        }
+        let Some(ca) = self.into_ca_file.clone() else { return Ok(endpoint) };
+        let files =
+            TlsFiles { ca, own: self.into_cert_file.clone().zip(self.into_key_file.clone()), crl: None };
+        let pems = files.read().map_err(|error| Failure::usage(error.reason).remedy(error.remedy))?;
+        endpoint.with_tls(&pems).map_err(|error| Failure::usage(error.to_string()))
+    }
+}
+
+fn options(args: &RestoreArgs) -> IntoOptions {
+    let matching = if args.prune { Selection::MatchingOnly } else { Selection::Matching };
+    // The scratch server has another working directory.
+    let modules = args.server.scratch_module.iter().flat_map(std::path::absolute);
+    IntoOptions {
+        selection: args.keys.clone().map_or(Selection::All, matching),
+        existing: if args.overwrite { Existing::Overwrite } else { Existing::Keep },
+        always_copies: args.server.copy,
+        scratch: Scratch::Program {
+            program: args.server.scratch_program.clone(),
+            arguments: modules
+                .flat_map(|file| ["--loadmodule".to_owned(), file.display().to_string()])
+                .collect(),
+            directory: std::env::temp_dir(),
+        },
+    }
+}
+
+fn report(args: &RestoreArgs, recipe: &Recipe) -> RestorePlanReport {
+    RestorePlanReport {
+        group: args.group.to_string(),
+        moment: Stamp(recipe.time.0),
+        before: args.before.clone(),
+        base: Stamp(recipe.plan.base.time.0),
+        bytes: recipe.bytes(),
+        untimed_from: recipe.untimed_from.map(|from| Stamp(from.0)),
+        dry_run: args.dry_run,
+        keys: None,
+        expired_keys: None,
+        set_aside: None,
+    }
+}
+
+/// None if this host has no fitting scratch server, and the restore itself needs none.
+async fn count(
+    recipe: &Recipe,
+    endpoint: Option<&Endpoint>,
+    options: &IntoOptions,
+    progress: &Progress,
+) -> Result<Option<KeyCount>, Error> {
+    let counted = match endpoint {
+        Some(endpoint) => shown(rehearse_into(recipe, endpoint, options, progress), progress).await?,
+        None => shown(rehearse(recipe, &options.scratch, &options.selection, progress), progress).await,
+    };
+    match counted {
+        Err(Error::Refused {
+            check: Check::Scratch | Check::Format | Check::Modules | Check::Memory,
+            message,
+        }) if options.selection == Selection::All => {
+            tracing::warn!("the keys are not counted: {message}");
+            Ok(None)
+        }
+        counted => counted.map(Some),
+    }
+}
+
+async fn shown<T>(mut work: BoxFuture<'_, T>, progress: &Progress) -> T {
+    let bar = Bar;
+    loop {
+        if let Ok(result) = tokio::time::timeout(Bar::EVERY, &mut work).await {
+            return result;
+        }
+        let step = progress.step();
+        bar.show(step.phase.word(), step.done, step.total);
+    }
+}
+
+fn failure(error: Error) -> Failure {
+    match error {
+        Error::Refused { check, message } => Failure::refused(check.word(), message),
+        Error::Backup(_) | Error::Interrupted(_) | Error::Failed(_) | Error::WrongData(_) => {
+            Failure::failed(error.to_string())
+        }
+    }
+}
