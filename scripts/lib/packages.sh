@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Installs what Debian lacks from conda-forge with micromamba, into a cache outside the checkout: other versions of
-# Redis, Valkey, and tools for cargo. Sourced by setup and chaos. crates/testbed finds its servers there.
+# Redis, Valkey, MinIO, and tools for cargo. Sourced by setup and chaos. crates/testbed finds its servers there.
 
 # package_home PACKAGE VERSION: prints its directory, such as for package_home valkey-server 9.1.0.
 package_home() {
@@ -22,7 +22,7 @@ fetch_tools() {
     micromamba create -y -q -p "$home" -c conda-forge "$@" </dev/null >&2 && echo "$*" >"$home/complete"
 }
 
-# fetch_package PACKAGE VERSION: installs it unless it is there. True on success.
+# fetch_package PACKAGE VERSION [PROGRAM]: installs it unless it is there. True on success.
 fetch_package() {
     local home
     home=$(package_home "$1" "$2")
@@ -34,6 +34,6 @@ fetch_package() {
     say "installing $1 $2"
     rm -rf "$home"
     micromamba create -y -q -p "$home" -c conda-forge "$1=$2" </dev/null >&2 || return 1
-    "$home/bin/$1" --version >&2 || return 1
+    "$home/bin/${3:-$1}" --version >&2 || return 1
     touch "$home/complete"
 }

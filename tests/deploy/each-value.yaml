@@ -133,3 +133,14 @@ cases:
       tls: {enabled: true, source: certManager, issuerRef: {name: company}}
     each:
       tls: {issuerRef: {kind: ClusterIssuer}, extraHosts: [redis.example, "fd00::9"]}
+  - given: {backup: {url: "s3://backups", existingSecret: backup}}
+    each:
+      backup:
+        url: "s3://other"
+        existingSecret: other
+        retention: 30d
+        test: "off"
+        prune: false
+        scratch: {args: [--databases, "32"], resources: {requests: {cpu: 20m, memory: 1Gi}}}
+  - given: {backup: {existingClaim: shared, existingSecret: backup}}
+    each: {backup: {existingClaim: other}}

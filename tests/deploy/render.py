@@ -118,6 +118,15 @@ class Values(unittest.TestCase):
         self.assertEqual(rendering.files, Rendering().files)
         self.assertEqual(helm({"primacy": {"enabled": False}}, chart=parent).strip(), "")
 
+    def test_a_backup_needs_a_store_and_a_key(self):
+        store, key = {"backup": {"url": "s3://backups"}}, {"backup": {"existingSecret": "key"}}
+        self.assertRaisesRegex(AssertionError, r"backup\.existingSecret", helm, SECRET, store)
+        self.assertRaisesRegex(AssertionError, r"backup\.url", helm, SECRET, key)
+        rendering = Rendering(store, key)
+        named = rendering.node["backup"]["stores"][rendering.group["backup_store"]]
+        mounts = rendering.pods[0]["spec"]["containers"][0]["volumeMounts"]
+        self.assertIn(str(Path(named["credentials_file"]).parent), [one["mountPath"] for one in mounts])
+
     def test_secrets_are_generated_only_on_request(self):
         tls = {"tls": {"enabled": True, "source": "none"}}
         self.assertRaisesRegex(AssertionError, "existingSecret", helm)

@@ -39,6 +39,13 @@ class Compose(unittest.TestCase):
     def setUp(self):
         self.addCleanup(compose, "--profile kafka down --volumes")
 
+    def test_the_backup_is_proven(self):
+        files = "-f compose.yaml -f backup.yaml"
+        self.addCleanup(compose, f"{files} down --volumes")
+        compose(f"{files} up -d")
+        wait_for("a proven backup", lambda: whole(primacy)["backup"]["proven"])
+        self.assertNotIn("backup_", str(whole(primacy)["assessment"]["findings"]))
+
     def test_a_site_is_killed_and_comes_back(self):
         began = time.monotonic()
         compose("up -d")

@@ -14,6 +14,7 @@
 mod adoption;
 mod alerts;
 mod assessment;
+mod backup;
 mod bad_input;
 mod busy;
 mod by_hand;
@@ -39,6 +40,7 @@ mod recovery;
 mod redis_gate;
 mod remedy;
 mod report;
+mod restore;
 mod security;
 mod sentinel;
 mod service;

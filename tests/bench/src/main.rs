@@ -4,6 +4,7 @@
 //! Primacy and its peer run on the same machine at the same time and take turns under the same load. The
 //! benchmark compares the ratio of their medians. All processes are real, and they end with the benchmark.
 
+mod backup;
 mod closed_loop;
 mod cut;
 mod failover;
@@ -107,6 +108,8 @@ enum Subject {
     FarGate,
     /// A witness, compared with a group without a witness.
     Witness,
+    /// The lag, the cost and the gaps of a backup, and its restores.
+    Backup,
     /// Replies that wait for another site.
     Site,
     /// The Kafka mirror, compared with MirrorMaker 2.
@@ -206,6 +209,7 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::GateHaproxy => gate::haproxy::figures(binary, plan).await,
         Subject::FarGate => site::far::figures(binary, plan),
         Subject::Witness => Box::pin(witness::figures(binary, plan)).await,
+        Subject::Backup => Box::pin(backup::figures(binary, plan)).await,
         Subject::Site => site::figures(binary, plan),
         Subject::Kafka => kafka::figures(plan).await,
         Subject::KafkaFar => kafka::far_figures(plan),

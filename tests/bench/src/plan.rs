@@ -29,6 +29,16 @@ pub(crate) struct Plan {
     pub(crate) many: Option<usize>,
     pub(crate) benchmark: BenchmarkPlan,
     pub(crate) kafka: KafkaPlan,
+    pub(crate) backup: BackupPlan,
+}
+
+/// What a backup goes through.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BackupPlan {
+    /// Switchovers and failovers together.
+    pub(crate) changes: usize,
+    /// The restored data. Four servers hold it at once.
+    pub(crate) megabytes: u64,
 }
 
 /// The amount of mirrored data.
@@ -95,6 +105,7 @@ impl Plan {
             },
             benchmark: BenchmarkPlan { rounds: 4, pipelined: 400_000, single: 20_000, far: 40 },
             kafka: KafkaPlan { rounds: 3, records: 1_000_000, lag_seconds: 8, site_losses: 20 },
+            backup: BackupPlan { changes: 100, megabytes: 1_000 },
         }
     }
 
@@ -124,6 +135,7 @@ impl Plan {
             },
             benchmark: BenchmarkPlan { rounds: 1, pipelined: 100_000, single: 5_000, far: 20 },
             kafka: KafkaPlan { rounds: 1, records: 200_000, lag_seconds: 3, site_losses: 2 },
+            backup: BackupPlan { changes: 4, megabytes: 20 },
         }
     }
 }

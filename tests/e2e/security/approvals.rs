@@ -6,7 +6,7 @@ use primacy_testbed::{Cli, wait_for};
 use std::net::TcpListener;
 
 /// Makes a request that must wait, and returns the command that approves it.
-async fn waits(cli: &Cli, words: &str) -> String {
+pub(super) async fn waits(cli: &Cli, words: &str) -> String {
     let error = refused(cli, words, "primacy approve ").await;
     format!("approve {}", &error.split("primacy approve ").nth(1).unwrap()[..8])
 }

@@ -1,6 +1,7 @@
 //! Clusters on an open network: certificates, roles, approvals, the audit trail, and limits.
 
 mod approvals;
+mod backup;
 mod certificates;
 mod limits;
 mod roles;
@@ -32,7 +33,7 @@ fn certificates(d: &Deployment) -> &Certificates {
 }
 
 /// The command line of a new client. `grant` is the end of `access grant NAME`, or empty.
-async fn person(d: &Deployment, name: &str, grant: &str) -> Cli {
+pub(crate) async fn person(d: &Deployment, name: &str, grant: &str) -> Cli {
     certificates(d).run(["create-client", name]).unwrap();
     if !grant.is_empty() {
         harness::ok(d, &format!("access grant {name} {grant}")).await;
@@ -49,7 +50,7 @@ async fn ok(cli: &Cli, words: &str) -> String {
 }
 
 /// Runs a command that must fail with these words, and returns its error.
-async fn refused(cli: &Cli, words: &str, says: &str) -> String {
+pub(crate) async fn refused(cli: &Cli, words: &str, says: &str) -> String {
     let output = run(cli, words).await;
     assert!(output.status != Some(0) && output.stderr.contains(says), "{says:?} is not in {output:?}");
     output.stderr

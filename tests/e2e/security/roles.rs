@@ -25,7 +25,7 @@ enum Who {
 /// The least caller of each route.
 const ROUTES: [(Who, &str); 7] = [
     (Who::Viewer, "Series/ReadSeries Admin/Clients"),
-    (Who::Node, "Series/CopySeries"),
+    (Who::Node, "Series/CopySeries Site/ReportBackups Site/RecordRead"),
     (Who::Plain, "/primary/{group} /standby/{group} /ready/{group} /healthz /readyz"),
     (
         Who::Viewer,
@@ -39,7 +39,7 @@ const ROUTES: [(Who, &str); 7] = [
     (
         Who::Admin,
         "Admin/ApplyGroups Admin/AddNode Admin/PromoteNode Admin/RemoveNode Admin/TransferLeadership Admin/Snapshot \
-         Admin/CopyUsers Access/ChangeSettings",
+         Admin/CopyUsers Backups/ListBackup Backups/ReadBackup Access/ChangeSettings",
     ),
     (
         Who::Node,

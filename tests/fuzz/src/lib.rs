@@ -4,6 +4,7 @@
 //! hand) searches for worse ones without a time limit. Parsers that are private to their crate have property
 //! tests there.
 
+mod backup;
 mod configuration;
 mod kafka;
 mod messages;
@@ -13,6 +14,7 @@ mod redis_gate;
 mod resp;
 mod sentinel;
 
+pub use backup::backup;
 pub use configuration::configuration;
 pub use kafka::{kafka_batch, kafka_gate};
 pub use messages::messages;

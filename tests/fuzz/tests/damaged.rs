@@ -1,5 +1,5 @@
 //! The targets accept damaged inputs without a panic: valid inputs with bytes changed, repeated or removed,
-//! and random bytes. Each test has 2,000 cases, that of `redis` 300.
+//! and random bytes. Each test has 2,000 cases, those of `redis` and `backup` 300.
 
 #![allow(clippy::unwrap_used)]
 
@@ -8,7 +8,7 @@ mod kafka_inputs;
 use primacy_config::GroupsFile;
 use primacy_core::{Command, State, WallTime};
 use primacy_fuzz::{
-    configuration, kafka_batch, kafka_gate, messages, records, redis, redis_gate, resp, sentinel,
+    backup, configuration, kafka_batch, kafka_gate, messages, records, redis, redis_gate, resp, sentinel,
 };
 use primacy_wire::{encode_command, encode_state};
 use proptest::prelude::*;
@@ -59,6 +59,33 @@ fn valid_messages() -> [Vec<u8>; 2] {
     let mut state = State::default();
     state.apply(2, &command).unwrap();
     [encode_command(&command), encode_state(&state)]
+}
+
+/// A base, a command in two segments, and a failover.
+fn valid_backup() -> Vec<u8> {
+    let (old, new, id) = ("a".repeat(40), "b".repeat(40), "0".repeat(16));
+    let info = r#""server":"","version":"","rdb_version":1,"rdb_bytes":3,"database":0,"databases":1,
+                  "used_databases":[],"keys":1,"memory_bytes":1,"modules":[]"#;
+    let (info, first) = (info.replace([' ', '\n'], ""), format!("stream/1-{id}-1-{old}/000000"));
+    let text = format!(
+        "parts/1-{id}/000000|{{}}\nRDB|base/1-{id}-1-{old}-10-3-1|{{'parent':'@','base':{{{info}}}}}\n|\
+         {first}/000000000-10-10-1-1|{{'marks':[[10,1,'late',null]]}}\n*2\r\n$3\r\n|\
+         {first}/000000001-18-30-1-2|{{'parent':'@','marks':[[10,1,'late',null],[30,2,'live',0]]}}\nDEL\r\n$1\r\na\r\n|\
+         stream/3-{id}-2-{new}-{old}-30/000000/000000000-30-48-3-4|\
+         {{'marks':[[30,3,'late',0],[48,4,'live',0]]}}\n*1\r\n$8\r\nFLUSHALL\r\n"
+    );
+    text.replace('\'', "\"").into_bytes()
+}
+
+#[test]
+fn a_backup_with_any_one_digit_changed_causes_no_panic() {
+    let valid = valid_backup();
+    assert!(backup(&valid).unwrap());
+    for at in (0..valid.len()).filter(|at| valid[*at].is_ascii_digit()) {
+        for digits in ["0", "2", "9", "9223372036854775807"] {
+            backup(&[&valid[..at], digits.as_bytes(), &valid[at + 1..]].concat()).unwrap();
+        }
+    }
 }
 
 const DIALOGUE: &[u8] = b"+OK\r\n+PONG\r\n$34\r\nrole:master\r\nmaster_repl_offset:7\r\n\r\n*2\r\n$9\r\nmaxmemory\r\n$1\r\n0\r\n+CONTINUE hhh\r\n$EOF:0123456789012345678901234567890123456789\r\n";
@@ -136,5 +163,10 @@ proptest! {
     #[test]
     fn damaged_replies_of_servers_cause_no_panic(damage in damage()) {
         redis(&damaged(DIALOGUE, damage));
+    }
+
+    #[test]
+    fn damaged_backups_cause_no_panic(damage in damage()) {
+        backup(&damaged(&valid_backup(), damage)).unwrap();
     }
 }

@@ -1,0 +1,131 @@
+//! How long a restore takes, and what clients notice of one in place.
+
+use std::fmt::Write;
+use std::hash::{BuildHasher, RandomState};
+use std::ops::Range;
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use primacy_testbed::{RedisAddress, RedisOptions, RedisServer, Workdir, wait_for};
+
+use super::{BackedUp, DEADLINE, MIB, memory, primary_of, sampling};
+use crate::figure::{Figure, Goal};
+use crate::plan::Plan;
+use crate::progress;
+
+/// So many values of 1,000 bytes make one megabyte.
+const VALUES: u64 = 1_000;
+
+pub(super) fn gate(ours: &BackedUp) -> Result<RedisAddress> {
+    Ok(RedisAddress::new(ours.system.gate_at(ours.system.site(1)?)?))
+}
+
+/// The longest wait of a client that writes through a gate. Any error of that client fails the measurement.
+pub(super) async fn pause(ours: &BackedUp, plan: &Plan) -> Result<Figure> {
+    let (mut connection, mut longest_ms) = (gate(ours)?.connect().await?, Vec::new());
+    for _ in 0..plan.rate_rounds {
+        let catalogue = ours.wait_stored().await?;
+        let at = catalogue["windows"][0]["until"].as_str().context("there is no window")?;
+        let words = ["restore", ours.deployment().group.name(), "--at", at, "--in-place"];
+        let waits = sampling(async { ours.deployment().cli(words).await?.success().map(drop) }, async || {
+            let began = Instant::now();
+            redis::cmd("INCR").arg("bench:n").exec_async(&mut connection).await?;
+            Ok(began.elapsed())
+        });
+        longest_ms.extend(waits.await?.iter().max().map(|wait| wait.as_secs_f64() * 1e3));
+    }
+    Figure::of(
+        "backup.pause",
+        "longest wait of a client in a restore in place",
+        "ms",
+        longest_ms,
+        Goal::MaxAtMost(100.0),
+    )
+}
+
+/// Half of the data is in the base, and half in the stream.
+pub(super) async fn large(ours: &BackedUp, plan: &Plan) -> Result<[Figure; 3]> {
+    let (primary, megabytes) = (primary_of(ours.deployment()).await?, plan.backup.megabytes);
+    progress!("backup: writing {megabytes} MB");
+    fill(primary, 0..megabytes / 2).await?;
+    ours.wait_stored().await?;
+    let forks = async || anyhow::Ok(primary.info_field("total_forks").await?.parse::<f64>()?);
+    let (forks_before, memory_before) = (forks().await?, memory(ours.deployment())?);
+    // The recorder replaces a base that has gone.
+    std::fs::remove_dir_all(ours.folder().join("base"))?;
+    let samples =
+        sampling(async { ours.wait_stored().await.map(drop) }, async || memory(ours.deployment())).await?;
+    let grown = samples
+        .iter()
+        .flat_map(|nodes| nodes.iter().zip(&memory_before).map(|(is, was)| is.saturating_sub(*was)));
+    let (grown, forks) = (grown.max().unwrap_or_default() as f64 / MIB, forks().await? - forks_before);
+    fill(primary, megabytes / 2..megabytes).await?;
+    ours.wait_stored().await?;
+
+    let (keys, mut restores, mut loads) = (keys_of(primary).await?, Vec::new(), Vec::new());
+    let files = Workdir::create()?;
+    ours.run(&["restore", "--at", "latest", "--files", &files.path().display().to_string()]).await?;
+    for _ in 0..plan.rate_rounds {
+        let empty = Workdir::create()?;
+        let (server, began) =
+            (RedisServer::start(RedisOptions::new("restored", empty.path())).await?, Instant::now());
+        ours.run(&["restore", "--at", "latest", "--into", server.address()]).await?;
+        restores.push(began.elapsed().as_secs_f64());
+        ensure!(keys_of(&server).await? == keys, "the restore lacks keys");
+        drop(server);
+        let options = RedisOptions {
+            config: vec!["appendonly yes".to_owned()],
+            ..RedisOptions::new("loaded", files.path())
+        };
+        let (began, server) = (Instant::now(), RedisServer::start(options).await?);
+        ensure!(keys_of(&server).await? == keys, "the files lack keys");
+        loads.push(began.elapsed().as_secs_f64());
+    }
+    let base = format!("a base of {} MB", megabytes / 2);
+    Ok([
+        Figure::of(
+            "backup.forks",
+            format!("forks of the primary for {base}"),
+            "forks",
+            vec![forks],
+            Goal::MaxAtMost(0.0),
+        )?,
+        Figure::of(
+            "backup.base_memory",
+            format!("growth of a node for {base}"),
+            "MiB",
+            vec![grown],
+            Goal::MaxAtMost(32.0),
+        )?,
+        Figure::of(
+            "backup.restore",
+            format!("restore of {megabytes} MB"),
+            "s",
+            restores,
+            Goal::RatioAtMost(1.25),
+        )?
+        .beside("append-only file", loads),
+    ])
+}
+
+async fn keys_of(server: &RedisServer) -> Result<u64> {
+    let count = async || Ok(redis::cmd("DBSIZE").query_async(&mut server.connection().await?).await?);
+    wait_for("the server to have loaded", DEADLINE, count).await
+}
+
+/// Writes values that compress like JSON, no faster than the standbys take them.
+async fn fill(primary: &RedisServer, megabytes: Range<u64>) -> Result<()> {
+    let (mut connection, random) = (primary.connection().await?, RandomState::new());
+    for megabyte in megabytes {
+        let mut pipeline = redis::pipe();
+        for key in megabyte * VALUES..(megabyte + 1) * VALUES {
+            let mut value = String::new();
+            for field in 0..40 {
+                write!(value, "\"f{field:02}\":\"{:016x}\",", random.hash_one((key, field)))?;
+            }
+            pipeline.set(format!("bench:{key}"), value);
+        }
+        pipeline.cmd("WAIT").arg(2).arg(1_000).exec_async(&mut connection).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,123 @@
+//! The backup in whole deployments: through faults, beside the fence, and in the displays.
+
+mod fence;
+mod moments;
+mod upkeep;
+mod versions;
+mod writer;
+
+use crate::harness::{self, GROUP, PATIENCE};
+use anyhow::ensure;
+use primacy_core::WallTime;
+use primacy_testbed::{Deployment, DeploymentOptions, RedisAddress, Workdir, wait_for};
+use serde_json::Value;
+use std::path::PathBuf;
+use std::time::UNIX_EPOCH;
+
+/// A deployment with a gate at each node, whose group is backed up into a directory.
+pub struct BackedUp {
+    pub deployment: Deployment,
+    pub dir: Workdir,
+}
+
+impl BackedUp {
+    pub async fn start() -> BackedUp {
+        BackedUp::start_with(|_| {}).await
+    }
+
+    /// Returns when the first base is stored.
+    pub async fn start_with(change: impl FnOnce(&mut DeploymentOptions)) -> BackedUp {
+        let mut options = harness::options();
+        let dir = options.back_up(&"a".repeat(64)).unwrap();
+        options.cluster.gates = vec![GROUP.to_owned()];
+        change(&mut options);
+        let deployment = Deployment::start(options).await.unwrap();
+        let applied = async || deployment.apply().await?.success();
+        wait_for("every node to have reported its version", PATIENCE, applied).await.unwrap();
+        deployment.wait_settled(PATIENCE).await.unwrap();
+        let backed_up = BackedUp { deployment, dir };
+        backed_up.wait_stored().await;
+        backed_up
+    }
+
+    pub fn store(&self) -> PathBuf {
+        self.dir.path().join("store")
+    }
+
+    /// The flags with which a command needs no node.
+    pub fn store_args(&self) -> String {
+        format!("--store {0}/store --backup-key-file {0}/backup.key", self.dir.path().display())
+    }
+
+    /// Waits until the backup has all that the primary has now. Returns its status.
+    pub async fn wait_stored(&self) -> Value {
+        let d = &self.deployment;
+        let primary =
+            wait_for("a primary", PATIENCE, async || d.primary().await).await.unwrap().member.unwrap();
+        let wanted = d.group.member(&primary).unwrap().replication().await.unwrap().offset_bytes;
+        wait_for("the standbys to have it", PATIENCE, async || {
+            for server in d.group.servers() {
+                let reach = server.replication().await.ok();
+                ensure!(reach.is_none_or(|reach| reach.offset_bytes >= wanted), "{} lags", server.name());
+            }
+            Ok(())
+        })
+        .await
+        .unwrap();
+        let at = wall();
+        wait_for("the backup to have it", PATIENCE, async || {
+            let age_ms = wall().since(at).as_secs_f64() * 1e3;
+            let backup = self.wait("a recorder", |backup| backup["source"].is_string()).await;
+            // The report of the node may have taken a while, and the lag does not count that.
+            ensure!(backup["lag_ms"].as_f64().is_some_and(|lag_ms| lag_ms + 500.0 < age_ms), "{backup}");
+            Ok(backup)
+        })
+        .await
+        .unwrap()
+    }
+
+    /// Waits until the status of the backup is such, and returns it.
+    pub async fn wait(&self, what: &str, is: impl Fn(&Value) -> bool) -> Value {
+        wait_for(what, PATIENCE, async || {
+            let status: Value = self.deployment.cli(["status", "-o", "json"]).await?.success()?.json()?;
+            let group = &status["groups"][0];
+            ensure!(is(&group["backup"]), "{} {}", group["backup"], group["assessment"]["findings"]);
+            Ok(group["backup"].clone())
+        })
+        .await
+        .unwrap()
+    }
+
+    /// Runs a command at the primary, until it is acknowledged.
+    pub async fn write(&self, words: &str) {
+        wait_for(words, PATIENCE, async || {
+            let address = self.deployment.primary().await?.address.unwrap();
+            let mut connection = RedisAddress::new(address).connect().await?;
+            Ok(command(words).exec_async(&mut connection).await?)
+        })
+        .await
+        .unwrap();
+    }
+
+    /// A switchover may be rolled back while a process stalls.
+    pub async fn switch_to(&self, member: &str) {
+        let d = &self.deployment;
+        let switched = async || d.cli(["switchover", GROUP, "--to", member]).await?.success();
+        wait_for("the switchover", PATIENCE, switched).await.unwrap();
+        d.wait_settled(PATIENCE).await.unwrap();
+    }
+}
+
+fn windows(backup: &Value) -> &[Value] {
+    backup["windows"].as_array().map_or(&[], Vec::as_slice)
+}
+
+fn wall() -> WallTime {
+    WallTime(UNIX_EPOCH.elapsed().unwrap().as_micros() as u64)
+}
+
+fn command(words: &str) -> redis::Cmd {
+    let mut command = redis::Cmd::new();
+    command.arg(words.split(' ').collect::<Vec<_>>());
+    command
+}

@@ -1,0 +1,218 @@
+//! Restores to random moments of a random load, which runs through switchovers, failovers and lost nodes.
+
+use super::writer::{Writer, count_at, data_at, random};
+use super::{BackedUp, command, fence, wall, windows};
+use crate::harness::{self, GROUP, PATIENCE};
+use anyhow::ensure;
+use primacy_core::WallTime;
+use primacy_testbed::{RedisAddress, RedisOptions, RedisServer, report_missing, wait_for};
+use serde_json::Value;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// A write has its time in the backup within so long after the standby has passed it on.
+const PRECISION: Duration = Duration::from_millis(10);
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    SourcePromoted,
+    PrimaryKilled,
+    SourceKilled,
+    RecorderKilled,
+    RecorderFrozen,
+    MajorityLost,
+}
+
+const FAULTS: [Fault; 6] = [
+    Fault::SourcePromoted,
+    Fault::PrimaryKilled,
+    Fault::SourceKilled,
+    Fault::RecorderKilled,
+    Fault::RecorderFrozen,
+    Fault::MajorityLost,
+];
+
+struct Trial {
+    b: BackedUp,
+    writer: Writer,
+    /// By each of these times, the standbys had passed on so many writes.
+    passed_on: Vec<(WallTime, usize)>,
+}
+
+impl Trial {
+    /// Returns when all is well again.
+    async fn suffer(&mut self, fault: Fault) {
+        harness::at_rest(&self.b.deployment).await;
+        let before = self.b.wait_stored().await;
+        let (node, source) = (before["node"].as_u64().unwrap(), before["source"].as_str().unwrap());
+        eprintln!("{}: {fault:?}, while n{node} reads {source}", wall());
+        let has_moved = |backup: &Value| backup["node"] != node && backup["source"].is_string();
+        let d = &self.b.deployment;
+        match fault {
+            Fault::SourcePromoted => fence::promote_the_source(&self.b).await,
+            Fault::PrimaryKilled => {
+                harness::loss_is_known(d).await;
+                let primary = d.wait_settled(PATIENCE).await.unwrap().member.unwrap();
+                d.group.member(&primary).unwrap().kill().unwrap();
+                harness::wait_other(d, &primary).await;
+                self.restart_member(&primary).await;
+            }
+            Fault::SourceKilled => {
+                d.group.member(source).unwrap().kill().unwrap();
+                self.restart_member(source).await;
+            }
+            Fault::RecorderKilled => {
+                d.cluster.node(node).unwrap().kill().unwrap();
+                self.b.wait("another node to record", has_moved).await;
+                self.b.deployment.cluster.node_mut(node).unwrap().restart(PATIENCE).await.unwrap();
+            }
+            Fault::RecorderFrozen => {
+                d.cluster.node(node).unwrap().freeze().unwrap();
+                self.b.wait("another node to record", has_moved).await;
+                d.cluster.node(node).unwrap().thaw().unwrap();
+            }
+            Fault::MajorityLost => self.lose_majority(node).await,
+        }
+        harness::at_rest(&self.b.deployment).await;
+        self.measure().await;
+    }
+
+    async fn restart_member(&mut self, member: &str) {
+        self.b.wait_stored().await;
+        self.b.deployment.group.member_mut(member).unwrap().restart().await.unwrap();
+    }
+
+    /// The backup goes on after every lease has ended. Then all nodes restart.
+    async fn lose_majority(&mut self, recorder: u64) {
+        let d = &self.b.deployment;
+        let address = d.wait_settled(PATIENCE).await.unwrap().address.unwrap();
+        for node in d.cluster.nodes().iter().filter(|node| node.id() != recorder) {
+            node.kill().unwrap();
+        }
+        let (list, after) = (
+            format!("backup list {GROUP} {} -o json", self.b.store_args()),
+            wall().after(Duration::from_secs(5)).to_string(),
+        );
+        wait_for("the backup to go on", PATIENCE, async || {
+            command("INCR direct").exec_async(&mut RedisAddress::new(&address).connect().await?).await?;
+            let listed: Value = d.cli(list.split(' ')).await?.success()?.json()?;
+            ensure!(windows(&listed).iter().any(|one| one["until"].as_str() > Some(&after)), "{listed}");
+            Ok(())
+        })
+        .await
+        .unwrap();
+        d.cluster.node(recorder).unwrap().kill().unwrap();
+        for id in 1..=3 {
+            self.b.deployment.cluster.node_mut(id).unwrap().respawn().unwrap();
+        }
+    }
+
+    /// Waits until every standby has the acknowledged writes. That takes their lag out of the comparison. A request
+    /// through each gate does the same for a node that stalls.
+    async fn measure(&mut self) {
+        self.b.wait_stored().await;
+        let before = self.writer.sent_by(wall());
+        let d = &self.b.deployment;
+        let gates = d.cluster.nodes().iter().filter_map(|node| node.gate(GROUP));
+        let addresses: Vec<_> = d.group.servers().map(RedisServer::address).chain(gates).collect();
+        let measured = wait_for("more writes at every standby", PATIENCE, async || {
+            let mut connections = Vec::new();
+            for address in &addresses {
+                connections.push(RedisAddress::new(*address).connect().await?);
+            }
+            let acknowledged = self.writer.sent_by(wall());
+            ensure!(acknowledged > before + 50, "{acknowledged} writes");
+            for connection in &mut connections {
+                ensure!(count_at(connection).await? >= acknowledged, "one lags");
+            }
+            Ok((wall(), acknowledged))
+        });
+        let measured = measured.await.unwrap();
+        self.passed_on.push(measured);
+    }
+
+    /// Returns whether the backup has exact times there.
+    async fn check(&self, target: &RedisServer, at: WallTime) -> bool {
+        let words =
+            format!("restore {GROUP} --at {at} --into {} {} -o json", target.address(), self.b.store_args());
+        let restored: Value = serde_json::from_str(&harness::ok(&self.b.deployment, &words).await).unwrap();
+        let mut connection = target.connection().await.unwrap();
+        let count = count_at(&mut connection).await.unwrap();
+        assert_eq!(data_at(&mut connection).await.unwrap(), self.writer.data_after(count), "at {at}");
+        command("FLUSHALL").exec_async(&mut connection).await.unwrap();
+        // Times are whole milliseconds.
+        assert!(count <= self.writer.sent_by(at.after(Duration::from_millis(1))), "{at} has later writes");
+        let is_timed = restored.get("untimed_from").unwrap().is_null();
+        let least = self.passed_on.iter().rfind(|(by, _)| by.after(PRECISION) <= at).unwrap().1;
+        assert!(count >= least || !is_timed, "{at} has {count} of {least} writes");
+        is_timed
+    }
+}
+
+async fn run(program: Option<PathBuf>, rounds: u64) {
+    let seed = std::env::var("PRIMACY_TEST_SEED").map_or(wall().0, |seed| seed.parse().unwrap());
+    eprintln!("PRIMACY_TEST_SEED={seed}");
+    let b = BackedUp::start_with(|options| {
+        options.member_program.clone_from(&program);
+        options
+            .cluster
+            .node_toml
+            .extend(program.iter().map(|file| format!("[backup.scratch]\nprogram = '{}'\n", file.display())));
+    })
+    .await;
+    b.wait("the first restore test", |backup| backup["proven"] == true).await;
+    let gates =
+        b.deployment.cluster.nodes().iter().map(|node| node.gate(GROUP).unwrap().to_owned()).collect();
+    let mut trial = Trial { b, writer: Writer::start(seed, gates), passed_on: Vec::new() };
+    trial.measure().await;
+    for round in 0..rounds {
+        let mut faults = FAULTS;
+        // First, because later the backup may move by itself, away from the node that is spared.
+        faults.sort_by_key(|fault| {
+            (!matches!(fault, Fault::MajorityLost), random((seed, round, *fault as u8)))
+        });
+        for fault in faults.into_iter().skip(usize::from(round > 0)) {
+            trial.suffer(fault).await;
+        }
+    }
+    let measured: Vec<_> = trial.passed_on.iter().map(|(at, _)| at.after(PRECISION)).collect();
+    trial.measure().await;
+    let last = trial.b.wait_stored().await;
+    assert_eq!(windows(&last).len(), 1, "{last}");
+
+    for node in trial.b.deployment.cluster.nodes() {
+        node.kill().unwrap();
+    }
+    let options = RedisOptions { program, ..RedisOptions::new("target", trial.b.dir.path().join("target")) };
+    let (target, mut timed) = (RedisServer::start(options).await.unwrap(), 0);
+    for pair in measured.windows(2) {
+        for n in 0..3 {
+            trial
+                .check(&target, WallTime(pair[0].0 + random((seed, pair[0], n)) % (pair[1].0 - pair[0].0)))
+                .await;
+        }
+        timed += usize::from(trial.check(&target, pair[1]).await);
+    }
+    assert!(2 * timed >= measured.len(), "only {timed} calm moments have exact times");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn heavy_each_moment_has_the_writes_before_it_and_no_fault_leaves_a_gap() {
+    run(None, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_heavy_the_same_on_redis_8() {
+    let Some(program) = primacy_testbed::redis_8_server() else {
+        return report_missing("Redis 8", "run scripts/setup");
+    };
+    run(Some(program), 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_heavy_the_same_on_valkey() {
+    let Some(program) = primacy_testbed::valkey_server() else {
+        return report_missing("Valkey", "run scripts/setup");
+    };
+    run(Some(program), 2).await;
+}

@@ -1,0 +1,133 @@
+//! Restore tests, pruning and faults of the store, as an operator sees them.
+
+use super::{BackedUp, wall, windows};
+use crate::harness::{self, GROUP, PATIENCE};
+use crate::remedy;
+use crate::security::metric;
+use anyhow::ensure;
+use primacy_testbed::{Deployment, http, on_path, wait_for};
+use serde_json::Value;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+async fn edit_node(d: &Deployment, id: u64, from: &str, to: &str) {
+    let file = d.cluster.node(id).unwrap().dir().join("node.toml");
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace(from, to)).unwrap();
+    harness::ok(d, &format!("reload -c {}", file.display())).await;
+}
+
+async fn apply(d: &Deployment, lines: &str) {
+    let file = d.cluster.dir().join("changed.toml");
+    fs::write(&file, d.group.toml(&[lines.to_owned()])).unwrap();
+    harness::ok(d, &format!("apply -f {}", file.display())).await;
+}
+
+async fn wait_says(d: &Deployment, words: &str, says: &str) {
+    wait_for(says, PATIENCE, async || {
+        let text = d.cli(words.split(' ')).await?.success()?.stdout;
+        ensure!(text.split_whitespace().collect::<Vec<_>>().join(" ").contains(says), "{text}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
+
+fn files(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_test_finds_a_missing_server_and_damage_and_every_display_shows_its_result() {
+    let b = BackedUp::start_with(|options| {
+        options.cluster.node_toml += "[backup.scratch]\nprogram = './scratch-server'\n"
+    })
+    .await;
+    let d = &b.deployment;
+    b.write("MSET a 1 b 2").await;
+    let unproven = remedy::finding(d, "restore_unproven").await;
+    assert!(unproven["detail"].as_str().unwrap().contains("scratch-server"), "{unproven}");
+    wait_says(d, "report", "backup not proven").await;
+
+    for node in d.cluster.nodes() {
+        std::os::unix::fs::symlink(on_path("redis-server").unwrap(), node.dir().join("scratch-server"))
+            .unwrap();
+    }
+    let intact: Vec<_> = files(&b.store().join(GROUP).join("parts"))
+        .into_iter()
+        .map(|file| (fs::read(&file).unwrap(), file))
+        .collect();
+    for (bytes, file) in &intact {
+        fs::write(file, &bytes[..bytes.len() - 1]).unwrap();
+    }
+    remedy::follow(d, "restore_unproven").await;
+    remedy::finding(d, "restore_test_failed").await;
+    for (bytes, file) in &intact {
+        fs::write(file, bytes).unwrap();
+    }
+    remedy::follow(d, "restore_test_failed").await;
+    let backup = b.wait("a proven backup", |backup| backup["proven"] == true).await;
+    assert_eq!(backup["last_test"]["keys"], 2);
+    remedy::finding(d, "backup_damaged").await;
+
+    wait_says(d, "status features", "restore test: passed at").await;
+    wait_says(d, "report", "features proven").await;
+    wait_says(d, "report", "is damaged").await;
+    wait_for("the page and the metrics", PATIENCE, async || {
+        let leader = d.cluster.leader().await?;
+        let page = http::get(d.cluster.node(leader)?.http(), "/group?name=features", PATIENCE).await?.body;
+        ensure!(page.contains("restorable") && page.contains("2 keys in"), "{page}");
+        for name in ["proven", "lag_seconds", "window_seconds", "stored_bytes", "test_duration_seconds"] {
+            ensure!(metric(&d.cluster, leader, &format!("primacy_backup_{name}")).await? > 0.0, "{name}");
+        }
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_directory_a_lost_store_and_old_objects_are_noticed() {
+    let b = BackedUp::start().await;
+    let d = &b.deployment;
+    let recorder =
+        b.wait("a proven backup", |backup| backup["proven"] == true).await["node"].as_u64().unwrap();
+    let (other, copy) = (recorder % 3 + 1, b.dir.subdir("copy").unwrap().join(GROUP));
+    fs::create_dir(&copy).unwrap();
+    fs::copy(b.store().join(GROUP).join("store-id"), copy.join("store-id")).unwrap();
+    edit_node(d, other, "/store'", "/copy'").await;
+    let differs = remedy::finding(d, "backup_nodes_differ").await;
+    assert!(differs["detail"].as_str().unwrap().starts_with(&format!("n{other} does not see")), "{differs}");
+    edit_node(d, other, "/copy'", "/store'").await;
+    remedy::gone(d, "backup_nodes_differ").await;
+
+    fs::rename(b.store(), b.dir.path().join("unmounted")).unwrap();
+    b.write("SET meanwhile 1").await;
+    remedy::finding(d, "backup_behind").await;
+    let emptied_at = wall().to_string();
+    fs::create_dir(b.store()).unwrap();
+    remedy::finding(d, "backup_gap").await;
+    let begins_after =
+        |backup: &Value, at: &str| windows(backup).first().and_then(|one| one["from"].as_str()) > Some(at);
+    b.wait("a new backup, and its test", |backup| {
+        begins_after(backup, &emptied_at) && backup["proven"] == true && backup["last_test"]["keys"] == 1
+    })
+    .await;
+    wait_says(d, "report", "cannot restore the time").await;
+
+    apply(d, "backup_store = 'default'\nbackup_retention = '2s'\nbackup_test = '3s'").await;
+    let shortened_at = wall().to_string();
+    b.wait("the old bases to go", |backup| begins_after(backup, &shortened_at) && backup["proven"] == true)
+        .await;
+
+    apply(d, "").await;
+    wait_says(d, "report", "features none").await;
+    wait_for("the reader to leave", PATIENCE, async || {
+        for server in d.group.servers() {
+            ensure!(!super::fence::has_reader(server).await, "{} has it", server.name());
+        }
+        Ok(())
+    })
+    .await
+    .unwrap();
+}

@@ -1,0 +1,187 @@
+//! `primacy restore` in whole deployments.
+
+use crate::backup::BackedUp;
+use crate::harness::{self, GROUP, PATIENCE, ok, refused};
+use crate::remedy::run_as_printed;
+use crate::security::{self, objects, person};
+use anyhow::{Context, ensure};
+use primacy_testbed::session_client::{Reply, SessionClient};
+use primacy_testbed::{
+    Deployment, RedisAddress, RedisOptions, RedisServer, on_loopback, report_missing, valkey_server, wait_for,
+};
+use serde_json::Value;
+use std::time::Instant;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+const RESTORE: &str = "restore features --before FLUSHALL --in-place";
+
+fn gate(d: &Deployment) -> &str {
+    d.cluster.node(3).unwrap().gate(GROUP).unwrap()
+}
+
+/// The values of a command such as `MGET`, with a `-` for each that is missing.
+async fn values(address: &str, words: &str) -> String {
+    let read = wait_for(words, PATIENCE, async || {
+        let mut connection = RedisAddress::new(address).connect().await?;
+        let words: Vec<_> = words.split(' ').collect();
+        Ok(redis::Cmd::new().arg(words).query_async::<Vec<Option<String>>>(&mut connection).await?)
+    });
+    read.await.unwrap().iter().map(|value| value.as_deref().unwrap_or("-")).collect::<Vec<_>>().join(" ")
+}
+
+async fn read_until(socket: &mut TcpStream, end: &str) {
+    let mut bytes = Vec::new();
+    while !String::from_utf8_lossy(&bytes).contains(end) {
+        let read = tokio::time::timeout(PATIENCE, socket.read_buf(&mut bytes)).await;
+        assert!(matches!(read, Ok(Ok(1..))), "{end:?} is not in {}", bytes.escape_ascii());
+    }
+}
+
+fn printed<'a>(text: &'a str, after: &str) -> &'a str {
+    text.split_once(after).unwrap().1.lines().next().unwrap()
+}
+
+async fn last_restore(d: &Deployment, outcome: &str) -> Value {
+    let found = wait_for(outcome, 2 * PATIENCE, async || {
+        let listed = d.cli("history features --restores --last 1 -o json".split(' ')).await?;
+        let last: Value = listed.success()?.json()?;
+        ensure!(last["outcome"] == outcome, "{last}");
+        Ok(last)
+    });
+    found.await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_a_flushall_is_repaired_in_place_without_an_error_recorded_and_undone() {
+    let keys = ["durability = 'site'", "rto = '10m'", "rpo = '0'"].map(str::to_owned);
+    let group = BackedUp::start_with(|options| options.group_settings.extend(keys)).await;
+    let (d, all) = (&group.deployment, "MGET user:1 user:2 user:3 orders");
+    group.write("MSET user:1 old user:2 old orders 100").await;
+    group.switch_to("north-a").await;
+    for words in ["SET orders 200", "FLUSHALL", "MSET user:2 new user:3 new"] {
+        group.write(words).await;
+    }
+    let plan = objects(&d.cluster.cli(), &format!("{RESTORE} --dry-run")).await.remove(0);
+    assert!(plan["keys"] == 3 && plan["expired_keys"] == 0 && plan["set_aside"]["writes"] == 2, "{plan}");
+
+    let said = ok(d, &format!("{RESTORE} --keys user:*")).await;
+    assert_eq!(values(gate(d), all).await, "old old new -");
+    run_as_printed(d, printed(&said, "to undo it: ")).await.success().unwrap();
+    assert_eq!(values(gate(d), all).await, "- new new -");
+
+    let mut caching = TcpStream::connect(on_loopback(gate(d))).await.unwrap();
+    caching.write_all(b"HELLO 3\r\nCLIENT TRACKING ON\r\nGET user:3\r\n").await.unwrap();
+    read_until(&mut caching, "new\r\n").await;
+    let client = SessionClient::start(gate(d), "session");
+    let said = ok(d, RESTORE).await;
+    let restored_at = Instant::now();
+    let writes = async || client.has_written_since(restored_at).then_some(()).context("none yet");
+    wait_for("a write after the restore", PATIENCE, writes).await.unwrap();
+    let failed: Vec<_> =
+        client.stop().into_iter().filter(|one| matches!(one.reply, Reply::Failed(_))).collect();
+    assert!(failed.is_empty(), "{failed:?}");
+    read_until(&mut caching, "invalidate\r\n_\r\n").await;
+    assert_eq!(values(gate(d), all).await, "old old - 200");
+    assert!(refused(d, RESTORE, 3).await.contains("restore_repeated"));
+
+    let history = ok(d, "history features").await;
+    assert!(history.contains("north-a") && history.contains("1 FLUSHALL"), "{history}");
+    let report = objects(&d.cluster.cli(), "report").await.remove(0);
+    let last = &report["groups"][0]["restores"][2];
+    assert!(
+        last["rto_met"] == true && last["rpo_met"] == false && report["verdicts"][0]["rpo"] == "missed",
+        "{last}"
+    );
+    assert!(ok(d, "report").await.contains("Recoveries from the backup"));
+    run_as_printed(d, printed(&said, "to undo it: ")).await.success().unwrap();
+    assert_eq!(values(gate(d), all).await, "- new new -");
+    harness::at_rest(d).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_an_approved_restore_can_be_cancelled_and_outlives_its_node_and_its_primary() {
+    let dir = tempfile::tempdir().unwrap();
+    let scratch = RedisServer::start(RedisOptions::new("scratch", dir.path())).await.unwrap();
+    let group = BackedUp::start_with(|options| {
+        options.cluster.tls = true;
+        options.cluster.node_toml.extend([format!("[backup.scratch]\naddress = '{}'\n", scratch.address())]);
+        options.group_settings.push("backup_test = 'off'".to_owned());
+    })
+    .await;
+    let (d, admin) = (&group.deployment, group.deployment.cluster.cli());
+    let (alice, bob) = (person(d, "alice", "admin").await, person(d, "bob", "operator").await);
+    let file = d.groups_toml().unwrap();
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replacen('\n', "\napprovals = 2\n", 1))
+        .unwrap();
+    ok(d, &format!("apply -f {}", file.display())).await;
+    group.write("SET orders 200").await;
+    group.write("FLUSHALL").await;
+    security::refused(&bob, &format!("{RESTORE} --dry-run"), "lacks the role admin").await;
+
+    // Each restore waits for its scratch server.
+    scratch.freeze().unwrap();
+    let start = async || {
+        let waits = security::refused(&admin, RESTORE, "primacy approve ").await;
+        alice.run(printed(&waits, "by: primacy ").split(' ')).await.unwrap().success().unwrap();
+        last_restore(d, "running").await
+    };
+    start().await;
+    let other = refused(d, &format!("{RESTORE} --keys orders"), 3).await;
+    run_as_printed(d, printed(&other, "or run: ")).await.success().unwrap();
+    last_restore(d, "failed").await;
+    assert_eq!(values(gate(d), "MGET orders").await, "-");
+
+    let first = start().await["node_id"].as_u64().unwrap();
+    d.group.member("east-a").unwrap().kill().unwrap();
+    let primary = harness::wait_other(d, "east-a").await;
+    d.cluster.node(first).unwrap().kill().unwrap();
+    scratch.thaw().unwrap();
+    let restored = last_restore(d, "restored").await;
+    assert!(restored["node_id"] != first && restored["set_aside"]["writes"] == 1, "{restored}");
+    assert_eq!(values(d.group.member(&primary).unwrap().address(), "MGET orders").await, "200");
+    assert_eq!(values(scratch.address(), "MGET orders").await, "-");
+    let trail = objects(&admin, "audit --action restore").await;
+    let [.., begun, done] = &trail[..] else { panic!("{trail:?}") };
+    assert!(begun["approved_by"] == "alice" && done["outcome"] == "done", "{trail:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_the_store_and_the_key_suffice_also_for_expiring_fields_of_valkey() {
+    let Some(valkey) = valkey_server() else { return report_missing("Valkey", "run scripts/setup") };
+    let group = BackedUp::start_with(|options| options.member_program = Some(valkey.clone())).await;
+    let d = &group.deployment;
+    for words in ["HSETEX login EX 3600 FIELDS 1 token abc", "FLUSHALL"] {
+        group.write(words).await;
+    }
+    group.wait_stored().await;
+    group.write("FLUSHALL").await;
+    group.wait_stored().await;
+    let restore = format!("restore features --before FLUSHALL {}", group.store_args());
+    let choice = refused(d, &format!("{restore} --into {}", gate(d)), 3).await;
+    let restore = format!("{restore} --at {}", printed(&choice, "--at ").split(' ').next().unwrap());
+    for address in d.group.servers().map(RedisServer::address).chain([gate(d)]) {
+        assert!(
+            refused(d, &format!("{restore} --overwrite --into {address}"), 3)
+                .await
+                .contains("restore_member")
+        );
+    }
+
+    d.cluster.nodes().iter().for_each(|node| node.kill().unwrap());
+    let options = |name| RedisOptions {
+        program: Some(valkey.clone()),
+        config: vec!["appendonly yes".to_owned()],
+        ..RedisOptions::new(name, group.dir.path().join(name))
+    };
+    let fed = RedisServer::start(options("fed")).await.unwrap();
+    let into = format!("{restore} --into {} --scratch-program {}", fed.address(), valkey.display());
+    assert!(ok(d, &format!("{into} --dry-run")).await.contains("1 key would come back"));
+    ok(d, &into).await;
+    assert!(refused(d, &into, 3).await.contains("--overwrite"));
+    ok(d, &format!("{into} --overwrite")).await;
+    ok(d, &format!("{restore} --files {}", options("loaded").dir.display())).await;
+    for server in [fed, RedisServer::start(options("loaded")).await.unwrap()] {
+        assert_eq!(values(server.address(), "HMGET login token").await, "abc");
+    }
+}
