@@ -106,6 +106,24 @@ redis:
   resources:
     requests: {cpu: 100m, memory: 256Mi}
 
+# The backup of redis.group: see deploy/manual/backup.md. A group in `groups` joins by backup_store = "default".
+backup:
+  # One of these two switches it on: s3://BUCKET/PREFIX, or a claim that all pods can mount.
+  url: ""
+  existingClaim: ""
+  # A Secret with backup.key, and for S3 with s3.toml. It may be a template.
+  existingSecret: ""
+  retention: 7d
+  # The time from one restore test to the next, or "off".
+  test: 1d
+  # With false the nodes delete nothing, and you run `primacy backup prune`.
+  prune: true
+  # A second server in each pod, for restore tests and restores in place.
+  scratch:
+    args: []
+    resources:
+      requests: {cpu: 10m, memory: 32Mi}
+
 # For servers, brokers and endpoints that the chart does not run: sections of groups.toml, and a gate for each.
 groups: ""
 # Each is {group, port}. A gate for Kafka also has brokerPorts, such as "9200-9215". One for Redis may have reads, staleMax,

@@ -119,6 +119,7 @@ ports    = {{ quote . }}
 announce = "{host}"
 {{- end }}
 {{- end }}
+{{- include "primacy.backupToml" . }}
 
 {{ include "primacy.passwords" . }}
 
@@ -147,6 +148,7 @@ name = {{ quote .Values.redis.group }}
 {{ $key }} = {{ get $.chosen $key | quote }}
 {{- end }}
 {{- end }}
+{{- include "primacy.backupKeys" . }}
 {{ $settings }}
 {{- include "primacy.members" . }}
 {{- else if not .Values.groups }}

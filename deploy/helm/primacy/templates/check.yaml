@@ -7,7 +7,8 @@ The upgrade may be about to create the Secrets, so these pods make passwords and
 {{- range include "primacy.nodes" . | fromJsonArray }}
 {{- if and .isLocal (not $node) }}{{ $node = . }}{{ end }}
 {{- end }}
-{{- $files := dict "node.toml" (include "primacy.nodeToml" .) "groups.toml" (include "primacy.groupsToml" .) }}
+{{- /* The chart alone writes the sections of the backup, and they need its Secret. */}}
+{{- $files := dict "node.toml" (include "primacy.nodeToml" . | replace (include "primacy.backupToml" .) "") "groups.toml" (include "primacy.groupsToml" .) }}
 {{- $pods := list "check" }}
 {{- if and .Values.redis.enabled (not (hasPrefix "0.4" (toString .Values.image.tag))) }}
 {{- $pods = append $pods "check-redis" }}

@@ -9,6 +9,7 @@
 {{- $extraEnv := include "primacy.env" . | fromJsonArray }}
 {{- $env = concat $env $extraEnv }}
 {{- $tlsVolume := include "primacy.tlsVolume" . }}
+{{- $backupSecret := include "primacy.backupSecret" . }}
 {{- $usersSecret := tpl ((.Values.auth).usersExistingSecret | default "") . }}
 {{- with (.Values.auth).aclUsers }}
 {{- if .default }}
@@ -23,8 +24,11 @@
 {{- $shared = append $shared (dict "name" . "mountPath" (print "/etc/primacy/" .) "readOnly" true) }}
 {{- end }}
 {{- $mounts := append $shared (dict "name" "run" "mountPath" "/run/primacy") }}
-{{- range compact (list "secret" (and .Values.extraSecret "extra") (and $usersSecret "users")) }}
+{{- range compact (list "secret" (and .Values.extraSecret "extra") (and $usersSecret "users") (and $backupSecret "backup")) }}
 {{- $mounts = append $mounts (dict "name" . "mountPath" (print "/etc/primacy/" .) "readOnly" true) }}
+{{- end }}
+{{- if (.Values.backup).existingClaim }}
+{{- $mounts = append $mounts (dict "name" "backup-store" "mountPath" "/backup") }}
 {{- end }}
 {{- $redisMounts := append $shared (dict "name" "run" "mountPath" "/run/primacy" "readOnly" true) }}
 {{- $redisMounts = append $redisMounts (dict "name" "data" "mountPath" "/data" "subPath" "redis") }}
@@ -127,6 +131,12 @@ spec:
         {{- with .Values.extraSecret }}
         - {name: extra, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
         {{- end }}
+        {{- with $backupSecret }}
+        - {name: backup, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+        {{- end }}
+        {{- with (.Values.backup).existingClaim }}
+        - {name: backup-store, persistentVolumeClaim: {claimName: {{ quote . }}}}
+        {{- end }}
         {{- with $usersSecret }}
         - {name: users, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
         {{- end }}
@@ -190,6 +200,25 @@ spec:
               exec:
                 command: [primacy, switchover, {{ quote .Values.redis.group }}, --from-node, --reason=the pod stops]
           {{- end }}
+        {{- if $backupSecret }}
+        {{- $scratch := .Values.backup.scratch | default dict }}
+        # The image of the node has no server. The loop keeps the pod ready when this one ends.
+        - name: scratch
+          {{- include "primacy.redisImage" . | nindent 10 }}
+          command:
+            - sh
+            - -c
+            - |
+              trap 'kill $!; exit' TERM
+              while sleep 1; do
+                redis-server --bind 127.0.0.1 --port 6390 --save '' --enable-debug-command local "$@" &
+                wait
+              done
+            - scratch
+          args: {{ $scratch.args | default list | toJson }}
+          resources: {{ $scratch.resources | default dict | include "primacy.resources" }}
+          volumeMounts: {{ .Values.extraVolumeMounts | default list | toJson }}
+        {{- end }}
         {{- with .Values.extraContainers }}{{ toYaml . | nindent 8 }}{{ end }}
 {{- if ne (toString (.Values.podDisruptionBudget).enabled) "false" }}
 ---
