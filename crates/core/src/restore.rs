@@ -64,6 +64,8 @@ pub struct Restore {
     pub attempt: u32,
     /// How far it has come.
     pub stage: RestoreStage,
+    /// Whether an operator has asked for its end.
+    pub is_cancelled: bool,
     /// The objective of its time.
     pub rto_ms: Option<u64>,
     /// The objective of its time.
@@ -96,6 +98,8 @@ pub struct RestoredData {
     pub keys: u64,
     /// The writes between both times. None if the backup lacks some.
     pub set_aside: Option<LaterWrites>,
+    /// Why the data may differ from that of the moment.
+    pub flaw: Option<String>,
 }
 
 /// The writes after the moment of a restore.
@@ -131,7 +135,7 @@ pub fn check<'a>(
     let Some(last) = journal.progress.restores.get(group) else { return Ok(None) };
     let is_same =
         *request == RestoreRequest { allow_data_loss: request.allow_data_loss, ..last.request.clone() };
-    match (last.stage, last.restored()) {
+    match (last.stage, last.restored().filter(|data| data.flaw.is_none())) {
         (RestoreStage::Ended, Some(done)) if is_same && repetition == Repetition::Refused => Err(Refusal {
             code: Rule::RestoreRepeated,
             message: format!(
@@ -168,6 +172,7 @@ pub fn start(
         node,
         attempt: 1,
         stage: RestoreStage::Running,
+        is_cancelled: false,
         rto_ms: spec.policy.rto_ms,
         rpo: spec.policy.rpo,
         result: None,
@@ -213,7 +218,7 @@ impl Restore {
     /// Has no effect once it has a result.
     pub fn cancel(&mut self) {
         if self.stage == RestoreStage::Running {
-            self.stage = RestoreStage::Cancelling;
+            (self.stage, self.is_cancelled) = (RestoreStage::Cancelling, true);
         }
     }
 
@@ -241,12 +246,14 @@ impl Restore {
 
     /// None without an objective, or if nothing proves either verdict.
     pub fn rpo_met(&self) -> Option<bool> {
-        // The command that was to be undone is no loss.
-        let unwanted = u64::from(matches!(self.request.anchor, Anchor::Command(_)));
         let later = self.restored()?.set_aside.as_ref();
-        let bytes = later.map(|later| if later.writes <= unwanted { 0 } else { later.bytes });
+        // The command that was to be undone is no loss.
+        let bytes = later.map(|later| match (&self.request.anchor, &later.commands[..]) {
+            (Anchor::Command(command), [(only, 1)]) if command.split(' ').next() == Some(only.as_str()) => 0,
+            _ => later.bytes,
+        });
         let is_met = self.rpo?.allows(bytes, None, Some(self.recovery()?.as_millis() as u64))?;
-        // The writes to other keys are counted too, and a bound proves no miss.
+        // With a pattern the count is a bound, which proves no miss.
         (is_met || (self.request.keys.is_none() && later.is_some())).then_some(is_met)
     }
 }
@@ -276,7 +283,10 @@ impl fmt::Display for Restore {
         write!(f, "restore {} of {}", self.id, self.request)?;
         match &self.result {
             None => f.write_str(" is under way"),
-            Some(Ok(data)) => write!(f, " has brought {} keys back", data.keys),
+            Some(Ok(RestoredData { keys, flaw, .. })) => {
+                write!(f, " has brought {keys} {} back", if *keys == 1 { "key" } else { "keys" })?;
+                flaw.iter().try_for_each(|flaw| write!(f, ", but {flaw}"))
+            }
             Some(Err(why)) => write!(f, " has failed: {why}"),
         }
     }
@@ -306,6 +316,7 @@ mod tests {
             node: NodeId(3),
             attempt: 1,
             stage: RestoreStage::Running,
+            is_cancelled: false,
             rto_ms: Some(10_000),
             rpo: Some(Rpo::Ms(1_000)),
             result: None,
@@ -313,8 +324,13 @@ mod tests {
     }
 
     fn done(restore: Restore, writes: Option<u64>) -> Restore {
-        let set_aside = writes.map(|writes| LaterWrites { writes, bytes: 20 * writes, commands: vec![] });
-        let data = RestoredData { moment: WallTime(0), at: WallTime(60_000_000), keys: 5, set_aside };
+        let set_aside = writes.map(|writes| LaterWrites {
+            writes,
+            bytes: 20 * writes,
+            commands: vec![("FLUSHALL".to_owned(), writes)],
+        });
+        let data =
+            RestoredData { moment: WallTime(0), at: WallTime(60_000_000), keys: 5, set_aside, flaw: None };
         Restore { result: Some(Ok(data)), ..restore }
     }
 

@@ -99,7 +99,7 @@ impl<'a> Command<'a> {
         out.extend_from_slice(self.0);
     }
 
-    fn words(self) -> impl Iterator<Item = &'a [u8]> {
+    pub(crate) fn words(self) -> impl Iterator<Item = &'a [u8]> {
         let mut rest = length(self.0).unwrap_or_default().1;
         std::iter::from_fn(move || {
             let (length, body) = length(rest)?;

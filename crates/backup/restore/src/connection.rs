@@ -196,10 +196,7 @@ impl Connection {
         self.pipeline(commands).await?;
         match self.call(cmd!["EXEC"]).await? {
             Value::Array(replies) => Ok(replies),
-            _ => Err(Error::Interrupted(format!(
-                "a client of {} has emptied a database of the restore",
-                self.name
-            ))),
+            _ => Err(Error::emptied()),
         }
     }
 
@@ -216,7 +213,13 @@ impl Connection {
     }
 
     pub(crate) async fn info(&mut self) -> Result<Info> {
-        Ok(Info(text(&self.call(cmd!["INFO"]).await?)))
+        Ok(Info::of(&self.call(cmd!["INFO"]).await?))
+    }
+
+    /// The memory of each key in bytes.
+    pub(crate) async fn sizes(&mut self, keys: &[Vec<u8>]) -> Result<Vec<u64>> {
+        let questions: Vec<_> = keys.iter().map(|key| cmd!["MEMORY", "USAGE", key]).collect();
+        Ok(self.pipeline(&questions).await?.iter().map(number).collect())
     }
 
     /// None if the server does not tell.
@@ -271,6 +274,10 @@ impl Connection {
 }
 
 impl Info {
+    pub(crate) fn of(reply: &Value) -> Info {
+        Info(text(reply))
+    }
+
     pub(crate) fn text(&self, field: &str) -> Option<&str> {
         self.0.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))
     }

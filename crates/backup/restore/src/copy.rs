@@ -1,12 +1,11 @@
 //! Copies keys from a scratch server to a primary, as ordinary writes.
 
+use crate::batches::{Batch, Batches};
 use crate::connection::{Connection, bytes, cmd, items, number};
 use crate::error::{Check, Error, Result};
+use crate::in_place::Guard;
 use crate::{Existing, Progress, marks};
 use primacy_resp::Value;
-
-/// The other clients of the primary, and its standbys, wait for about so much at a time.
-const BATCH_BYTES: usize = 512 << 10;
 
 /// Which keys a restore brings back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,27 +42,19 @@ pub(crate) struct Copier<'a> {
     pub(crate) target: &'a mut Connection,
     pub(crate) selection: &'a Selection,
     pub(crate) existing: Existing,
-    /// The target's replicas, which must not fall behind.
-    pub(crate) standbys: usize,
+    /// Set if the target is the primary of a group.
+    pub(crate) guard: Option<Guard>,
     pub(crate) progress: &'a Progress,
 }
 
-/// The keys of the selected database, as commands that create them.
-pub(crate) struct Batches<'a> {
-    scan: Scan<'a>,
-    existing: Existing,
-    /// The keys whose values are on their way.
-    asked: std::vec::IntoIter<Vec<u8>>,
-}
-
 /// A `SCAN` of the selected database.
-struct Scan<'a> {
+pub(crate) struct Scan<'a> {
     pattern: &'a str,
     cursor: Option<Vec<u8>>,
 }
 
 impl Selection {
-    fn scan(&self) -> Scan<'_> {
+    pub(crate) fn scan(&self) -> Scan<'_> {
         let pattern = match self {
             Selection::All => "*",
             Selection::Matching(pattern) | Selection::MatchingOnly(pattern) => pattern,
@@ -73,7 +64,7 @@ impl Selection {
 }
 
 impl Scan<'_> {
-    async fn next(&mut self, server: &mut Connection) -> Result<Option<Vec<Vec<u8>>>> {
+    pub(crate) async fn next(&mut self, server: &mut Connection) -> Result<Option<Vec<Vec<u8>>>> {
         let Some(cursor) = self.cursor.take() else { return Ok(None) };
         let page = server.call(cmd!["SCAN", cursor, "MATCH", self.pattern, "COUNT", "1000"]).await?;
         self.cursor = items(&page).first().map(|next| bytes(next).to_vec()).filter(|next| next != b"0");
@@ -82,40 +73,11 @@ impl Scan<'_> {
     }
 }
 
-impl<'a> Batches<'a> {
-    pub(crate) fn new(selection: &'a Selection, existing: Existing) -> Batches<'a> {
-        Batches { scan: selection.scan(), existing, asked: Vec::new().into_iter() }
-    }
-
-    pub(crate) async fn next(&mut self, source: &mut Connection) -> Result<Option<Vec<Vec<u8>>>> {
-        let (mut batch, mut batch_bytes) = (Vec::new(), 0);
-        while batch_bytes < BATCH_BYTES {
-            let Some(key) = self.asked.next() else {
-                let Some(keys) = self.scan.next(source).await? else { break };
-                // In this order, a key that expires between the two has no value.
-                let reads: Vec<_> =
-                    keys.iter().flat_map(|key| [cmd!["PEXPIRETIME", key], cmd!["DUMP", key]]).collect();
-                source.send(&reads.concat()).await?;
-                self.asked = keys.into_iter();
-                continue;
-            };
-            let expires_at = number(&source.reply().await?).to_string();
-            let Value::Bulk(value) = source.reply().await? else { continue };
-            let command = match self.existing {
-                Existing::Keep => cmd!["RESTORE", key, expires_at, value, "ABSTTL"],
-                Existing::Overwrite => cmd!["RESTORE", key, expires_at, value, "ABSTTL", "REPLACE"],
-            };
-            batch_bytes += command.len();
-            batch.push(command);
-        }
-        Ok((!batch.is_empty()).then_some(batch))
-    }
-}
-
 pub(crate) async fn census(server: &mut Connection, selection: &Selection) -> Result<Census> {
     let (info, staging) = (server.info().await?, marks::databases_with(server, marks::STAGING).await?);
     let mut census = Census { count: KeyCount::default(), databases: vec![], memory_bytes: 0 };
     let (mut databases, mut alive) = (info.keys(), 0);
+    let mut own = 0;
     databases.retain(|database, _| !staging.contains(database));
     for database in databases.keys() {
         server.select(*database).await?;
@@ -124,18 +86,19 @@ pub(crate) async fn census(server: &mut Connection, selection: &Selection) -> Re
             count += keys.len() as u64;
         }
         alive += count;
+        for mark in marks::SINGLE {
+            own += number(&server.call(cmd!["EXISTS", mark]).await?);
+        }
         if *selection != Selection::All {
             (scan, count) = (selection.scan(), 0);
             while let Some(keys) = scan.next(server).await? {
-                let sizes: Vec<_> = keys.iter().map(|key| cmd!["MEMORY", "USAGE", key]).collect();
-                census.memory_bytes += server.pipeline(&sizes).await?.iter().map(number).sum::<u64>();
+                census.memory_bytes += server.sizes(&keys).await?.iter().sum::<u64>();
                 count += keys.len() as u64;
             }
         }
         census.count.restored += count;
         census.databases.extend((count > 0).then_some(*database));
     }
-    let own = marks::databases_with(server, marks::DONE).await?.len() as u64;
     census.count.expired = databases.values().sum::<u64>().saturating_sub(alive + own);
     if *selection == Selection::All {
         census.memory_bytes = if alive == 0 { 0 } else { info.data_bytes() };
@@ -166,10 +129,10 @@ impl Copier<'_> {
     /// Returns the number of keys.
     pub(crate) async fn copy(&mut self, from: u32, to: u32) -> Result<u64> {
         self.source.select(from).await?;
-        self.target.select(to).await?;
+        self.enter(to).await?;
         let (mut batches, mut count) = (Batches::new(self.selection, self.existing), 0);
         while let Some(batch) = batches.next(self.source).await? {
-            count += batch.len() as u64;
+            count += batch.keys as u64;
             self.write(batch).await?;
         }
         Ok(count)
@@ -183,10 +146,14 @@ impl Copier<'_> {
         }
         if matches!(self.selection, Selection::MatchingOnly(_)) {
             for database in self.target.info().await?.keys().into_keys() {
+                self.enter(database).await?;
                 let mut scan = self.selection.scan();
                 while let Some(keys) = self.next_of_target(&mut scan, census, database).await? {
-                    let newer = keys.into_iter().filter(|(_, existed)| !existed);
-                    self.write(newer.map(|(key, _)| cmd!["UNLINK", key]).collect()).await?;
+                    let mut batch = Batch::default();
+                    for (key, _) in keys.iter().filter(|(_, existed)| !existed) {
+                        batch.push(cmd!["UNLINK", key]);
+                    }
+                    self.write(batch).await?;
                 }
             }
         }
@@ -231,13 +198,19 @@ impl Copier<'_> {
         Ok(Some(keys.into_iter().zip(answers.iter().map(|answer| number(answer) > 0)).collect()))
     }
 
-    async fn write(&mut self, mut batch: Vec<Vec<u8>>) -> Result<()> {
-        self.progress.advance(batch.len());
-        batch.extend((self.standbys > 0).then(|| cmd!["WAIT", self.standbys.to_string(), "2000"]));
-        let replies = self.target.pipeline(&batch).await?;
-        // A standby that has failed would slow every batch.
-        let confirmed = replies.last().map_or(0, number) as usize;
-        self.standbys = self.standbys.min(confirmed.max(1));
-        Ok(())
+    async fn enter(&mut self, database: u32) -> Result<()> {
+        match &self.guard {
+            Some(guard) => guard.enter(self.target, database).await,
+            None => self.target.select(database).await,
+        }
+    }
+
+    async fn write(&mut self, batch: Batch) -> Result<()> {
+        self.progress.advance(batch.keys);
+        match &mut self.guard {
+            _ if batch.commands.is_empty() => Ok(()),
+            Some(guard) => guard.write(self.target, batch).await,
+            None => self.target.pipeline(&batch.commands).await.map(drop),
+        }
     }
 }

@@ -28,6 +28,10 @@ pub enum Error {
 }
 
 impl Error {
+    pub(crate) fn emptied() -> Error {
+        Error::Interrupted("a client has emptied a database during the copy".to_owned())
+    }
+
     pub(crate) fn may_pass(&self) -> bool {
         use primacy_backup_store::Error::Store;
         matches!(

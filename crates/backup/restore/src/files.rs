@@ -1,7 +1,8 @@
 //! A restore as the append-only files of a server.
 
+use crate::batches::Batches;
 use crate::connection::select;
-use crate::copy::{self, Batches};
+use crate::copy;
 use crate::error::{Check, Error, Result};
 use crate::fit::{self, Version};
 use crate::{Existing, IntoOptions, Phase, Progress, Recipe, marks};
@@ -63,8 +64,10 @@ pub fn keys_into_files<'a>(
             source.select(database).await?;
             let mut batches = Batches::new(&options.selection, Existing::Overwrite);
             while let Some(batch) = batches.next(source).await? {
-                file.write_all(&[select(database), batch.concat()].concat()).await.map_err(failed)?;
-                progress.advance(batch.len());
+                file.write_all(&[select(database), batch.commands.concat()].concat())
+                    .await
+                    .map_err(failed)?;
+                progress.advance(batch.keys);
             }
         }
         finish(file, b"").await.map_err(failed)?;

@@ -2,7 +2,7 @@
 //! each command that it cannot run.
 
 use crate::connection::{Connection, Info, cmd, items, number, select};
-use crate::error::{Check, Result};
+use crate::error::{Check, Error, Result};
 use crate::{NAME, Phase, Progress, Recipe};
 use futures::TryStreamExt;
 use std::collections::BTreeSet;
@@ -80,11 +80,12 @@ pub(crate) fn check_memory(name: &str, info: &Info, bytes: u64) -> Result<()> {
 }
 
 pub(crate) async fn check_database(server: &mut Connection, database: u32) -> Result<()> {
-    server.try_call(select(database)).await?.map(drop).ok_or_else(|| {
-        let name = &server.name;
-        Check::Databases
-            .refusal(format!("{name} has no database {database}; raise `databases` in its configuration"))
-    })
+    server.try_call(select(database)).await?.map(drop).ok_or_else(|| no_database(&server.name, database))
+}
+
+pub(crate) fn no_database(name: &str, database: u32) -> Error {
+    Check::Databases
+        .refusal(format!("{name} has no database {database}; raise `databases` in its configuration"))
 }
 
 /// All that can be checked without reading the backup, for a server that is to be fed.
@@ -113,7 +114,7 @@ pub(crate) async fn check_whole(server: &mut Connection, recipe: &Recipe, progre
         progress.advance(bytes);
     }
     for name in names {
-        if items(&server.call(cmd!["COMMAND", "INFO", name]).await?).iter().all(|one| items(one).is_empty()) {
+        if lacks(server, &name).await? {
             return Err(Check::Modules.refusal(format!(
                 "{} lacks the command {name}, which the group ran; use its version and its modules",
                 server.name
@@ -121,6 +122,12 @@ pub(crate) async fn check_whole(server: &mut Connection, recipe: &Recipe, progre
         }
     }
     check_database(server, database).await
+}
+
+/// False if the server does not tell.
+pub(crate) async fn lacks(server: &mut Connection, command: &str) -> Result<bool> {
+    let answer = server.try_call(cmd!["COMMAND", "INFO", command]).await?;
+    Ok(answer.is_some_and(|answer| items(&answer).iter().all(|one| items(one).is_empty())))
 }
 
 /// Refuses a server of a group, and one that another restore uses. A gate passes these questions on to its primary.

@@ -139,7 +139,7 @@ impl IntoOptions {
         progress: &'a Progress,
     ) -> Copier<'a> {
         let (source, selection) = (&mut source.connection, &self.selection);
-        Copier { source, target, selection, existing: self.existing, standbys: 0, progress }
+        Copier { source, target, selection, existing: self.existing, guard: None, progress }
     }
 }
 
@@ -155,7 +155,7 @@ async fn check_whole(target: &mut Connection, recipe: &Recipe, progress: &Progre
 async fn count_keys(target: &mut Connection) -> Result<u64> {
     let info = target.info().await?;
     let mut is_plain = !info.has_expiring_keys();
-    for mark in [marks::STAGING, marks::DONE] {
+    for mark in marks::SINGLE.into_iter().chain([marks::STAGING]) {
         is_plain &= marks::databases_with(target, mark).await?.is_empty();
     }
     if is_plain {

@@ -4,19 +4,20 @@ use crate::commands::{Command, Commands};
 use crate::error::{Error, Result};
 use crate::in_place::Mark;
 use crate::recipe::mark_of;
-use crate::{Recipe, RestoreId, marks};
+use crate::{Recipe, RestoreId, Selection, marks};
 use futures::future::BoxFuture;
 use primacy_backup_store::{Catalogue, Point};
 use primacy_base::WallTime;
-use primacy_runtime::{now, sleep};
-use std::collections::{BTreeMap, BTreeSet};
+use primacy_runtime::sleep;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a write may take to reach the store.
 pub(crate) const STORED_WITHIN: Duration = Duration::from_secs(30);
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// The writes after a moment, as the primary has passed them on. An expiry is a deletion there.
+/// The writes after a moment, as the primary has passed them on. An expiry is a deletion there. With a pattern, they
+/// are those that may have changed a matching key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LaterWrites {
     /// How often each command came.
@@ -25,54 +26,145 @@ pub struct LaterWrites {
     pub bytes: u64,
     /// Up to when they are counted.
     pub until: WallTime,
+    /// The spare databases to which an application has written during the copy. A swap moves these writes along.
+    pub shared_databases: Vec<u32>,
+}
+
+struct Counter<'a> {
+    selection: &'a Selection,
+    later: LaterWrites,
+    database: u32,
+    author: Author,
+    staging: Vec<u32>,
+}
+
+/// Who has sent the present transaction. Each one of a restore begins with a mark.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Author {
+    Undecided,
+    Application,
+    Restore,
 }
 
 /// Those up to the newest moment of the backup. Fails if a gap lies between.
-pub fn later_writes(recipe: &Recipe) -> BoxFuture<'_, Result<LaterWrites>> {
+pub fn later_writes<'a>(recipe: &'a Recipe, selection: &'a Selection) -> BoxFuture<'a, Result<LaterWrites>> {
     Box::pin(async move {
         let catalogue = recipe.backup.catalogue().await?;
-        count(recipe, &catalogue, &catalogue.latest()?).await
+        count(recipe, selection, &catalogue, &catalogue.latest()?).await
     })
 }
 
 /// Those up to a restore that has happened. It waits until the backup has that restore.
-pub fn set_aside(recipe: &Recipe, id: RestoreId) -> BoxFuture<'_, Result<LaterWrites>> {
+pub fn set_aside<'a>(
+    recipe: &'a Recipe,
+    selection: &'a Selection,
+    id: RestoreId,
+) -> BoxFuture<'a, Result<LaterWrites>> {
     Box::pin(async move {
-        let until = now().after(STORED_WITHIN);
-        while now() < until {
-            let catalogue = recipe.backup.catalogue().await?;
-            if let Some(end) = mark_of(&recipe.backup, &catalogue, id, Mark::End).await? {
-                return count(recipe, &catalogue, &Point { time: end.time, ..end.before }).await;
+        let (mut catalogue, mut searched_until) = (recipe.backup.catalogue().await?, None);
+        for _ in 0..STORED_WITHIN.as_millis() / LOOK_EVERY.as_millis() {
+            if let Some(end) = mark_of(&recipe.backup, &catalogue, id, Mark::End, searched_until).await? {
+                return count(recipe, selection, &catalogue, &Point { time: end.time, ..end.before }).await;
             }
+            searched_until = Some(catalogue.latest()?.time);
             sleep(LOOK_EVERY).await;
+            recipe.backup.refresh(&mut catalogue).await?;
         }
         Err(Error::Failed("the backup has not recorded the restore".to_owned()))
     })
 }
 
-async fn count(recipe: &Recipe, catalogue: &Catalogue, to: &Point) -> Result<LaterWrites> {
-    let (mut database, chunks) = recipe.backup.read_between(catalogue, &recipe.plan.point, to).await?;
-    let (mut commands, mut later, mut staging) =
-        (Commands::new(chunks), LaterWrites::default(), BTreeSet::new());
-    let mut note = |command: Command<'_>| {
-        if let Some(next) = command.selects() {
-            database = next;
-        } else if command.word(1) == marks::STAGING.as_bytes() {
-            staging.insert(database);
-        } else if staging.contains(&database) && command.is("FLUSHDB") {
-            staging.remove(&database);
-        } else if !(is_bookkeeping(command) || (staging.contains(&database) && command.is("RESTORE"))) {
-            *later.commands.entry(command.name()).or_default() += 1;
-            later.bytes += command.0.len() as u64;
-        }
-    };
-    while commands.next(&mut note).await?.is_some() {}
-    Ok(LaterWrites { until: to.time, ..later })
+async fn count(
+    recipe: &Recipe,
+    selection: &Selection,
+    catalogue: &Catalogue,
+    to: &Point,
+) -> Result<LaterWrites> {
+    let (database, chunks) = recipe.backup.read_between(catalogue, &recipe.plan.point, to).await?;
+    let (mut commands, later) =
+        (Commands::new(chunks), LaterWrites { until: to.time, ..LaterWrites::default() });
+    let mut counter = Counter { selection, later, database, author: Author::Application, staging: vec![] };
+    while commands.next(|command| counter.read(command)).await?.is_some() {}
+    Ok(counter.later)
 }
 
-fn is_bookkeeping(command: Command<'_>) -> bool {
-    if command.is("FUNCTION") {
-        return command.word(2).starts_with(b"primacy") || marks::is_of_epoch(command.word(3));
+impl Counter<'_> {
+    fn read(&mut self, command: Command<'_>) {
+        let name = command.name();
+        match name.as_str() {
+            "SELECT" => self.database = command.selects().unwrap_or(0),
+            "MULTI" => self.author = Author::Undecided,
+            "EXEC" => self.author = Author::Application,
+            "FUNCTION" if command.word(2).starts_with(b"primacy") || marks::is_of_epoch(command.word(3)) => {}
+            _ => {
+                let is_mark = command.word(1).starts_with(marks::PREFIX.as_bytes());
+                if self.author == Author::Undecided {
+                    self.author = if is_mark { Author::Restore } else { Author::Application };
+                }
+                self.follow_staging(&name, command);
+                if !is_mark && self.author == Author::Application {
+                    self.add(name, command);
+                }
+            }
+        }
     }
-    command.is("MULTI") || command.is("EXEC") || command.word(1).starts_with(marks::PREFIX.as_bytes())
+
+    fn follow_staging(&mut self, name: &str, command: Command<'_>) {
+        match (name, command.word(1) == marks::STAGING.as_bytes()) {
+            ("FLUSHALL", _) => self.staging.clear(),
+            ("FLUSHDB", _) | ("DEL" | "UNLINK", true) => self.staging.retain(|one| *one != self.database),
+            (_, true) if !self.staging.contains(&self.database) => self.staging.push(self.database),
+            _ => {}
+        }
+        self.later.shared_databases.retain(|one| self.staging.contains(one));
+    }
+
+    fn add(&mut self, name: String, command: Command<'_>) {
+        if self.staging.contains(&self.database) && name != "FUNCTION" {
+            // A copy has expired.
+            if ["DEL", "UNLINK", "HDEL"].contains(&name.as_str()) {
+                return;
+            }
+            if !self.later.shared_databases.contains(&self.database) {
+                self.later.shared_databases.push(self.database);
+            }
+        }
+        let is_set_aside = match (self.selection, name.as_str()) {
+            (Selection::All, _) | (_, "FLUSHALL" | "FLUSHDB" | "SWAPDB") => true,
+            (_, "FUNCTION") => false,
+            (Selection::Matching(pattern) | Selection::MatchingOnly(pattern), _) => {
+                command.words().skip(1).any(|word| may_match(pattern.as_bytes(), word))
+            }
+        };
+        if is_set_aside {
+            *self.later.commands.entry(name).or_default() += 1;
+            self.later.bytes += command.0.len() as u64;
+        }
+    }
+}
+
+/// Exact for `*` and `?`. From a class or an escape on, everything matches.
+fn may_match(mut pattern: &[u8], mut word: &[u8]) -> bool {
+    let mut after_star: Option<(&[u8], &[u8])> = None;
+    loop {
+        (pattern, word) = match (pattern, word, after_star) {
+            ([], [], _) | ([b'*'] | [b'[' | b'\\', ..], _, _) => return true,
+            ([b'*', rest @ ..], _, _) => *after_star.insert((rest, word)),
+            ([wanted, rest @ ..], [found, more @ ..], _) if wanted == found || *wanted == b'?' => {
+                (rest, more)
+            }
+            (_, _, Some((rest, [_, more @ ..]))) => *after_star.insert((rest, more)),
+            _ => return false,
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn no_matching_key_is_missed() {
+        let matches = |pattern: &str| super::may_match(pattern.as_bytes(), b"user:11:a");
+        assert_eq!(["*", "user:11:a", "*1:?", "u*:*a*", "user:[0-9]*", r"user\:*"].map(matches), [true; 6]);
+        assert_eq!(["user:11", "*:b", "user:11:a?", "order:[0-9]*"].map(matches), [false; 4]);
+    }
 }

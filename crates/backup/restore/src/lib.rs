@@ -6,6 +6,7 @@
 //!
 //! This crate must not know the state of a cluster, or who may restore.
 
+mod batches;
 mod commands;
 mod connection;
 mod copy;

@@ -1,13 +1,19 @@
 //! The keys by which a restore in place marks its work. They replicate, so they outlive a failover. They are in the
 //! backup too, so every restore leaves them out.
 
-use crate::connection::{Connection, cmd, number};
-use crate::error::Result;
+use crate::connection::{Connection, cmd, number, text};
+use crate::error::{Check, Error, Result};
 
-/// A database with this key holds copies that wait for their swap, and no data of applications.
+/// A database with this key holds copies that wait for their swap, and no data of applications. It counts them.
 pub(crate) const STAGING: &str = "primacy:restore:staging";
 /// Names the restore that has happened, until the cluster has recorded it.
 pub(crate) const DONE: &str = "primacy:restore:done";
+/// A database with this key gets copies beside the data of applications.
+pub(crate) const COPYING: &str = "primacy:restore:copying";
+/// A large collection until it is complete.
+pub(crate) const PART: &str = "primacy:restore:part";
+/// Those that stand for no whole database.
+pub(crate) const SINGLE: [&str; 3] = [DONE, COPYING, PART];
 /// The start of all these keys.
 pub(crate) const PREFIX: &str = "primacy:restore:";
 
@@ -30,37 +36,56 @@ pub(crate) async fn databases_with(server: &mut Connection, key: &str) -> Result
     Ok(found)
 }
 
-/// Watches the mark of a staging database. Returns whether it is there.
-pub(crate) async fn watch_staging(server: &mut Connection, database: u32) -> Result<bool> {
+/// Selects a database, and watches its mark. Returns whether that is there.
+pub(crate) async fn watch(server: &mut Connection, database: u32, mark: &str) -> Result<bool> {
     server.select(database).await?;
-    server.call(cmd!["WATCH", STAGING]).await?;
-    Ok(number(&server.call(cmd!["EXISTS", STAGING]).await?) > 0)
+    server.call(cmd!["WATCH", mark]).await?;
+    Ok(number(&server.call(cmd!["EXISTS", mark]).await?) > 0)
 }
 
-/// Empties the staging databases of a primary.
+/// Gives the selected staging database up if an application has written to it.
+pub(crate) async fn check_unused(server: &mut Connection, database: u32) -> Result<()> {
+    let copies: u64 =
+        text(&server.call(cmd!["GET", STAGING]).await?).parse().map_err(|_| Error::emptied())?;
+    let own = number(&server.call(cmd!["EXISTS", STAGING, PART]).await?);
+    if number(&server.call(cmd!["DBSIZE"]).await?) <= copies + own {
+        return Ok(());
+    }
+    server.transaction(&[cmd!["UNLINK", STAGING, PART]]).await?;
+    Err(Check::Databases.refusal(format!(
+        "an application has begun to use database {database}, which now also has {copies} copied keys; repeat the restore"
+    )))
+}
+
+/// Empties the staging databases of a primary, but for those that it gives up.
 pub(crate) async fn clear_staging(server: &mut Connection) -> Result<()> {
+    let mut result = Ok(());
     for database in databases_with(server, STAGING).await? {
-        if watch_staging(server, database).await? {
-            server.transaction(&[cmd!["DEL", STAGING], cmd!["FLUSHDB", "ASYNC"]]).await?;
+        if watch(server, database, STAGING).await? {
+            match check_unused(server, database).await {
+                Ok(()) => drop(server.transaction(&[cmd!["DEL", STAGING], cmd!["FLUSHDB", "ASYNC"]]).await?),
+                Err(error) => result = Err(error),
+            }
         }
     }
-    server.call(cmd!["UNWATCH"]).await.map(drop)
+    server.call(cmd!["UNWATCH"]).await.and(result)
 }
 
 /// Removes all that restores have left on a primary.
 pub(crate) async fn clear(server: &mut Connection) -> Result<()> {
-    clear_staging(server).await?;
-    for database in databases_with(server, DONE).await? {
-        server.select(database).await?;
-        server.call(cmd!["DEL", DONE]).await?;
+    for mark in SINGLE {
+        for database in databases_with(server, mark).await? {
+            server.select(database).await?;
+            server.call(cmd!["UNLINK", mark]).await?;
+        }
     }
-    Ok(())
+    clear_staging(server).await
 }
 
 /// The same as the last command of an append-only file, whose writer cannot look into the base.
 pub(crate) fn clear_in_file() -> Vec<u8> {
     let script = "local db = 0 while redis.pcall('SELECT', db).ok do \
                   if redis.call('EXISTS', KEYS[1]) == 1 then redis.call('FLUSHDB') end \
-                  redis.call('DEL', KEYS[2]) db = db + 1 end";
-    cmd!["EVAL", script, "2", STAGING, DONE]
+                  redis.call('DEL', unpack(KEYS)) db = db + 1 end";
+    cmd!["EVAL", script, "4", STAGING, DONE, COPYING, PART]
 }

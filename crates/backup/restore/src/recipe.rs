@@ -55,9 +55,9 @@ impl Recipe {
                     before(only_match(backup, &catalogue, command, *time).await?)
                 }
                 Moment::BeforeRestore(id) => {
-                    before(mark_of(backup, &catalogue, *id, Mark::Begin).await?.ok_or_else(|| {
+                    before(mark_of(backup, &catalogue, *id, Mark::Begin, None).await?.ok_or_else(|| {
                         Check::Moment
-                            .refusal("the backup lacks the moment of that restore; name a time by --at")
+                            .refusal("that restore has changed nothing, or the backup lacks its moment; name a time by --at")
                     })?)
                 }
             };
@@ -128,9 +128,12 @@ pub(crate) async fn mark_of(
     catalogue: &Catalogue,
     id: RestoreId,
     mark: Mark,
+    searched_until: Option<WallTime>,
 ) -> Result<Option<Found>> {
-    let (subject, since) =
-        (Subject::Command(format!("SET {}", id.key(mark))), Some(id.0.before(CLOCKS_DIFFER_MAX)));
+    let (subject, since) = (
+        Subject::Command(format!("SET {}", id.key(mark))),
+        searched_until.or(Some(id.0.before(CLOCKS_DIFFER_MAX))),
+    );
     let mut matches = backup.find(catalogue, &Search { subject, since, until: None, limit: 1_000 }).await?;
     match matches.found.into_iter().find(|found| !found.is_abandoned) {
         None => matches.unreadable.pop().map_or(Ok(None), |error| Err(error.into())),

@@ -95,7 +95,7 @@ async fn a_swap_restores_all_but_the_epoch_counts_its_loss_and_can_be_undone() {
         group.primary.run(&format!("{}; SET a new; SELECT 4; INCR c; INCR c", functions(2))).await;
         let (recipe, node, id) = (group.before("FLUSHALL").await, Node::of(&group), new_id());
         assert_eq!(node.restore(&group, &recipe, id, Undo::Required).await.unwrap(), 2);
-        let later = set_aside(&recipe, id).await.unwrap().commands;
+        let later = set_aside(&recipe, &Selection::All, id).await.unwrap().commands;
         assert_eq!(format!("{later:?}"), r#"{"FLUSHALL": 1, "FUNCTION": 1, "INCR": 2, "SET": 1}"#);
         forget(&node).await.unwrap();
         let all = "FCALL f 0; GET a; SELECT 4; GET c; SELECT 15; GET b; SELECT 14; DBSIZE; SELECT 13; DBSIZE";

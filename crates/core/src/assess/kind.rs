@@ -68,6 +68,8 @@ kinds! {
     CanaryFails = "canary_fails", Risk, "The canary cannot write or read.";
     HookFails = "hook_fails", Risk, "A hook fails.";
 
+    RestoreUnderWay = "restore_under_way", Warning, "A restore in place is under way, and will set the present writes aside.";
+    RestoreUnfinished = "restore_unfinished", Warning, "The last restore in place, within a day, has failed or left other data than that of its moment.";
     WritesSaved = "writes_saved", Warning, "A node has a file of writes that a failover has lost.";
     PowerCutLoses = "power_cut_loses", Warning, "A power cut at all sites would lose every write since the last snapshot.";
     MemoryUnbounded = "memory_unbounded", Warning, "A server has no `maxmemory` that keeps it from being killed for its memory.";

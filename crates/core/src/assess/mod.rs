@@ -21,6 +21,7 @@ mod own_view;
 mod refusals;
 mod remedy;
 mod restarts;
+mod restore;
 mod schedule;
 mod servers;
 mod site_loss;
@@ -54,6 +55,7 @@ const GROUP_RULES: &[fn(&Facts<'_>, &Group) -> Vec<Finding>] = &[
     differences::findings,
     fence::findings,
     refusals::findings,
+    restore::findings,
     unstable::of_members,
 ];
 

@@ -29,6 +29,7 @@ mod outlook;
 mod refound;
 mod repeated;
 mod restart;
+mod restore;
 pub(crate) mod scene;
 mod stop_first;
 mod sync_standby;

@@ -62,7 +62,7 @@ pub struct RestoreReport {
     pub recovery_ms: Option<f64>,
     /// The keys that came back.
     pub keys: Option<u64>,
-    /// The writes from `moment` to `restored_at`; with a `pattern` also those that stay. `null` if they are unknown.
+    /// The writes from `moment` to `restored_at`; with a `pattern` those that may have changed its keys. `null` if they are unknown.
     pub set_aside: Option<LaterWritesReport>,
     /// The objective of that time.
     pub rto_ms: Option<u64>,
@@ -72,7 +72,7 @@ pub struct RestoreReport {
     pub rpo: Option<String>,
     /// `null` without an objective, or if nothing proves either verdict.
     pub rpo_met: Option<bool>,
-    /// Why it has failed.
+    /// Why it has failed, or why its data may differ from that of the moment.
     pub failure: Option<String>,
     /// The request and its result.
     #[serde(skip)]
@@ -159,7 +159,7 @@ impl From<&Restore> for RestoreReport {
             rto_met: restore.rto_met(),
             rpo: restore.rpo.map(|rpo| rpo.to_string()),
             rpo_met: restore.rpo_met(),
-            failure: restore.result.clone().and_then(Result::err),
+            failure: restore.result.clone().and_then(|result| result.map_or_else(Some, |data| data.flaw)),
             summary: printable(&restore.to_string()),
         }
     }

@@ -93,9 +93,11 @@ impl From<&Restore> for v1::Restore {
                 at_us: data.at.0,
                 keys: data.keys,
                 set_aside: data.set_aside.clone().map(Into::into),
+                flaw: data.flaw.clone(),
             }),
             failure: restore.result.clone().and_then(Result::err),
             step: None,
+            is_cancelled: restore.is_cancelled,
         }
     }
 }
@@ -109,6 +111,7 @@ impl TryFrom<v1::Restore> for Restore {
             at: WallTime(data.at_us),
             keys: data.keys,
             set_aside: data.set_aside.map(Into::into),
+            flaw: data.flaw,
         });
         Ok(Self {
             id: restore.id,
@@ -119,6 +122,7 @@ impl TryFrom<v1::Restore> for Restore {
             node: NodeId(restore.node_id),
             attempt: restore.attempt,
             stage: chosen::<v1::RestoreStage, _>(restore.stage, "stage")?,
+            is_cancelled: restore.is_cancelled,
             rto_ms: restore.rto_ms,
             rpo: restore.rpo.map(|rpo| parsed(&rpo, "rpo")).transpose()?,
             result: restored.map(Ok).or(restore.failure.map(Err)),

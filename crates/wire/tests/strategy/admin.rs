@@ -150,10 +150,12 @@ fn restore(
         node: NodeId(8),
         attempt: 9,
         stage: RestoreStage::Tidying,
+        is_cancelled: at.is_none(),
         rto_ms: Some(10),
         rpo: Some(primacy_core::Rpo::Ms(2_000)),
         result: Some(
-            at.map(|at| RestoredData { moment, at, keys: 11, set_aside }).ok_or_else(|| words.to_owned()),
+            at.map(|at| RestoredData { moment, at, keys: 11, set_aside, flaw: Some(words.to_owned()) })
+                .ok_or_else(|| words.to_owned()),
         ),
     }
 }

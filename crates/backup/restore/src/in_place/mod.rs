@@ -6,8 +6,11 @@
 //! The transaction also writes a mark. An attempt first closes the connections of earlier attempts, then reads the mark.
 //! So it knows whether the restore has happened, on whichever node and at whichever primary it runs.
 
+mod guard;
 mod session;
 mod swap;
+
+pub(crate) use guard::Guard;
 
 use crate::connection::{Connection, Endpoint, cmd};
 use crate::copy::{self, Census, Copier, KeyCount, Selection};
@@ -120,9 +123,9 @@ impl<'a> InPlace<'a> {
     pub fn rehearse(&'a self, members: &'a Members) -> BoxFuture<'a, Result<KeyCount>> {
         Box::pin(async move {
             let (mut source, census) = self.load(members).await?;
-            self.check(&mut source, &census, &members.replicating().await).await?;
+            let databases = self.check(&mut source, &census, &members.replicating().await).await?;
             if *self.selection == Selection::All {
-                Swap::plan(&mut members.primary.connect().await?, &census).await?;
+                Swap::plan(&mut members.primary.connect().await?, &census, databases).await?;
             }
             source.erase().await.map(|()| census.count)
         })
@@ -185,11 +188,20 @@ impl<'a> InPlace<'a> {
         Ok((source, census))
     }
 
-    async fn check(&self, source: &mut ScratchServer, census: &Census, members: &Members) -> Result<()> {
+    /// Returns how many databases each member has. A standby that lacks one would write into another.
+    async fn check(&self, source: &mut ScratchServer, census: &Census, members: &Members) -> Result<u32> {
+        let mut fewest = u32::MAX;
         for member in members.standbys.iter().chain([&members.primary]) {
-            self.check_member(source, &mut member.connect().await?, Some(census)).await?;
+            let member = &mut member.connect().await?;
+            self.check_member(source, member, Some(census)).await?;
+            let count: u32 =
+                member.setting("databases").await?.and_then(|count| count.parse().ok()).unwrap_or(16);
+            if let Some(database) = census.databases.last().filter(|last| **last >= count) {
+                return Err(fit::no_database(&member.name, *database));
+            }
+            fewest = fewest.min(count);
         }
-        Ok(())
+        Ok(fewest)
     }
 
     async fn check_member(
@@ -230,18 +242,19 @@ impl<'a> InPlace<'a> {
         }
         marks::clear(&mut session.writer).await?;
         session.wait_for_standbys().await?;
-        self.check(source, census, members).await?;
+        let databases = self.check(source, census, members).await?;
         let swap = match self.selection {
-            Selection::All => Some(Swap::plan(&mut session.control, census).await?),
+            Selection::All => Some(Swap::plan(&mut session.control, census, databases).await?),
             Selection::Matching(_) | Selection::MatchingOnly(_) => None,
         };
-        let evicted = session.writer.info().await?.number("evicted_keys");
+        let info = session.writer.info().await?;
+        let evicted = info.number("evicted_keys");
         let mut copier = Copier {
             source: &mut source.connection,
             target: &mut session.writer,
             selection: self.selection,
             existing: Existing::Overwrite,
-            standbys: members.standbys.len(),
+            guard: Some(Guard::new(if swap.is_some() { marks::STAGING } else { marks::COPYING }, &info)),
             progress: self.progress,
         };
         let keys = if let Some(mut swap) = swap {
@@ -252,7 +265,6 @@ impl<'a> InPlace<'a> {
             copy::check_no_eviction(copier.target, evicted).await?;
             swap.commit(&mut copier, id).await?
         } else {
-            fit::check_database(copier.target, census.databases.last().copied().unwrap_or(0)).await?;
             self.wait_for_backup(copier.target, id, undo).await?;
             self.progress.begin(Phase::Copying, census.count.restored);
             copier.target.transaction(&id.mark(Mark::Begin)).await?;
@@ -273,9 +285,10 @@ impl<'a> InPlace<'a> {
         self.progress.begin(Phase::Confirming, 0);
         let info = primary.info().await?;
         primary.transaction(&id.mark(Mark::Probe)).await?;
-        let (mut stored, mut moved_at) = (None, now());
+        let (mut catalogue, mut stored, mut moved_at) = (self.recipe.backup.catalogue().await?, None, now());
         while now().since(moved_at) < STORED_WITHIN {
-            let latest = self.recipe.backup.catalogue().await?.latest()?.position;
+            self.recipe.backup.refresh(&mut catalogue).await?;
+            let latest = catalogue.latest()?.position;
             if info.text("master_replid") == Some(&latest.replid)
                 && latest.offset_bytes > info.number("master_repl_offset")
             {
@@ -292,7 +305,8 @@ impl<'a> InPlace<'a> {
     }
 }
 
-/// Stops all attempts, and removes their copies. Returns the number of keys if the restore has happened.
+/// Stops all attempts, and removes their copies. Returns the number of keys if the restore has happened. A refusal
+/// names copies that stay.
 pub fn abandon(id: RestoreId, cluster: &dyn Cluster) -> BoxFuture<'_, Result<Option<u64>>> {
     Box::pin(async move {
         let members = cluster.members().await;

@@ -4,10 +4,14 @@
 //! as one connection has logged in.
 
 use super::{Cluster, Members, RestoreId};
-use crate::connection::{Connection, Endpoint, cmd, number, text};
+use crate::connection::{Connection, Endpoint, Info, cmd, number, text};
 use crate::error::{Error, Result};
 use crate::{NAME, marks, random_id};
+use primacy_runtime::{sleep, timeout};
+use std::time::Duration;
 
+const CONFIRM_WITHIN: Duration = Duration::from_secs(5);
+const ASK_EVERY: Duration = Duration::from_millis(20);
 /// It cannot undo a fence.
 const RIGHTS: &str = "reset on ~* +@all -@admin";
 /// Tells the writer of an attempt from the connections that only ask.
@@ -17,7 +21,7 @@ pub(super) struct Session {
     /// With the login of the nodes.
     pub(super) control: Connection,
     pub(super) writer: Connection,
-    standbys: usize,
+    standbys: Vec<Endpoint>,
 }
 
 impl Session {
@@ -43,7 +47,7 @@ impl Session {
         if !writer.info().await?.is_primary() {
             return Err(Error::Interrupted(format!("{} is no longer the primary", primary.address)));
         }
-        Ok(Session { control, writer, standbys: members.standbys.len() })
+        Ok(Session { control, writer, standbys: members.standbys.clone() })
     }
 
     /// None if the restore has not happened.
@@ -53,24 +57,33 @@ impl Session {
             let mark = text(&self.writer.call(cmd!["GET", marks::DONE]).await?);
             if let Some(keys) = mark.strip_prefix(&format!("{} ", id.0.0)).and_then(|keys| keys.parse().ok())
             {
-                // WAIT covers only the writes of its own connection.
-                self.writer.call(id.done(keys)).await?;
                 return Ok(Some(keys));
             }
         }
         Ok(None)
     }
 
-    /// Afterwards a failover keeps what the writer has written.
+    /// Afterwards a failover keeps what the primary has now. `WAIT` would take a witness for a standby.
     pub(super) async fn wait_for_standbys(&mut self) -> Result<()> {
-        let confirmed = number(&self.writer.call(cmd!["WAIT", self.standbys.to_string(), "5000"]).await?);
-        if confirmed < self.standbys as u64 {
-            return Err(Error::Interrupted(format!(
-                "a standby of {} does not confirm its writes",
-                self.writer.name
-            )));
+        let primary = self.writer.info().await?;
+        for standby in &self.standbys {
+            let late = |_| Error::Interrupted(format!("{} does not confirm the writes", standby.address));
+            timeout(CONFIRM_WITHIN, caught_up(standby, &primary)).await.map_err(late)??;
         }
         Ok(())
+    }
+}
+
+async fn caught_up(standby: &Endpoint, primary: &Info) -> Result<()> {
+    let mut standby = standby.connect().await?;
+    loop {
+        let own = standby.info().await?;
+        if own.text("master_replid") == primary.text("master_replid")
+            && own.number("master_repl_offset") >= primary.number("master_repl_offset")
+        {
+            return Ok(());
+        }
+        sleep(ASK_EVERY).await;
     }
 }
 

@@ -1,11 +1,17 @@
 //! Fills spare databases of the primary, and swaps them in.
 
 use super::{Mark, RestoreId};
-use crate::connection::{Connection, cmd, number, select};
+use crate::connection::{Connection, cmd, select};
 use crate::copy::{self, Census, Copier};
 use crate::error::{Check, Error, Result};
-use crate::{NAME, marks};
+use crate::{NAME, fit, marks};
 use std::collections::BTreeSet;
+
+/// Empties each database but those of its arguments. A list that was made before the transaction could miss one.
+const EMPTY_OTHERS: &str = "local kept, db = {}, 0 for _, live in ipairs(ARGV) do kept[tonumber(live)] = true end \
+                            while redis.pcall('SELECT', db).ok do \
+                            if not kept[db] and redis.call('DBSIZE') > 0 then redis.call('FLUSHDB', 'ASYNC') end \
+                            db = db + 1 end";
 
 pub(super) struct Swap {
     pairs: Vec<Pair>,
@@ -19,9 +25,9 @@ struct Pair {
 }
 
 impl Swap {
-    /// A database is spare if it is empty now, was empty then, and no client has selected it.
-    pub(super) async fn plan(primary: &mut Connection, census: &Census) -> Result<Swap> {
-        let count = primary.setting("databases").await?.and_then(|count| count.parse().ok()).unwrap_or(16);
+    /// A database is spare if it is empty now, was empty then, and no client has selected it. Each member has `count`.
+    pub(super) async fn plan(primary: &mut Connection, census: &Census, count: u32) -> Result<Swap> {
+        check_primary(primary).await?;
         let mut used: BTreeSet<u32> = primary.info().await?.keys().into_keys().collect();
         let clients = primary.clients().await?;
         used.extend(
@@ -29,14 +35,17 @@ impl Swap {
         );
         // The mark of the restore needs a spare database in any case.
         let lives = if census.databases.is_empty() { &[0] } else { &census.databases[..] };
-        let spares = (1..count).rev().filter(|spare| !used.contains(spare) && !lives.contains(spare));
+        // A server with the default of 16 can then still take the backup.
+        let spares = (1..count.min(16))
+            .rev()
+            .chain(16..count)
+            .filter(|spare| !used.contains(spare) && !lives.contains(spare));
         let pairs: Vec<_> =
             lives.iter().zip(spares).map(|(live, spare)| Pair { live: *live, spare, keys: 0 }).collect();
-        if pairs.len() < lives.len() || lives.iter().any(|live| *live >= count) {
+        if pairs.len() < lives.len() {
             return Err(Check::Databases.refusal(format!(
-                "the data is in the databases {lives:?}, and each needs a spare one; {} has {count}, of which {} are spare; \
+                "the data is in the databases {lives:?}, and each needs a spare one; the group has {count}, of which {} are spare; \
                  add --keys '*' --prune, which needs none",
-                primary.name,
                 pairs.len()
             )));
         }
@@ -44,11 +53,9 @@ impl Swap {
     }
 
     pub(super) async fn stage(&mut self, copier: &mut Copier<'_>) -> Result<()> {
-        copy::check_no_index(copier.target).await?;
+        // The user of the nodes may not have been told.
+        check_primary(copier.target).await?;
         for pair in &mut self.pairs {
-            copier.target.select(pair.spare).await?;
-            copier.target.call(cmd!["SET", marks::STAGING, ""]).await?;
-            pair.check_unused(copier.target).await?;
             pair.keys = copier.copy(pair.live, pair.spare).await?;
         }
         Ok(())
@@ -61,50 +68,33 @@ impl Swap {
         commands.extend(copier.functions().await?);
         let primary = &mut *copier.target;
         for pair in &self.pairs {
-            if !marks::watch_staging(primary, pair.spare).await? {
-                self.mark_again(primary).await?;
-                return Err(Error::Interrupted(format!(
-                    "a client has emptied database {} during the copy",
-                    pair.spare
-                )));
+            if !marks::watch(primary, pair.spare, marks::STAGING).await? {
+                return Err(Error::emptied());
             }
-            pair.check_unused(primary).await?;
-        }
-        for database in primary.info().await?.keys().into_keys() {
-            if self.pairs.iter().all(|pair| ![pair.live, pair.spare].contains(&database)) {
-                commands.extend([select(database), cmd!["FLUSHDB", "ASYNC"]]);
-            }
+            marks::check_unused(primary, pair.spare).await?;
         }
         for Pair { live, spare, .. } in &self.pairs {
             let swap = cmd!["SWAPDB", live.to_string(), spare.to_string()];
             commands.extend([select(*spare), cmd!["DEL", marks::STAGING], swap, cmd!["FLUSHDB", "ASYNC"]]);
         }
+        let mut script = ["EVAL", EMPTY_OTHERS, "0"].map(str::to_owned).to_vec();
+        script.extend(self.pairs.iter().map(|pair| pair.live.to_string()));
+        commands.push(primacy_resp::command(&script));
         let keys = self.pairs.iter().map(|pair| pair.keys).sum();
         commands.extend(id.mark(Mark::End).into_iter().chain([id.done(keys)]));
         primary.transaction(&commands).await.map(|_| keys)
     }
-
-    /// The copies that came after a `FLUSHALL` have no mark. With one, the next attempt removes them.
-    async fn mark_again(&self, primary: &mut Connection) -> Result<()> {
-        let marks: Vec<_> = self
-            .pairs
-            .iter()
-            .flat_map(|pair| [select(pair.spare), cmd!["SET", marks::STAGING, ""]])
-            .collect();
-        primary.pipeline(&marks).await.map(drop)
-    }
 }
 
-impl Pair {
-    /// Gives the selected spare database up if an application has written to it.
-    async fn check_unused(&self, primary: &mut Connection) -> Result<()> {
-        if number(&primary.call(cmd!["DBSIZE"]).await?) <= self.keys + 1 {
-            return Ok(());
+/// Without `FLUSHDB`, which is often disabled, the copies could not even be removed.
+async fn check_primary(primary: &mut Connection) -> Result<()> {
+    for command in ["FLUSHDB", "SWAPDB", "EVAL"] {
+        if fit::lacks(primary, command).await? {
+            let name = &primary.name;
+            return Err(Check::Modules.refusal(format!(
+                "{name} lacks the command {command}; add --keys '*' --prune, which does without it"
+            )));
         }
-        primary.call(cmd!["DEL", marks::STAGING]).await?;
-        Err(Error::Failed(format!(
-            "an application has begun to use database {}, which now also has {} copied keys; repeat the restore",
-            self.spare, self.keys
-        )))
     }
+    copy::check_no_index(primary).await
 }

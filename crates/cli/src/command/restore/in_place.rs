@@ -23,9 +23,9 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
             v1::CancelRestoreRequest { group: args.group.to_string(), requested_by: requested_by() };
         let ended =
             follow(admin.cancel_restore(request).await.map_err(|error| failure_of(&error))?, ask).await?;
-        return match ended.failure {
-            Some(_) => say(screen, &ended.summary),
-            None => Err(Failure::failed("the restore had happened already")),
+        return match ended.restored_at {
+            None => say(screen, &ended.summary),
+            Some(_) => Err(Failure::failed("the restore had happened already")),
         };
     }
     let plan = plan(request(&args, ask).await?, &args, ask).await?;
@@ -61,8 +61,8 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
             "restore {id} runs on n{node}, also without this command; to end it: primacy restore {group} --cancel"
         ),
     )?;
-    let failure = follow(started, ask).await?.failure;
-    failure.map_or(Ok(()), |why| Err(Failure::failed(format!("restore {id} has failed: {why}"))))
+    let ended = follow(started, ask).await?;
+    if ended.failure.is_some() { Err(Failure::failed(ended.summary)) } else { Ok(()) }
 }
 
 async fn request(args: &RestoreArgs, ask: &Ask) -> Result<v1::RestoreRequest, Failure> {
@@ -145,7 +145,7 @@ async fn follow(mut restore: v1::Restore, ask: &Ask) -> Result<RestoreReport, Fa
     let report = RestoreReport::from(&restore);
     if ask.screen.json() {
         ask.screen.object(&report)?;
-    } else if report.failure.is_none() {
+    } else if report.restored_at.is_some() {
         ask.screen.line(&format!("{}\nset aside: {}", report.summary, report.loss_words()))?;
         let group = &report.group;
         ask.screen.line(&match report.set_aside {

@@ -84,7 +84,7 @@ pub(super) fn here(api: &Arc<Api>, message: &v1::PlanRestoreRequest) -> Result<N
             base_us: recipe.plan.base.time.0,
             bytes: recipe.bytes(),
             untimed_from_us: recipe.untimed_from.map(|from| from.0),
-            later: later_writes(recipe).await.ok().map(|later| summary(later).into()),
+            later: later_writes(recipe, work.selection).await.ok().map(|later| summary(later).into()),
             keys: count.map(|count| count.restored),
             expired_keys: count.map(|count| count.expired),
         })

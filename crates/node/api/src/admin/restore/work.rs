@@ -72,12 +72,14 @@ impl Work {
     }
 
     async fn complete_stage(&self) -> Option<Result<RestoredData, String>> {
-        let keys = match self.restore.stage {
+        let (keys, flaw) = match self.restore.stage {
             RestoreStage::Running => match self.restore_keys().await {
-                Ok(keys) => Ok(keys),
-                Err(error) => self.give_up(&error.to_string()).await,
+                Ok(keys) => (Ok(keys), None),
+                // A transaction goes on after one of its commands has failed.
+                Err(Error::Failed(why)) => (self.give_up(&why).await, Some(why)),
+                Err(error) => (self.give_up(&error.to_string()).await, None),
             },
-            RestoreStage::Cancelling => self.give_up("it was cancelled").await,
+            RestoreStage::Cancelling => (self.give_up("it was cancelled").await, None),
             RestoreStage::Tidying | RestoreStage::Ended => {
                 let tidied = timeout(TIDY_WITHIN, repeated(|| forget(self))).await;
                 if !matches!(tidied, Ok(Ok(()))) {
@@ -91,7 +93,7 @@ impl Work {
             }
         };
         Some(match keys {
-            Ok(keys) => Ok(self.measure(keys).await),
+            Ok(keys) => Ok(self.measure(keys, flaw).await),
             Err(why) => Err(why),
         })
     }
@@ -116,21 +118,30 @@ impl Work {
                 Err(format!("{why} (some keys may be restored)"))
             }
             Ok(None) => Err(format!("{why} (no data was replaced)")),
+            Err(Error::Refused { message, .. }) => Err(format!("{why}; {message}")),
             Err(error) => {
                 Err(format!("{why} (the primary does not tell whether data was replaced: {error})"))
             }
         }
     }
 
-    async fn measure(&self, keys: u64) -> RestoredData {
-        let mut data = RestoredData { moment: self.restore.request.at, at: wall(), keys, set_aside: None };
+    async fn measure(&self, keys: u64, flaw: Option<String>) -> RestoredData {
+        let mut data =
+            RestoredData { moment: self.restore.request.at, at: wall(), keys, set_aside: None, flaw };
         let counted = async {
             let recipe = self.recipe().await?;
             data.moment = recipe.untimed_from.unwrap_or(recipe.time);
-            set_aside(&recipe, self.id()).await
+            set_aside(&recipe, &plan::selection(&self.restore.request), self.id()).await
         };
         match counted.await {
-            Ok(later) => (data.at, data.set_aside) = (later.until, Some(plan::summary(later))),
+            Ok(later) => {
+                if let Some(database) = later.shared_databases.first() {
+                    data.flaw = Some(format!(
+                        "an application wrote to database {database} during the copy, and these keys may now be among the restored ones"
+                    ));
+                }
+                (data.at, data.set_aside) = (later.until, Some(plan::summary(later)));
+            }
             Err(error) => {
                 tracing::warn!(restore = self.restore.id, %error, "the writes that were set aside are unknown")
             }

@@ -1,0 +1,63 @@
+//! Writes copies to a primary that serves.
+//!
+//! Each batch is a transaction that watches a mark in its database, and begins by adding its keys to that mark. So no copy
+//! arrives after a client has emptied the database, and the backup tells copies from the writes of applications.
+
+use crate::batches::Batch;
+use crate::connection::{Connection, Info, cmd, number};
+use crate::error::{Error, Result};
+use crate::{fit, marks};
+use primacy_resp::Value;
+
+/// The replicas are behind by about so much at most.
+const UNCONFIRMED_BYTES_MAX: usize = 512 << 10;
+/// The copy ends so far below `maxmemory`, where clients would be refused or keys evicted.
+const RESERVE_BYTES: u64 = 4 << 20;
+
+pub(crate) struct Guard {
+    mark: &'static str,
+    /// Those that set the pace. `WAIT` cannot tell a standby from a witness, so it waits for both.
+    replicas: u64,
+    unconfirmed_bytes: usize,
+}
+
+impl Guard {
+    pub(super) fn new(mark: &'static str, primary: &Info) -> Guard {
+        Guard { mark, replicas: primary.number("connected_slaves"), unconfirmed_bytes: 0 }
+    }
+
+    /// Selects the database of the next batches, and marks it.
+    pub(crate) async fn enter(&self, primary: &mut Connection, database: u32) -> Result<()> {
+        primary.select(database).await?;
+        primary.transaction(&[cmd!["SET", self.mark, "0"]]).await?;
+        if !marks::watch(primary, database, self.mark).await? {
+            return Err(Error::emptied());
+        }
+        if self.mark == marks::STAGING { marks::check_unused(primary, database).await } else { Ok(()) }
+    }
+
+    pub(crate) async fn write(&mut self, primary: &mut Connection, batch: Batch) -> Result<()> {
+        let mut commands = vec![cmd!["MULTI"], cmd!["INCRBY", self.mark, batch.keys.to_string()]];
+        commands.extend(batch.commands);
+        commands.extend([
+            cmd!["EXEC"],
+            cmd!["WATCH", self.mark],
+            cmd!["EXISTS", self.mark],
+            cmd!["INFO", "memory"],
+        ]);
+        let replies = primary.pipeline(&commands).await?;
+        let [.., Value::Array(_), _, Value::Number(1), memory] = &replies[..] else {
+            return Err(Error::emptied());
+        };
+        let memory = Info::of(memory);
+        fit::check_memory(&primary.name, &memory, memory.number("used_memory") + RESERVE_BYTES)?;
+        self.unconfirmed_bytes += batch.bytes;
+        if self.unconfirmed_bytes >= UNCONFIRMED_BYTES_MAX && self.replicas > 0 {
+            // A replica that has failed would slow every batch.
+            self.replicas =
+                number(&primary.call(cmd!["WAIT", self.replicas.to_string(), "2000"]).await?).max(1);
+            self.unconfirmed_bytes = 0;
+        }
+        Ok(())
+    }
+}
