@@ -5,7 +5,7 @@
 
 use crate::connection::{Connection, Info, cmd, select};
 use crate::error::{Error, Result};
-use crate::{NAME, Phase, Progress, Recipe, fit, random_id};
+use crate::{NAME, Phase, Progress, Recipe, copy, fit, random_id};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
 use primacy_resp::{Decoder, Limits};
@@ -31,7 +31,8 @@ pub(crate) struct Feed {
 
 /// Replaces the data of the server. After an error it is empty, unless it never connected.
 pub(crate) async fn feed(server: &mut Connection, recipe: &Recipe, progress: &Progress) -> Result<Feed> {
-    let errors = server.info().await?.number("unexpected_error_replies");
+    let before = server.info().await?;
+    let errors = before.number("unexpected_error_replies");
     let was_interrupted = is_fed(server).await?;
     let (listener, mut replica) = match attach(server).await {
         Ok(attached) => attached,
@@ -42,7 +43,8 @@ pub(crate) async fn feed(server: &mut Connection, recipe: &Recipe, progress: &Pr
         let (id, end, database) = send(&mut replica, recipe, progress).await?;
         let info = applied(server, &id, end).await?;
         fit::check_database(server, database).await?;
-        fit::check_memory(&server.name, &info, info.data_bytes())?;
+        fit::check_memory(&server.name, &info, info.number("used_memory_startup") + info.data_bytes())?;
+        copy::check_no_eviction(server, before.number("evicted_keys")).await?;
         match info.number("unexpected_error_replies").saturating_sub(errors) {
             0 => Ok(()),
             count => Err(Error::WrongData(format!(

@@ -118,8 +118,12 @@ impl Scratch {
             }
         };
         let mut server = ScratchServer { connection, feed: None, needs_erasing: guard.is_none(), guard };
-        fit::check_base(&mut server.connection, recipe).await?;
-        Ok(server)
+        match fit::check_base(&mut server.connection, recipe).await {
+            Err(Error::Refused { check: check @ (Check::Format | Check::Modules), message }) => Err(check.refusal(format!(
+                "{message}, by [backup.scratch] of node.toml, or with --into and --files by --scratch-program and --scratch-module"
+            ))),
+            checked => checked.map(|()| server),
+        }
     }
 }
 

@@ -165,8 +165,14 @@ impl Server {
 
 impl Recorded {
     pub async fn start(kind: Kind) -> Recorded {
-        let lines = ["repl-backlog-size 16mb"];
-        let (primary, standby) = (kind.server(&lines).await, kind.server(&lines).await);
+        Recorded::start_with(kind, "", "").await
+    }
+
+    /// With a line of redis.conf for each server.
+    pub async fn start_with(kind: Kind, primary: &str, standby: &str) -> Recorded {
+        let backlog = "repl-backlog-size 16mb";
+        let (primary, standby) =
+            (kind.server(&[backlog, primary]).await, kind.server(&[backlog, standby]).await);
         standby.follow(&primary).await;
         let directory = Workdir::create().unwrap();
         let store =

@@ -3,10 +3,11 @@
 use crate::common::{Kind, Recorded, Server, library, on_each, refusal};
 use futures::future::BoxFuture;
 use primacy_backup_restore::{
-    Check, Cluster, Endpoint, Error, InPlace, Members, Moment, Progress, Recipe, RestoreId, Selection, Undo,
-    abandon, forget, set_aside,
+    Check, Cluster, Endpoint, Error, InPlace, Members, Moment, Phase, Progress, Recipe, RestoreId, Selection,
+    Undo, abandon, forget, set_aside,
 };
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::task::Poll;
 use tokio::sync::{Barrier, watch};
 
 /// Can stop a restore between its copy and its swap, as a freeze of its node would.
@@ -78,6 +79,16 @@ fn members(primary: &Server, standby: &Server) -> Members {
 
 fn new_id() -> RestoreId {
     RestoreId(primacy_runtime::wall())
+}
+
+/// Runs a restore until it has copied so many keys, and leaves it frozen there.
+async fn copy_up_to(keys: u64, work: &mut BoxFuture<'_, Result<u64, Error>>, progress: &Progress) {
+    let reached = std::future::poll_fn(|context| {
+        let (polled, step) = (work.as_mut().poll(context), progress.step());
+        assert!(polled.is_pending(), "{polled:?}");
+        if step.phase == Phase::Copying && step.done >= keys { Poll::Ready(()) } else { Poll::Pending }
+    });
+    reached.await;
 }
 
 async fn flushed() -> (Recorded, Recipe) {
@@ -177,4 +188,104 @@ async fn long_nothing_is_replaced_without_memory_a_spare_database_or_a_way_back(
     by_keys.run(new_id(), Undo::Optional, &node).await.unwrap();
     forget(&node).await.unwrap();
     group.primary.expect("MGET a b later; SELECT 15; DBSIZE", "1 2 nil OK 0").await;
+}
+
+#[tokio::test]
+async fn a_copy_that_is_disturbed_leaves_nothing_and_takes_nothing() {
+    let group = Recorded::start(Kind::Redis7).await;
+    group.primary.run("EVAL for~i=1,20000~do~redis.call('SET',i,i)end 0; FLUSHALL").await;
+    let (recipe, scratch, node) = (&group.before("FLUSHALL").await, &group.scratch(), &Node::of(&group));
+    let progress = &Progress::default();
+    let whole = InPlace { recipe, selection: &Selection::All, scratch, progress };
+    let begin = async |id| {
+        let mut work = whole.run(id, Undo::Optional, node);
+        // The step of the restore before is still there.
+        while progress.step().phase == Phase::Copying {
+            assert!(futures::poll!(&mut work).is_pending());
+            tokio::task::yield_now().await;
+        }
+        copy_up_to(3_000, &mut work, progress).await;
+        work
+    };
+
+    let id = new_id();
+    let mut work = begin(id).await;
+    group.primary.run("FLUSHALL").await;
+    copy_up_to(12_000, &mut work, progress).await;
+    drop(work);
+    assert_eq!(abandon(id, node).await.unwrap(), None);
+    group.primary.expect("DBSIZE; SELECT 15; DBSIZE", "0 OK 0").await;
+
+    // The copy ends before a client would be refused.
+    let work = begin(id).await;
+    let used: u64 = group.primary.inner.info_field("used_memory").await.unwrap().parse().unwrap();
+    group.primary.run(&format!("CONFIG SET maxmemory {}", used + (2 << 20))).await;
+    refusal(work.await, Check::Memory);
+    group.primary.run("SET fits 1; CONFIG SET maxmemory 0; SELECT 15; SET mine 1").await;
+    assert!(refusal(abandon(id, node).await, Check::Databases).contains("database 15"));
+    group.primary.expect("SELECT 15; GET mine", "OK 1").await;
+
+    // This write does not raise the number of keys, so only the backup shows it.
+    let node = Node::stopping(&group);
+    let writes = node.while_stopped(group.primary.run("SELECT 14; SET 1 other; SELECT 7; SET first 1"));
+    tokio::join!(whole.run(id, Undo::Optional, &node), writes).0.unwrap();
+    assert_eq!(set_aside(recipe, &Selection::All, id).await.unwrap().shared_databases, [14]);
+    group.standby.expect("DBSIZE; SELECT 7; DBSIZE; SELECT 15; DBSIZE", "20000 OK 0 OK 0").await;
+}
+
+#[tokio::test]
+async fn large_keys_come_in_pieces_and_only_writes_to_chosen_keys_are_a_loss() {
+    on_each(&Kind::ALL, async |group| {
+        let fill = "for~i=1,6000~do~local~m=('x'):rep(200)..i~redis.call('SADD','k:set',m)\
+                    redis.call('ZADD','k:zset',i/7,m)redis.call('HSET','k:hash',i,m)end";
+        group
+            .primary
+            .run(&format!("EVAL {fill} 0; ZADD k:zset -inf low; PEXPIREAT k:set 9000000000000"))
+            .await;
+        let mut all =
+            "DEBUG DIGEST-VALUE k:set k:zset k:hash; PEXPIRETIME k:set; PEXPIRETIME k:hash".to_owned();
+        if group.kind != Kind::Redis7 {
+            group.primary.run("HPEXPIREAT k:hash 9000000000000 FIELDS 1 7").await;
+            all += "; HPEXPIRETIME k:hash FIELDS 2 7 8";
+        }
+        let wanted = group.primary.ask(&all).await;
+        group.primary.run("DEL k:zset; INCR other; SET k:hash wrong EX 1000; SET k:new 1").await;
+        let (recipe, node, id) = (&group.before("DEL k:zset").await, Node::of(&group), new_id());
+        let (selection, progress) = (&Selection::MatchingOnly("k:*".to_owned()), &Progress::default());
+        let chosen = InPlace { recipe, selection, scratch: &group.scratch(), progress };
+        assert_eq!(chosen.run(id, Undo::Required, &node).await.unwrap(), 3);
+        forget(&node).await.unwrap();
+        group.primary.expect(&format!("{all}; DBSIZE"), &format!("{wanted} 4")).await;
+        let later = set_aside(recipe, selection, id).await.unwrap().commands;
+        assert_eq!(format!("{later:?}"), r#"{"DEL": 1, "SET": 2}"#);
+        assert_eq!(node.restore(&group, recipe, new_id(), Undo::Optional).await.unwrap(), 3);
+        group.standby.expect(&format!("{all}; DBSIZE"), &format!("{wanted} 3")).await;
+        assert!(!group.primary.ask("INFO commandstats").await.contains("cmdstat_restore"));
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_swap_heeds_indexes_disabled_commands_and_the_databases_of_a_standby() {
+    // Any list that is not empty stands for search indexes.
+    let cases = [
+        ("rename-command TIME FT._LIST", "", Some(Check::Indexes)),
+        ("rename-command FLUSHDB \"\"", "", Some(Check::Modules)),
+        ("", "databases 4", None),
+    ];
+    let cases = cases.map(async |(primary, standby, check)| {
+        let group = Recorded::start_with(Kind::Redis7, primary, standby).await;
+        group.primary.run("SET a 1; FLUSHALL; SET later 1").await;
+        let (recipe, node) = (&group.before("FLUSHALL").await, Node::of(&group));
+        let mut result = node.restore(&group, recipe, new_id(), Undo::Optional).await;
+        if let Some(check) = check {
+            assert!(refusal(result, check).contains("--keys '*' --prune"));
+            let (selection, progress) = (&Selection::MatchingOnly("*".to_owned()), &Progress::default());
+            let by_keys = InPlace { recipe, selection, scratch: &group.scratch(), progress };
+            result = by_keys.run(new_id(), Undo::Optional, &node).await;
+        }
+        assert_eq!(result.unwrap(), 1);
+        group.standby.expect("MGET a later", "1 nil").await;
+    });
+    futures::future::join_all(cases).await;
 }

@@ -121,6 +121,25 @@ async fn a_damaged_object_is_avoided_or_named_and_never_gives_other_data() {
     );
 }
 
+#[tokio::test]
+async fn a_server_and_a_scratch_server_need_the_modules_of_the_group() {
+    let directory = primacy_testbed::Workdir::create().unwrap();
+    let module = directory.path().join("tiny.so").display().to_string();
+    let built =
+        std::process::Command::new("cc").args(["-shared", "-fPIC", "tests/module.c", "-o", &module]).status();
+    assert!(built.unwrap().success());
+    let line = format!("loadmodule {module}");
+    let group = Recorded::start_with(Kind::Redis7, &line, &line).await;
+    group.primary.run("SET a 1").await;
+    let (recipe, mut copying) = (group.latest().await, group.copying());
+    let (bare, fitting) = (group.kind.server(&[]).await, group.kind.server(&[&line]).await);
+    assert!(refusal(bare.restore(&recipe, &IntoOptions::default()).await, Check::Modules).contains("tiny"));
+    assert!(refusal(fitting.restore(&recipe, &copying).await, Check::Modules).contains("--scratch-module"));
+    let Scratch::Program { arguments, .. } = &mut copying.scratch else { unreachable!() };
+    arguments.extend(["--loadmodule".to_owned(), module]);
+    assert_eq!(fitting.restore(&recipe, &copying).await.unwrap(), 1);
+}
+
 fn files(path: &Path) -> Vec<PathBuf> {
     match std::fs::read_dir(path) {
         Ok(entries) => entries.flat_map(|entry| files(&entry.unwrap().path())).collect(),

@@ -162,7 +162,7 @@ impl<'a> InPlace<'a> {
         loop {
             match self.load(&cluster.members().await).await {
                 Err(error) if error.may_pass() && attempts < ATTEMPTS_MAX => {
-                    tracing::info!(%error, "the restore begins again")
+                    tracing::info!(%error, "the restore begins again");
                 }
                 loaded => return loaded,
             }

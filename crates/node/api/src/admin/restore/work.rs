@@ -143,7 +143,7 @@ impl Work {
                 (data.at, data.set_aside) = (later.until, Some(plan::summary(later)));
             }
             Err(error) => {
-                tracing::warn!(restore = self.restore.id, %error, "the writes that were set aside are unknown")
+                tracing::warn!(restore = self.restore.id, %error, "the writes that were set aside are unknown");
             }
         }
         data
