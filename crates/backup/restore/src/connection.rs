@@ -19,6 +19,7 @@ use tokio_rustls::TlsConnector;
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 /// The digest of a large data set takes minutes.
 const ANSWER_WITHIN: Duration = Duration::from_mins(30);
+const KEEP_ALIVE_EVERY: Duration = Duration::from_millis(500);
 /// The errors of a server that is changing its role, or is busy for now.
 const PASSING: [&str; 6] = ["READONLY", "NOREPLICAS", "LOADING", "BUSY", "MASTERDOWN", "UNBLOCKED"];
 
@@ -197,6 +198,17 @@ impl Connection {
         match self.call(cmd!["EXEC"]).await? {
             Value::Array(replies) => Ok(replies),
             _ => Err(Error::emptied()),
+        }
+    }
+
+    /// Waits for other work. A server with `timeout` would close a silent connection, and answers no empty line.
+    pub(crate) async fn keep_during<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let mut work = std::pin::pin!(work);
+        loop {
+            match timeout(KEEP_ALIVE_EVERY, &mut work).await {
+                Ok(result) => return result,
+                Err(_) => self.send(b"\r\n").await?,
+            }
         }
     }
 

@@ -131,7 +131,7 @@ impl Copier<'_> {
         self.source.select(from).await?;
         self.enter(to).await?;
         let (mut batches, mut count) = (Batches::new(self.selection, self.existing), 0);
-        while let Some(batch) = batches.next(self.source).await? {
+        while let Some(batch) = self.target.keep_during(batches.next(self.source)).await? {
             count += batch.keys as u64;
             self.write(batch).await?;
         }

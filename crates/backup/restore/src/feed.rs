@@ -20,8 +20,12 @@ const HANDSHAKES_MAX: usize = 16;
 const HANDSHAKE: Limits = Limits { frame_bytes_max: 4 << 10, ..Limits::REPLIES };
 /// A slow store does not end the feed, the base does not become the server's dump.rdb, and the data of a feed that was
 /// interrupted is not served.
-const SETTINGS: [(&str, &str); 3] =
-    [("repl-timeout", "604800"), ("repl-diskless-load", "on-empty-db"), ("replica-serve-stale-data", "no")];
+const SETTINGS: [(&str, &str); 4] = [
+    ("repl-timeout", "604800"),
+    ("timeout", "0"),
+    ("repl-diskless-load", "on-empty-db"),
+    ("replica-serve-stale-data", "no"),
+];
 
 /// While it lives, the server is a replica with the restored data, and deletes no key that has expired.
 pub(crate) struct Feed {

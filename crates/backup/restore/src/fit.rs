@@ -98,21 +98,26 @@ pub(crate) async fn check_base(server: &mut Connection, recipe: &Recipe) -> Resu
 
 /// Reads all objects, and checks the commands and the databases of the stream.
 pub(crate) async fn check_whole(server: &mut Connection, recipe: &Recipe, progress: &Progress) -> Result<()> {
-    progress.begin(Phase::Checking, recipe.bytes());
-    let mut base = recipe.base_chunks();
-    while let Some(chunk) = base.try_next().await? {
-        progress.advance(chunk.len());
-    }
-    let (mut commands, mut names, mut database) = (recipe.commands(), BTreeSet::new(), 0);
-    while let Some(bytes) = commands
-        .next(|command| {
-            names.insert(command.name());
-            database = command.selects().unwrap_or(0).max(database);
-        })
-        .await?
-    {
-        progress.advance(bytes);
-    }
+    let (mut names, mut database) = (BTreeSet::new(), 0);
+    let reading = async {
+        progress.begin(Phase::Checking, recipe.bytes());
+        let mut base = recipe.base_chunks();
+        while let Some(chunk) = base.try_next().await? {
+            progress.advance(chunk.len());
+        }
+        let mut commands = recipe.commands();
+        while let Some(bytes) = commands
+            .next(|command| {
+                names.insert(command.name());
+                database = command.selects().unwrap_or(0).max(database);
+            })
+            .await?
+        {
+            progress.advance(bytes);
+        }
+        Ok(())
+    };
+    server.keep_during(reading).await?;
     for name in names {
         if lacks(server, &name).await? {
             return Err(Check::Modules.refusal(format!(

@@ -96,8 +96,8 @@ impl IntoOptions {
         let (mut source, info) = (self.scratch.open(recipe).await?, target.info().await?);
         let version = Version::of_server(&source.connection.info().await?);
         fit::check_format(&target.name, Version::of_server(&info), version, "the scratch server")?;
-        source.load(recipe, progress).await?;
-        let census = copy::census(&mut source.connection, &self.selection).await?;
+        target.keep_during(Box::pin(source.load(recipe, progress))).await?;
+        let census = target.keep_during(copy::census(&mut source.connection, &self.selection)).await?;
         fit::check_database(target, census.databases.last().copied().unwrap_or(0)).await?;
         let is_whole = self.selection == Selection::All;
         let staying = info.number(if is_whole { "used_memory_startup" } else { "used_memory" });

@@ -1,11 +1,12 @@
 //! A restore in place happens once, whatever comes between its steps.
 
-use crate::common::{Kind, Recorded, Server, library, on_each, refusal};
+use crate::common::{Kind, PATIENCE, Recorded, Server, library, on_each, refusal};
 use futures::future::BoxFuture;
 use primacy_backup_restore::{
     Check, Cluster, Endpoint, Error, InPlace, Members, Moment, Phase, Progress, Recipe, RestoreId, Selection,
     Undo, abandon, forget, set_aside,
 };
+use primacy_testbed::wait_for;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::Poll;
 use tokio::sync::{Barrier, watch};
@@ -183,7 +184,21 @@ async fn long_nothing_is_replaced_without_memory_a_spare_database_or_a_way_back(
     let by_keys =
         InPlace { recipe: &recipe, selection: &Selection::MatchingOnly("*".to_owned()), scratch, progress };
     drop(group.recorder);
-    refusal(by_keys.run(new_id(), Undo::Required, &node).await, Check::Undo);
+    group.primary.run("CONFIG SET timeout 15").await;
+    let still = by_keys.run(new_id(), Undo::Required, &node);
+    let outlives_timeout = async {
+        let age = async || {
+            let list = group.primary.ask("CLIENT LIST").await;
+            let age = list
+                .split("restore-writer age=")
+                .nth(1)
+                .and_then(|rest| rest.split(' ').next()?.parse::<u32>().ok());
+            anyhow::ensure!(age > Some(18), "{list}");
+            Ok(())
+        };
+        wait_for("the writer to outlive the timeout", PATIENCE, age).await.unwrap();
+    };
+    refusal(tokio::join!(still, outlives_timeout).0, Check::Undo);
     group.primary.expect("KEYS *", "later").await;
     by_keys.run(new_id(), Undo::Optional, &node).await.unwrap();
     forget(&node).await.unwrap();

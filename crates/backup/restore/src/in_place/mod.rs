@@ -12,7 +12,7 @@ mod swap;
 
 pub(crate) use guard::Guard;
 
-use crate::connection::{Connection, Endpoint, cmd};
+use crate::connection::{Connection, Endpoint, Info, cmd};
 use crate::copy::{self, Census, Copier, KeyCount, Selection};
 use crate::error::{Check, Error, Result};
 use crate::fit::{self, Version};
@@ -285,6 +285,10 @@ impl<'a> InPlace<'a> {
         self.progress.begin(Phase::Confirming, 0);
         let info = primary.info().await?;
         primary.transaction(&id.mark(Mark::Probe)).await?;
+        primary.keep_during(self.stored_beyond(&info)).await
+    }
+
+    async fn stored_beyond(&self, info: &Info) -> Result<()> {
         let (mut catalogue, mut stored, mut moved_at) = (self.recipe.backup.catalogue().await?, None, now());
         while now().since(moved_at) < STORED_WITHIN {
             self.recipe.backup.refresh(&mut catalogue).await?;
