@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 /// How many folders are listed at once.
 pub(crate) const LISTINGS_MAX: usize = 8;
+const STORE_ID: &str = "store-id";
 
 /// Reads the objects of a group, from the store or through a node. Names are below the folder of the group.
 pub trait Objects: Send + Sync {
@@ -67,16 +68,25 @@ impl Backup {
 
     /// A random id, which the first caller stores. Nodes that get different ids see different directories.
     pub fn store_id(&self) -> BoxFuture<'_, Result<String>> {
-        const NAME: &str = "store-id";
         Box::pin(async move {
             let folder = self.direct()?;
-            let path = folder.path(NAME);
+            let path = folder.path(STORE_ID);
             let mut id = folder.store.get(&path).await?;
             if id.is_none() {
                 folder.store.put(&path, random::<8>()?.to_vec().into()).await?;
                 id = folder.store.get(&path).await?;
             }
-            id.and_then(|id| id.get(..8).map(hex)).ok_or_else(|| Fault::Damaged.of(NAME))
+            id.and_then(|id| id.get(..8).map(hex)).ok_or_else(|| Fault::Damaged.of(STORE_ID))
+        })
+    }
+
+    /// Fails if the store takes no objects. It offers the existing [`Backup::store_id`] again, which changes nothing.
+    pub fn check_writing(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let folder = self.direct()?;
+            let path = folder.path(STORE_ID);
+            let id = folder.store.get(&path).await?.ok_or_else(|| Fault::Missing.of(STORE_ID))?;
+            folder.store.put(&path, id).await
         })
     }
 

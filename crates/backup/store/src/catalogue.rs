@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// The step between two moments.
 const MILLISECOND: Duration = Duration::from_millis(1);
+/// A chain that ends this long before the newest one has no recorder: even an idle one stores more often.
+const ENDED_AFTER: Duration = Duration::from_mins(10);
 
 /// The bases and the stream of one group.
 #[derive(Clone, Debug)]
@@ -25,6 +27,8 @@ pub struct Catalogue {
     pub(crate) bases: Vec<Base>,
     /// Each with the name of a part that it lacks.
     pub(crate) broken_bases: Vec<(Base, String)>,
+    /// The names that count as missing.
+    damaged: BTreeSet<String>,
 }
 
 /// Every moment from `from` to `until` can be restored. A gap lies between two windows.
@@ -71,35 +75,58 @@ impl Backup {
     /// Lists the store as if the objects with these names were missing.
     pub fn catalogue_without<'a>(&'a self, damaged: &'a [String]) -> BoxFuture<'a, Result<Catalogue>> {
         Box::pin(async move {
-            let damaged: BTreeSet<&String> = damaged.iter().collect();
-            let mut catalogue =
-                Catalogue { group: self.group().clone(), spans: vec![], bases: vec![], broken_bases: vec![] };
+            let mut catalogue = Catalogue {
+                group: self.group().clone(),
+                spans: vec![],
+                bases: vec![],
+                broken_bases: vec![],
+                damaged: damaged.iter().cloned().collect(),
+            };
+            self.refresh(&mut catalogue).await.map(|()| catalogue)
+        })
+    }
+
+    /// Adds what was stored since the last listing. The number of requests does not grow with the age of the backup.
+    pub fn refresh<'a>(&'a self, catalogue: &'a mut Catalogue) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
             // Bases come first, so that the stream which is listed later reaches them.
-            let entries = self.objects().list(BASES).await?;
-            let bases = entries.iter().filter_map(|entry| Base::parse(&entry.name, entry.bytes));
-            let bases: Vec<_> = bases.map(|base| self.with_missing_part(base, &damaged)).collect();
-            let mut bases = stream::iter(bases).buffered(LISTINGS_MAX);
-            while let Some((base, missing)) = bases.try_next().await? {
-                match missing {
-                    Some(name) => catalogue.broken_bases.push((base, name)),
-                    None => catalogue.add_base(base),
-                }
+            self.list_bases(catalogue).await?;
+            let chains = catalogue.growing(self.chains().await?);
+            let listed: Vec<_> = chains.iter().map(|(chain, _)| self.folders(chain)).collect();
+            let listed: Vec<_> = stream::iter(listed).buffered(LISTINGS_MAX).try_collect().await?;
+            let mut folders = Vec::new();
+            for ((chain, first), all) in chains.iter().zip(listed) {
+                folders.extend(all.range(first..).map(|index| (chain.clone(), *index)));
             }
-            let chains = self.chains().await?;
-            let folders: Vec<_> = chains.iter().map(|chain| self.folders(chain)).collect();
-            let folders: Vec<_> = stream::iter(folders).buffered(LISTINGS_MAX).try_collect().await?;
-            let folders =
-                chains.iter().zip(folders).flat_map(|(chain, all)| std::iter::repeat(chain.clone()).zip(all));
-            let mut listings = self.listings(folders.collect()).buffered(LISTINGS_MAX);
+            let mut listings = self.listings(folders).buffered(LISTINGS_MAX);
             while let Some(segments) = listings.try_next().await? {
                 for segment in segments {
-                    if damaged.is_empty() || !damaged.contains(&segment.name()) {
+                    if catalogue.damaged.is_empty() || !catalogue.damaged.contains(&segment.name()) {
                         catalogue.add_segment(segment);
                     }
                 }
             }
-            Ok(catalogue)
+            Ok(())
         })
+    }
+
+    async fn list_bases(&self, catalogue: &mut Catalogue) -> Result<()> {
+        let entries = self.objects().list(BASES).await?;
+        let known: BTreeSet<_> = catalogue.all_bases().map(Base::name).collect();
+        let new: Vec<_> = entries
+            .iter()
+            .filter_map(|entry| Base::parse(&entry.name, entry.bytes))
+            .filter(|base| !known.contains(&base.name()))
+            .map(|base| self.with_missing_part(base, &catalogue.damaged))
+            .collect();
+        let new: Vec<_> = stream::iter(new).buffered(LISTINGS_MAX).try_collect().await?;
+        for (base, missing) in new {
+            match missing {
+                Some(name) => catalogue.broken_bases.push((base, name)),
+                None => catalogue.add_base(base),
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn listings(
@@ -113,7 +140,7 @@ impl Backup {
     async fn with_missing_part(
         &self,
         mut base: Base,
-        damaged: &BTreeSet<&String>,
+        damaged: &BTreeSet<String>,
     ) -> Result<(Base, Option<String>)> {
         let folder = base.id().parts_folder();
         let mut names = BTreeSet::from([base.name()]);
@@ -234,6 +261,24 @@ impl Catalogue {
         if self.bases.get(at).is_none_or(|known| known.name() != base.name()) {
             self.bases.insert(at, base);
         }
+    }
+
+    /// Whole and broken ones.
+    pub(crate) fn all_bases(&self) -> impl Iterator<Item = &Base> {
+        self.bases.iter().chain(self.broken_bases.iter().map(|(base, _)| base))
+    }
+
+    /// The chains that may have unknown segments, each with the first folder that may hold one.
+    fn growing(&self, chains: Vec<Arc<Chain>>) -> Vec<(Arc<Chain>, u64)> {
+        let newest = self.spans.iter().map(|span| span.last.until).max().unwrap_or_default();
+        // After a clock was set back, the present chain is not the newest.
+        let furthest = self.spans.iter().map(|span| span.last.end).max();
+        let with_folder = |chain: Arc<Chain>| match self.spans.iter().rfind(|span| span.last.chain == chain) {
+            None => Some((chain, 0)),
+            Some(Span { last, .. }) => (newest.since(last.until) < ENDED_AFTER || Some(last.end) == furthest)
+                .then_some((chain, last.folder_index())),
+        };
+        chains.into_iter().filter_map(with_folder).collect()
     }
 
     /// The last restorable moment that is not after `time`.

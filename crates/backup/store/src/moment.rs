@@ -128,7 +128,10 @@ impl Backup {
         let next = marks.partition_point(|mark| mark.time <= wanted).max(1);
         let late = marks[next..].iter().take_while(|mark| mark.timing == Timing::Late).last();
         let mark = marks[next - 1];
-        let late = late.or((mark.timing == Timing::Late && next == marks.len()).then_some(&mark));
+        let late = match mark.timing {
+            Timing::Live => late.filter(|_| mark.time < wanted),
+            Timing::Late => late.or((next == marks.len()).then_some(&mark)),
+        };
         let position = span.chain().position(mark.offset_bytes);
         Ok(Point { position, time: mark.time, untimed_until: late.map(|mark| mark.time) })
     }

@@ -54,8 +54,7 @@ impl Backup {
         Box::pin(async move {
             let (catalogue, horizon) = (self.catalogue().await?, now.before(retention));
             let needs = Needs::of(&catalogue, horizon, now);
-            let all: Vec<_> =
-                catalogue.bases.iter().chain(catalogue.broken_bases.iter().map(|(base, _)| base)).collect();
+            let all: Vec<_> = catalogue.all_bases().collect();
             let is_old = |base: &&Base| {
                 base.time < horizon && needs.bases.iter().all(|needed| needed.id() != base.id())
             };

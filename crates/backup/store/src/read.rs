@@ -148,6 +148,8 @@ impl Backup {
     }
 }
 
+type SegmentContent = (Segment, Result<Content>);
+
 /// Reads the segments of one chain ahead of its caller.
 pub(crate) struct SegmentReader {
     backup: Backup,
@@ -159,7 +161,7 @@ pub(crate) struct SegmentReader {
 
 impl SegmentReader {
     /// The outer error is one of the store. After the inner one, which is a fault of the segment, reading can go on.
-    pub(crate) fn next(&mut self) -> BoxFuture<'_, Result<Option<(Segment, Result<Content>)>>> {
+    pub(crate) fn next(&mut self) -> BoxFuture<'_, Result<Option<SegmentContent>>> {
         async move {
             while self.has_room()
                 && let Some(segment) = self.segments.try_next().await?

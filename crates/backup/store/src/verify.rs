@@ -1,5 +1,6 @@
 //! Reads a backup whole.
 
+use crate::catalogue::Span;
 use crate::read::PARTS_AHEAD_MAX;
 use crate::{Backup, Base, Error, Result, Window};
 use futures::TryStreamExt;
@@ -30,11 +31,11 @@ impl Backup {
             let mut catalogue = self.catalogue().await?;
             let (total, mut done) = (catalogue.stored_bytes(), 0);
             let mut verified = Verified { stored_bytes: total, ..Verified::default() };
-            let mut faults = Vec::new();
+            let (mut bases, mut segments) = (Vec::new(), Vec::new());
             for base in &catalogue.bases {
                 match self.check_base(base, PARTS_AHEAD_MAX).await {
                     Ok(()) => verified.bases += 1,
-                    Err(error) if error.object().is_some() => faults.push(error),
+                    Err(error) if error.object().is_some() => bases.push((base.id(), error)),
                     Err(error) => return Err(error),
                 }
                 done += base.stored_bytes;
@@ -45,13 +46,24 @@ impl Backup {
                 while let Some((segment, content)) = reader.next().await? {
                     match content {
                         Ok(_) => verified.segments += 1,
-                        Err(error) if faults.len() < FAULTS_MAX => faults.push(error),
+                        Err(error) if segments.len() < FAULTS_MAX => segments.push((segment.clone(), error)),
                         Err(error) => return Err(error),
                     }
                     done += segment.stored_bytes;
                     progress(done, total);
                 }
             }
+            // What was pruned meanwhile is no fault.
+            if !(bases.is_empty() && segments.is_empty() && catalogue.missing().is_empty()) {
+                catalogue = self.catalogue().await?;
+                bases.retain(|(id, _)| catalogue.bases.iter().any(|base| base.id() == *id));
+                segments.retain(|(segment, _)| {
+                    let mut firsts = catalogue.spans.iter().map(Span::first);
+                    firsts.any(|first| first.chain == segment.chain && first.number <= segment.number)
+                });
+            }
+            let mut faults: Vec<_> = bases.into_iter().map(|(_, fault)| fault).collect();
+            faults.extend(segments.into_iter().map(|(_, fault)| fault));
             let damaged: Vec<String> = faults.iter().filter_map(Error::object).map(str::to_owned).collect();
             faults.extend(catalogue.missing().into_iter().map(|missing| missing.reaching(None)));
             if faults.is_empty() {

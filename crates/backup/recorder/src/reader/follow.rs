@@ -1,27 +1,26 @@
 //! Reads the stream of one standby.
 //!
-//! The stream has no times. A time of arrival is that of the write only while the reader keeps up. So bytes count as
-//! late unless the connection was empty shortly before.
+//! The stream has no times. A time of arrival is that of the write only while the reader keeps up. The process may
+//! stall anywhere, so the reader notes when the connection was last empty: the bytes came between then and now.
 
 use super::CLOCK_STEP_MAX;
 use crate::Standby;
-use crate::cutter::Cutter;
+use crate::cutter::{Arrival, Cutter};
 use crate::session::{BUFFER_BYTES_MAX, Session};
 use crate::shared::Shared;
 use crate::uploader::Queue;
 use anyhow::{Result, ensure};
 use futures::FutureExt;
 use primacy_backup_store::Timing;
-use primacy_base::{MemberName, Moment, Position};
-use primacy_runtime::{now, sleep, timeout, wall};
+use primacy_base::{MemberName, Moment, Position, WallTime};
+use primacy_runtime::{now, sleep, timeout, wall, yield_now};
 use std::convert::Infallible;
 use std::time::Duration;
 
 const TICK: Duration = Duration::from_millis(100);
-const LATE_AFTER: Duration = Duration::from_millis(250);
-/// For a tick after each write, these finer times apply.
-const BUSY_TICK: Duration = Duration::from_millis(5);
-const BUSY_LATE_AFTER: Duration = Duration::from_millis(10);
+/// For `BUSY_FOR` after each write, the reader looks this often. So the next write has an exact time.
+const BUSY_TICK: Duration = Duration::from_millis(4);
+const BUSY_FOR: Duration = Duration::from_secs(1);
 /// How often the best standby is asked while another one is read.
 const RETURN_EVERY: Duration = Duration::from_secs(10);
 /// The kernel collects this long, so that a busy stream takes few reads.
@@ -45,8 +44,7 @@ pub(super) struct Link {
     heard_at: Moment,
     written_at: Moment,
     /// When nothing was left to read.
-    emptied_at: Moment,
-    was_delayed: bool,
+    emptied_at: WallTime,
 }
 
 /// Ends when the best standby is another one than `present`, and can be read.
@@ -64,7 +62,14 @@ pub(super) async fn better_standby(shared: &Shared, present: &MemberName) {
 }
 
 impl Link {
-    pub(super) fn new(standby: Standby, session: Session, backlog_end: u64, ping_period: Duration) -> Link {
+    /// The standby had no more than `backlog_end` at `asked_at`.
+    pub(super) fn new(
+        standby: Standby,
+        session: Session,
+        backlog_end: u64,
+        asked_at: WallTime,
+        ping_period: Duration,
+    ) -> Link {
         let began = now();
         Link {
             standby,
@@ -74,8 +79,7 @@ impl Link {
             acknowledged_at: began,
             heard_at: began,
             written_at: began,
-            emptied_at: began,
-            was_delayed: false,
+            emptied_at: asked_at,
         }
     }
 
@@ -88,11 +92,11 @@ impl Link {
     ) -> Result<Infallible> {
         loop {
             self.acknowledge().await?;
-            let timing = self.receive(cutter).await?;
             let wants_flush =
                 shared.state.lock().flush_through.take_if(|at| *at <= cutter.last().offset_bytes).is_some();
+            let arrival = self.receive(cutter).await?;
             if wants_flush {
-                cutter.push(&[], now(), wall(), timing)?;
+                cutter.push(&[], now(), arrival)?;
             }
             // A slow store gets fewer and larger segments.
             while cutter.is_full()
@@ -116,47 +120,41 @@ impl Link {
     }
 
     /// Gives the cutter what arrives within a tick.
-    async fn receive(&mut self, cutter: &mut Cutter) -> Result<Timing> {
+    async fn receive(&mut self, cutter: &mut Cutter) -> Result<Arrival> {
         let began = now();
-        let is_busy = self.emptied_at.since(self.written_at) < TICK;
-        let (tick, late_after) = if is_busy { (BUSY_TICK, BUSY_LATE_AFTER) } else { (TICK, LATE_AFTER) };
         if self.session.buffer.is_empty() {
+            let tick = if began.since(self.written_at) < BUSY_FOR { BUSY_TICK } else { TICK };
             timeout(tick, self.session.read()).await.unwrap_or(Ok(()))?;
         }
+        // A process that was frozen may notice its timer before its socket. After this, the runtime has asked the kernel.
+        let looked_at = wall();
+        yield_now().await;
         let mut outcome = Some(Ok(()));
         while matches!(outcome, Some(Ok(()))) && self.session.buffer.len() < BUFFER_BYTES_MAX {
             outcome = self.session.read().now_or_never();
         }
-        let (arrived, time, last) = (now(), wall(), cutter.last());
+        let (arrived, last, length) = (now(), cutter.last(), self.session.buffer.len());
         // Without pings the standby had lost its primary, and now catches up.
-        let is_late = last.offset_bytes < self.backlog_end
-            || arrived.since(self.emptied_at).max(last.time.since(time)) > late_after
-            || arrived.since(self.heard_at) > 2 * self.ping_period;
-        let timing = if is_late { Timing::Late } else { Timing::Live };
-        if self.session.buffer.is_empty() {
-            // A process that was frozen may notice its timer before its socket.
-            if arrived.since(began) <= late_after || self.was_delayed {
-                self.emptied_at = began.after(tick).min(arrived);
-                ensure!(self.emptied_at.since(self.heard_at) < 3 * self.ping_period, "it sends nothing");
-            }
-            self.was_delayed = arrived.since(began) > late_after;
-        } else {
-            if cutter.push(&self.session.buffer, arrived, time, timing)? > 0 {
-                self.written_at = arrived;
-            }
-            let is_small = self.session.buffer.len() < BUFFER_BYTES_MAX / 8;
-            self.session.buffer.clear();
-            (self.heard_at, self.was_delayed) = (arrived, false);
-            if outcome.is_none() {
-                self.emptied_at = arrived;
-            }
-            if is_small {
-                sleep(COLLECT_FOR).await;
-            } else {
-                primacy_runtime::yield_now().await;
-            }
+        let keeps_up =
+            last.offset_bytes >= self.backlog_end && arrived.since(self.heard_at) <= 2 * self.ping_period;
+        let emptied = outcome.is_none().then_some(looked_at);
+        let arrival = Arrival { after: keeps_up.then_some(self.emptied_at), by: wall(), emptied };
+        self.emptied_at = emptied.unwrap_or(self.emptied_at);
+        // A mark without bytes ends a late stretch.
+        if (length > 0 || (keeps_up && last.timing == Timing::Late))
+            && cutter.push(&self.session.buffer, arrived, arrival)? > 0
+        {
+            self.written_at = arrived;
         }
-        outcome.transpose().map(|_| timing)
+        self.session.buffer.clear();
+        if length > 0 {
+            self.heard_at = arrived;
+        }
+        ensure!(began.since(self.heard_at) < 3 * self.ping_period, "it sends nothing");
+        if (1..BUFFER_BYTES_MAX / 8).contains(&length) {
+            sleep(COLLECT_FOR).await;
+        }
+        outcome.transpose().map(|_| arrival)
     }
 
     async fn hand_over(&mut self, queue: &Queue, cutter: &mut Cutter) -> Result<()> {

@@ -147,6 +147,7 @@ impl Reader {
         let ancestry = source.ancestry(session.standby_of(&source.replid).await?.left());
         let ping_period_s = session.setting("repl-ping-replica-period").await?.unwrap_or(10);
         let end = self.end(&ancestry, start).await?;
+        let asked_at = wall();
         // The store may have taken a while, and a request outside the backlog makes the server fork.
         let info = session.standby_of(&source.replid).await?;
         let present = info.number("master_repl_offset").context("it tells no offset")?;
@@ -167,12 +168,10 @@ impl Reader {
             .filter(|history| history.replid != source.replid)
             .or(ancestry.get(1));
         self.continue_at(source, fork, offset_bytes, end.map(|(_, mark)| mark)).await;
-        Ok(Some(Link::new(
-            standby.clone(),
-            session,
-            present,
-            Duration::from_secs(ping_period_s.clamp(1, 60).into()),
-        )))
+        // An idle backup would otherwise end in the late stretch.
+        self.shared.state.lock().flush_through.get_or_insert(present);
+        let ping_period = Duration::from_secs(ping_period_s.clamp(1, 60).into());
+        Ok(Some(Link::new(standby.clone(), session, present, asked_at, ping_period)))
     }
 
     /// The last mark of the backup that the primary shares, and the history in which it lies.
@@ -218,7 +217,7 @@ impl Reader {
             Mark { offset_bytes, time, timing: Timing::Late, database: end.and_then(|end| end.database) };
         {
             let mut state = self.shared.state.lock();
-            state.chain_began_at = now();
+            (state.chain_began_at, state.flush_through) = (now(), None);
             state.current_at =
                 state.current_at.or(timely.filter(|end| end.timing == Timing::Live).map(|end| end.time));
         }

@@ -19,12 +19,24 @@ pub(super) struct CredentialsFile {
     endpoint: Option<String>,
     region: Option<String>,
     addressing: Option<Addressing>,
+    #[serde(default)]
+    pub(super) dialect: Dialect,
     pub(super) ca_file: Option<PathBuf>,
     access_key_id: Option<String>,
     secret_access_key: Option<String>,
     session_token: Option<String>,
     role: Option<Role>,
     metadata_endpoint: Option<String>,
+}
+
+/// How much of S3 a server speaks.
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Dialect {
+    #[default]
+    Full,
+    /// No conditions, no headers with checksums, and one deletion a request.
+    Basic,
 }
 
 /// Where a request names the bucket.
@@ -50,8 +62,8 @@ impl CredentialsFile {
         toml::from_str(&text).map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
             format!(
-                "line {} is not valid; write KEY = \"VALUE\" for endpoint, region, addressing, ca_file, access_key_id, \
-                 secret_access_key, session_token, role or metadata_endpoint",
+                "line {} is not valid; write KEY = \"VALUE\" for endpoint, region, addressing, dialect, ca_file, \
+                 access_key_id, secret_access_key, session_token, role or metadata_endpoint",
                 before.split('\n').count()
             )
             .into()
@@ -86,15 +98,14 @@ impl CredentialsFile {
 
     /// A builder that logs in as the file at `path` says.
     pub(super) fn login(&self, path: &Path) -> Outcome<AmazonS3Builder> {
-        let builder = AmazonS3Builder::new();
-        match self.role {
-            None => self.access_key().map(|_| builder.with_credentials(Arc::new(KeyInFile(path.to_owned())))),
+        let builder = match self.role {
+            None => self
+                .access_key()
+                .map(|_| AmazonS3Builder::new().with_credentials(Arc::new(KeyInFile(path.to_owned())))),
             Some(_) if self.access_key_id.is_some() || self.secret_access_key.is_some() => {
                 Err("it has both a role and an access key; remove one".into())
             }
-            Some(Role::Instance) => {
-                Ok(self.metadata_endpoint.iter().fold(builder, AmazonS3Builder::with_metadata_endpoint))
-            }
+            Some(Role::Instance) => Ok(AmazonS3Builder::new()),
             Some(Role::WebIdentity) => from_environment(&[
                 (Key::WebIdentityTokenFile, "AWS_WEB_IDENTITY_TOKEN_FILE"),
                 (Key::RoleArn, "AWS_ROLE_ARN"),
@@ -109,7 +120,11 @@ impl CredentialsFile {
                     (Key::ContainerAuthorizationTokenFile, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"),
                 ])
             }),
-        }
+        }?;
+        Ok(match &self.metadata_endpoint {
+            Some(url) => builder.with_metadata_endpoint(url).with_config(Key::StsEndpoint, url),
+            None => builder,
+        })
     }
 
     fn access_key(&self) -> Outcome<AwsCredential> {
@@ -148,5 +163,26 @@ impl CredentialProvider for KeyInFile {
                 source: format!("{}: {why}", self.0.display()).into(),
             }
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::CredentialsFile;
+
+    #[test]
+    fn the_address_of_a_bucket_follows_from_the_file() {
+        for (text, url) in [
+            ("region = 'eu-west-1'", Some("https://s3.eu-west-1.amazonaws.com/vault")),
+            ("endpoint = 'https://S3.example:443/'\naddressing = 'host'", Some("https://vault.s3.example")),
+            ("endpoint = 'http://s3.example:8080'", Some("http://s3.example:8080/vault")),
+            ("endpoint = 's3.example'", None),
+            ("endpoint = 'https://s3.example/vault'", None),
+            ("", None),
+        ] {
+            let file: CredentialsFile = toml::from_str(text).unwrap();
+            assert_eq!(file.url_of("vault").ok().as_deref(), url, "{text}");
+        }
     }
 }

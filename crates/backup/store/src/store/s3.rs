@@ -1,6 +1,6 @@
 //! A store in a bucket of S3, or of a server that speaks its protocol.
 
-use super::credentials::CredentialsFile;
+use super::credentials::{CredentialsFile, Dialect};
 use super::http::Http;
 use super::versions::FirstVersions;
 use super::{Entry, Medium, Outcome, Versions};
@@ -18,6 +18,7 @@ const RETRY_FOR: Duration = Duration::from_secs(15);
 pub(super) struct Bucket {
     client: AmazonS3,
     prefix: String,
+    put_mode: PutMode,
     first_versions: Option<FirstVersions>,
 }
 
@@ -32,15 +33,19 @@ impl Bucket {
         let (login, url) = (file.login(path)?, file.url_of(bucket)?);
         let ca_file = file.ca_file.as_ref().map(|ca_file| path.with_file_name(ca_file));
         let http = Http::new(ca_file.as_deref())?;
-        let client = login
+        let (builder, put_mode) = match file.dialect {
+            // A bucket with object lock demands a checksum.
+            Dialect::Full => (login.with_checksum_algorithm(Checksum::SHA256), PutMode::Create),
+            // The names of bases and segments are random, so only the same bytes can replace one.
+            Dialect::Basic => (login.with_disable_bulk_delete(true), PutMode::Overwrite),
+        };
+        let client = builder
             .with_bucket_name(bucket)
             .with_region(file.region())
             // With this, the endpoint is taken as the address of the bucket.
             .with_virtual_hosted_style_request(true)
             .with_endpoint(&url)
             .with_http_connector(http.clone())
-            // A bucket with object lock demands a checksum.
-            .with_checksum_algorithm(Checksum::SHA256)
             .with_retry(RetryConfig {
                 max_retries: RETRIES_MAX,
                 retry_timeout: RETRY_FOR,
@@ -53,7 +58,7 @@ impl Bucket {
             region: file.region().to_owned(),
             credentials: client.credentials().clone(),
         });
-        Ok(Bucket { client, prefix: prefix.to_owned(), first_versions })
+        Ok(Bucket { client, prefix: prefix.to_owned(), put_mode, first_versions })
     }
 
     fn path(&self, name: &str) -> Path {
@@ -65,7 +70,7 @@ impl Bucket {
 impl Medium for Bucket {
     async fn put(&self, name: &str, bytes: Bytes) -> Outcome<()> {
         let path = self.path(name);
-        match self.client.put_opts(&path, bytes.into(), PutMode::Create.into()).await {
+        match self.client.put_opts(&path, bytes.into(), self.put_mode.clone().into()).await {
             // A conflict with an upload that may still fail gives the same error.
             Err(Error::AlreadyExists { .. }) => Ok(self.client.head(&path).await.map(drop)?),
             other => Ok(other.map(drop)?),
