@@ -1,7 +1,9 @@
 //! `primacy backup`: reads and prunes the backup of a group, and makes its key.
 
+mod catch_up;
 mod store;
 
+pub(crate) use catch_up::catch_up;
 pub(crate) use store::StoreArgs;
 
 use super::bar::Bar;
@@ -22,6 +24,9 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use store::{Purpose, failure};
+
+/// The end of a backup that is being recorded is younger than this.
+const IDLE_MAX: Duration = Duration::from_mins(10);
 
 /// Shows, searches, verifies and prunes the backup of a Redis group
 ///
@@ -132,6 +137,7 @@ async fn find(args: FindArgs, global: &Global, screen: Screen) -> Result<(), Fai
     let search =
         Search { subject: subject.unwrap_or(Subject::Destructive), since, until, limit: last as usize };
     let (backup, bar) = (store.open(global, &group).await?, Bar);
+    store.catch_up(global, &group, until).await?;
     bar.show("searching", 0, 0);
     let catalogue = backup.catalogue().await.map_err(failure)?;
     catalogue.latest().map_err(failure)?;
@@ -168,7 +174,10 @@ async fn prune(args: PruneArgs, global: &Global, screen: Screen) -> Result<(), F
             .await
             .map_err(|why| why.remedy("give --retention"))?,
     };
-    let pruned = backup.prune(retention, WallTime(now_us()), pruning).await.map_err(failure)?;
+    // Nothing checks the clock of this host, and one that is ahead must not delete the whole retention.
+    let end = backup.catalogue().await.and_then(|catalogue| catalogue.latest()).map_err(failure)?.time;
+    let now = WallTime(now_us()).min(end.after(IDLE_MAX));
+    let pruned = backup.prune(retention, now, pruning).await.map_err(failure)?;
     print(screen, &PruningReport::of(&group, pruning, pruned))
 }
 

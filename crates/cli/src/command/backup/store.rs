@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use primacy_backup_store::{Backup, Entry, Error, Fault, Keys, Objects, Store, Versions};
 use primacy_client::{Client, ClientError};
 use primacy_config::{BackupConfig, BackupStore, NodeConfig, Pruner};
-use primacy_core::GroupName;
+use primacy_core::{GroupName, WallTime};
 use primacy_wire::v1;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -57,18 +57,32 @@ impl StoreArgs {
         self.open_for(Purpose::Read, global, group).await
     }
 
+    /// [`super::catch_up()`], if the backup is read through a node.
+    pub(crate) async fn catch_up(
+        &self,
+        global: &Global,
+        group: &GroupName,
+        wanted: Option<WallTime>,
+    ) -> Result<Option<WallTime>, Failure> {
+        if !self.needs_node() {
+            return Ok(wanted);
+        }
+        // A node reads the store also without a leader.
+        let caught_up =
+            super::catch_up(&Ask::new(global, Screen::stdout(global.output))?, group, wanted).await;
+        Ok(caught_up.unwrap_or_else(|_| {
+            tracing::warn!("no leader tells whether the backup has the newest commands");
+            wanted
+        }))
+    }
+
     pub(super) async fn open_for(
         &self,
         purpose: Purpose,
         global: &Global,
         group: &GroupName,
     ) -> Result<Backup, Failure> {
-        let StoreArgs { config: None, store: None, credentials_file: None, hidden_versions: false, .. } =
-            self
-        else {
-            return self.direct(purpose, group);
-        };
-        if purpose == Purpose::Delete || !self.backup_key_file.is_empty() {
+        if purpose == Purpose::Delete || !self.needs_node() {
             return self.direct(purpose, group);
         }
         let node = ThroughNode {
@@ -82,6 +96,13 @@ impl StoreArgs {
             _ => failure_of(&error),
         })?;
         Ok(Backup::remote(group.clone(), Arc::new(node)))
+    }
+
+    fn needs_node(&self) -> bool {
+        matches!(
+            self,
+            StoreArgs { config: None, store: None, credentials_file: None, hidden_versions: false, .. }
+        ) && self.backup_key_file.is_empty()
     }
 
     fn direct(&self, purpose: Purpose, group: &GroupName) -> Result<Backup, Failure> {
