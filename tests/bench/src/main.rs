@@ -108,8 +108,16 @@ enum Subject {
     FarGate,
     /// A witness, compared with a group without a witness.
     Witness,
-    /// The lag, the cost and the gaps of a backup, and its restores.
+    /// The lag, the CPU time and the memory of a backup, compared with a group without one.
     Backup,
+    /// The gaps of a backup in switchovers and failovers.
+    BackupGaps,
+    /// A large base, and its restore, compared with a server that loads an append-only file.
+    BackupRestore,
+    /// The pause for clients in a restore in place.
+    BackupInPlace,
+    /// What the backup adds to a build.
+    BackupBuild,
     /// Replies that wait for another site.
     Site,
     /// The Kafka mirror, compared with MirrorMaker 2.
@@ -209,7 +217,11 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::GateHaproxy => gate::haproxy::figures(binary, plan).await,
         Subject::FarGate => site::far::figures(binary, plan),
         Subject::Witness => Box::pin(witness::figures(binary, plan)).await,
-        Subject::Backup => Box::pin(backup::figures(binary, plan)).await,
+        Subject::Backup => Box::pin(backup::cost(binary, plan)).await,
+        Subject::BackupGaps => Box::pin(backup::gaps(binary, plan)).await,
+        Subject::BackupRestore => Box::pin(backup::restore::large(binary, plan)).await,
+        Subject::BackupInPlace => Box::pin(backup::restore::pause(binary, plan)).await,
+        Subject::BackupBuild => backup::build::figures(),
         Subject::Site => site::figures(binary, plan),
         Subject::Kafka => kafka::figures(plan).await,
         Subject::KafkaFar => kafka::far_figures(plan),

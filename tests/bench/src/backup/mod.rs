@@ -1,6 +1,7 @@
 //! The backup of a group in a directory: its lag, its cost and its gaps. `restore` measures the way back.
 
-mod restore;
+pub(crate) mod build;
+pub(crate) mod restore;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
@@ -23,16 +24,6 @@ const MIB: f64 = (1 << 20) as f64;
 struct BackedUp {
     system: PrimacyDeployment,
     dir: Workdir,
-}
-
-pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
-    progress!("backup: starting a deployment with a backup, and one without");
-    let mut ours = BackedUp::start(binary).await?;
-    let mut figures = Vec::from(Box::pin(cost(&ours, binary, plan)).await?);
-    figures.push(restore::pause(&ours, plan).await?);
-    figures.push(gaps(&mut ours, plan).await?);
-    figures.extend(Box::pin(restore::large(&ours, plan)).await?);
-    Ok(figures)
 }
 
 impl BackedUp {
@@ -147,30 +138,39 @@ impl Usage {
     }
 }
 
-async fn cost(ours: &BackedUp, binary: &Path, plan: &Plan) -> Result<[Figure; 3]> {
+pub(crate) async fn cost(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
+    let ours = BackedUp::start(binary).await?;
     let peer = PrimacyDeployment::start(binary, &[]).await?;
     let sets = BenchmarkLoad { clients: 50, pipeline: 16, requests: plan.benchmark.pipelined };
     let (mut with, mut without) = (Usage::default(), Usage::default());
-    for _ in 0..plan.benchmark.rounds {
+    // A difference of 3 % shows only in many rounds.
+    for _ in 0..plan.benchmark.rounds.pow(2) {
         with.measure(ours.deployment(), sets).await?;
         ours.wait_stored().await?;
         without.measure(&peer.deployment, sets).await?;
     }
+    // Under a light load a segment takes longest to close.
+    let (mut light, requests) = (Usage::default(), 3 * plan.benchmark.single);
+    light.measure(ours.deployment(), BenchmarkLoad { clients: 1, pipeline: 1, requests }).await?;
+    ours.wait_stored().await?;
     let stored = segments(&ours.folder().join("stream"))?;
     let lag = |(offset, at): &(u64, SystemTime)| {
         let written = stored.iter().filter(|(end, _)| end >= offset).map(|(_, written)| written).min()?;
         Some(written.duration_since(*at).unwrap_or_default())
     };
-    let mut lags =
-        with.offsets.iter().map(lag).collect::<Option<Vec<_>>>().context("a write is in no segment")?;
-    lags.sort();
-    let p99 = lags.get(lags.len() * 99 / 100).map(Duration::as_secs_f64).into_iter().collect();
+    let p99 = |usage: &Usage| {
+        let mut lags = usage.offsets.iter().map(lag).collect::<Option<Vec<_>>>()?;
+        lags.sort();
+        lags.get(lags.len() * 99 / 100).map(Duration::as_secs_f64)
+    };
+    let p99 =
+        [&with, &light].into_iter().map(p99).collect::<Option<_>>().context("a write is in no segment")?;
     let added =
         with.memory_mib.iter().zip(&without.memory_mib).map(|(with, without)| with - without).collect();
-    Ok([
+    Ok(vec![
         Figure::of(
             "backup.lag_p99",
-            "backup behind a busy primary, 99th percentile",
+            "backup behind the primary, 99th percentile",
             "s",
             p99,
             Goal::MaxAtMost(2.0),
@@ -194,7 +194,8 @@ async fn cost(ours: &BackedUp, binary: &Path, plan: &Plan) -> Result<[Figure; 3]
 }
 
 /// Switchovers and killed primaries in turn, while a client writes.
-async fn gaps(ours: &mut BackedUp, plan: &Plan) -> Result<Figure> {
+pub(crate) async fn gaps(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
+    let ours = &mut BackedUp::start(binary).await?;
     let (gate, changes) = (restore::gate(ours)?, plan.backup.changes);
     for change in 0..changes {
         let (system, began) = (&mut ours.system, Instant::now());
@@ -229,5 +230,5 @@ async fn gaps(ours: &mut BackedUp, plan: &Plan) -> Result<Figure> {
     let gaps =
         ours.wait_stored().await?["gaps"].as_array().context("the catalogue has no list of gaps")?.len();
     let title = format!("gaps in {changes} switchovers and failovers");
-    Figure::of("backup.gaps", title, "gaps", vec![gaps as f64], Goal::MaxAtMost(0.0))
+    Ok(vec![Figure::of("backup.gaps", title, "gaps", vec![gaps as f64], Goal::MaxAtMost(0.0))?])
 }

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
+use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
@@ -12,16 +13,22 @@ use super::{BackedUp, DEADLINE, MIB, memory, primary_of, sampling};
 use crate::figure::{Figure, Goal};
 use crate::plan::Plan;
 use crate::progress;
+use crate::redis_benchmark::{BenchmarkLoad, set};
 
 /// So many values of 1,000 bytes make one megabyte.
 const VALUES: u64 = 1_000;
+/// The values repeat after more than an object holds, so that no compression profits.
+const DIFFERENT_VALUES: u64 = 8 * VALUES;
 
 pub(super) fn gate(ours: &BackedUp) -> Result<RedisAddress> {
     Ok(RedisAddress::new(ours.system.gate_at(ours.system.site(1)?)?))
 }
 
 /// The longest wait of a client that writes through a gate. Any error of that client fails the measurement.
-pub(super) async fn pause(ours: &BackedUp, plan: &Plan) -> Result<Figure> {
+pub(crate) async fn pause(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
+    let ours = &BackedUp::start(binary).await?;
+    let sets = BenchmarkLoad { clients: 4, pipeline: 16, requests: plan.benchmark.pipelined };
+    set(None, primary_of(ours.deployment()).await?.address(), sets).await?;
     let (mut connection, mut longest_ms) = (gate(ours)?.connect().await?, Vec::new());
     for _ in 0..plan.rate_rounds {
         let catalogue = ours.wait_stored().await?;
@@ -34,17 +41,13 @@ pub(super) async fn pause(ours: &BackedUp, plan: &Plan) -> Result<Figure> {
         });
         longest_ms.extend(waits.await?.iter().max().map(|wait| wait.as_secs_f64() * 1e3));
     }
-    Figure::of(
-        "backup.pause",
-        "longest wait of a client in a restore in place",
-        "ms",
-        longest_ms,
-        Goal::MaxAtMost(100.0),
-    )
+    let title = "longest wait of a client in a restore in place";
+    Ok(vec![Figure::of("backup.pause", title, "ms", longest_ms, Goal::MaxAtMost(100.0))?])
 }
 
 /// Half of the data is in the base, and half in the stream.
-pub(super) async fn large(ours: &BackedUp, plan: &Plan) -> Result<[Figure; 3]> {
+pub(crate) async fn large(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
+    let ours = BackedUp::start(binary).await?;
     let (primary, megabytes) = (primary_of(ours.deployment()).await?, plan.backup.megabytes);
     progress!("backup: writing {megabytes} MB");
     fill(primary, 0..megabytes / 2).await?;
@@ -80,9 +83,10 @@ pub(super) async fn large(ours: &BackedUp, plan: &Plan) -> Result<[Figure; 3]> {
         let (began, server) = (Instant::now(), RedisServer::start(options).await?);
         ensure!(keys_of(&server).await? == keys, "the files lack keys");
         loads.push(began.elapsed().as_secs_f64());
+        progress!("backup: restored in {restores:.2?} s, loaded in {loads:.2?} s");
     }
     let base = format!("a base of {} MB", megabytes / 2);
-    Ok([
+    Ok(vec![
         Figure::of(
             "backup.forks",
             format!("forks of the primary for {base}"),
@@ -116,14 +120,17 @@ async fn keys_of(server: &RedisServer) -> Result<u64> {
 /// Writes values that compress like JSON, no faster than the standbys take them.
 async fn fill(primary: &RedisServer, megabytes: Range<u64>) -> Result<()> {
     let (mut connection, random) = (primary.connection().await?, RandomState::new());
+    let mut values = vec![String::new(); DIFFERENT_VALUES as usize];
+    for (number, value) in values.iter_mut().enumerate() {
+        for field in 0..40 {
+            write!(value, "\"f{field:02}\":\"{:016x}\",", random.hash_one((number, field)))?;
+        }
+    }
+    connection.set_response_timeout(DEADLINE);
     for megabyte in megabytes {
         let mut pipeline = redis::pipe();
         for key in megabyte * VALUES..(megabyte + 1) * VALUES {
-            let mut value = String::new();
-            for field in 0..40 {
-                write!(value, "\"f{field:02}\":\"{:016x}\",", random.hash_one((key, field)))?;
-            }
-            pipeline.set(format!("bench:{key}"), value);
+            pipeline.set(format!("bench:{key}"), &values[(key % DIFFERENT_VALUES) as usize]);
         }
         pipeline.cmd("WAIT").arg(2).arg(1_000).exec_async(&mut connection).await?;
     }
