@@ -2,14 +2,17 @@
 
 use crate::backup::BackedUp;
 use crate::harness::{self, GROUP, PATIENCE, ok, refused};
-use crate::remedy::run_as_printed;
+use crate::remedy::{self, run_as_printed};
 use crate::security::{self, objects, person};
+use crate::tls::Certificates;
 use anyhow::{Context, ensure};
 use primacy_testbed::session_client::{Reply, SessionClient};
 use primacy_testbed::{
-    Deployment, RedisAddress, RedisOptions, RedisServer, on_loopback, report_missing, valkey_server, wait_for,
+    Deployment, RedisAddress, RedisOptions, RedisServer, on_loopback, ports, report_missing, valkey_server,
+    wait_for,
 };
 use serde_json::Value;
+use std::os::unix::fs::PermissionsExt;
 use std::time::Instant;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -53,7 +56,7 @@ async fn last_restore(d: &Deployment, outcome: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn long_a_flushall_is_repaired_in_place_without_an_error_recorded_and_undone() {
+async fn a_flushall_is_repaired_in_place_without_an_error_recorded_and_undone() {
     let keys = ["durability = 'site'", "rto = '10m'", "rpo = '0'"].map(str::to_owned);
     let group = BackedUp::start_with(|options| options.group_settings.extend(keys)).await;
     let (d, all) = (&group.deployment, "MGET user:1 user:2 user:3 orders");
@@ -96,7 +99,48 @@ async fn long_a_flushall_is_repaired_in_place_without_an_error_recorded_and_undo
     assert!(ok(d, "report").await.contains("Recoveries from the backup"));
     run_as_printed(d, printed(&said, "to undo it: ")).await.success().unwrap();
     assert_eq!(values(gate(d), all).await, "- new new -");
+
+    // `script` gives the command a terminal.
+    let again = format!("script -qec '{} --again' /dev/null", printed(&said, "to undo it: "));
+    let terminal = run_as_printed(d, &again).await.success().unwrap().stdout;
+    assert!(terminal.contains("\rwaiting ...") && terminal.contains("has brought"), "{terminal:?}");
     harness::at_rest(d).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_a_restore_that_has_failed_midway_is_shown_until_it_is_undone_or_repeated() {
+    let group = BackedUp::start().await;
+    let d = &group.deployment;
+    // Database 0 is copied before the large value.
+    let large = "local\tt={}for\ti=1,60000\tdo\tt[i]=redis.sha1hex(i)end;redis.call('SELECT',1)redis.call('SET','large',table.concat(t))";
+    for words in ["SET orders 200", &format!("EVAL {large} 0"), "FLUSHALL", "SET orders 1"] {
+        group.write(words).await;
+    }
+    group.wait_stored().await;
+    let limit = async |size: &str| {
+        for server in d.group.servers() {
+            let mut connection = server.connection().await.unwrap();
+            redis::cmd("CONFIG")
+                .arg(&["SET", "proto-max-bulk-len", size])
+                .exec_async(&mut connection)
+                .await
+                .unwrap();
+        }
+    };
+    limit("1mb").await;
+    let by_keys = format!("{RESTORE} --keys * --prune");
+    assert!(refused(d, &by_keys, 1).await.contains("raise proto-max-bulk-len"));
+    assert_eq!(values(gate(d), "MGET orders").await, "200");
+    let finding = remedy::finding(d, "restore_unfinished").await;
+    run_as_printed(d, finding["remedies"][1]["command"].as_str().unwrap()).await.success().unwrap();
+    remedy::gone(d, "restore_unfinished").await;
+    assert_eq!(values(gate(d), "MGET orders").await, "1");
+
+    refused(d, &by_keys, 1).await;
+    limit("512mb").await;
+    remedy::follow(d, "restore_unfinished").await;
+    assert_eq!(last_restore(d, "restored").await["keys"], 2);
+    assert_eq!(values(gate(d), "KEYS *").await, "orders");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,14 +172,22 @@ async fn long_an_approved_restore_can_be_cancelled_and_outlives_its_node_and_its
     };
     start().await;
     let other = refused(d, &format!("{RESTORE} --keys orders"), 3).await;
-    run_as_printed(d, printed(&other, "or run: ")).await.success().unwrap();
+    assert_eq!(remedy::command(d, "restore_under_way").await, printed(&other, "or run: "));
+    remedy::follow(d, "restore_under_way").await;
     last_restore(d, "failed").await;
+    remedy::gone(d, "restore_unfinished").await;
     assert_eq!(values(gate(d), "MGET orders").await, "-");
 
     let first = start().await["node_id"].as_u64().unwrap();
     d.group.member("east-a").unwrap().kill().unwrap();
     let primary = harness::wait_other(d, "east-a").await;
     d.cluster.node(first).unwrap().kill().unwrap();
+    let is_shown = async || {
+        let status = d.cli(["status"]).await?.success()?.stdout;
+        ensure!(status.contains("after an interruption"), "{status}");
+        Ok(())
+    };
+    wait_for("another node to take over", PATIENCE, is_shown).await.unwrap();
     scratch.thaw().unwrap();
     let restored = last_restore(d, "restored").await;
     assert!(restored["node_id"] != first && restored["set_aside"]["writes"] == 1, "{restored}");
@@ -151,9 +203,12 @@ async fn long_the_store_and_the_key_suffice_also_for_expiring_fields_of_valkey()
     let Some(valkey) = valkey_server() else { return report_missing("Valkey", "run scripts/setup") };
     let group = BackedUp::start_with(|options| options.member_program = Some(valkey.clone())).await;
     let d = &group.deployment;
-    for words in ["HSETEX login EX 3600 FIELDS 1 token abc", "FLUSHALL"] {
-        group.write(words).await;
-    }
+    group.write("HSETEX login EX 3600 FIELDS 1 token abc").await;
+    group.wait_stored().await;
+    let early = objects(&d.cluster.cli(), "backup list features").await.remove(0)["branches"].take();
+    let early = early.as_array().unwrap().last().unwrap();
+    group.switch_to("west-a").await;
+    group.write("FLUSHALL").await;
     group.wait_stored().await;
     group.write("FLUSHALL").await;
     group.wait_stored().await;
@@ -181,7 +236,41 @@ async fn long_the_store_and_the_key_suffice_also_for_expiring_fields_of_valkey()
     assert!(refused(d, &into, 3).await.contains("--overwrite"));
     ok(d, &format!("{into} --overwrite")).await;
     ok(d, &format!("{restore} --files {}", options("loaded").dir.display())).await;
-    for server in [fed, RedisServer::start(options("loaded")).await.unwrap()] {
+
+    let (certificates, port) = (Certificates::create(group.dir.path()), ports::free().unwrap());
+    let config = vec![certificates.redis_conf(port), "user operator on >secret ~* &* +@all".to_owned()];
+    let secure = RedisServer::start(RedisOptions { config, ..options("secure") }).await.unwrap();
+    let (Certificates { authority, certificate, key }, password) =
+        (&certificates, group.dir.path().join("password"));
+    let over_tls = format!(
+        "restore features {} --into rediss://127.0.0.1:{port} --into-ca-file {authority} --into-cert-file {certificate} \
+         --into-key-file {key} --into-user operator --into-password-file {} --scratch-program {} --at {}",
+        group.store_args(),
+        password.display(),
+        valkey.display(),
+        early["until"].as_str().unwrap()
+    );
+    std::fs::write(&password, "wrong").unwrap();
+    std::fs::set_permissions(&password, PermissionsExt::from_mode(0o600)).unwrap();
+    assert!(refused(d, &over_tls, 1).await.contains("WRONGPASS"));
+    std::fs::write(&password, "secret").unwrap();
+    assert!(refused(d, &format!("{over_tls} --branch none"), 3).await.contains("no branch none"));
+    ok(d, &format!("{over_tls} --branch {}", early["id"].as_str().unwrap())).await;
+    for server in [fed, secure, RedisServer::start(options("loaded")).await.unwrap()] {
         assert_eq!(values(server.address(), "HMGET login token").await, "abc");
     }
+}
+
+#[tokio::test]
+async fn long_alone_the_demo_ends_with_a_flushall_and_its_repair() {
+    let mut demo = tokio::process::Command::new(harness::BINARY);
+    let demo = demo.args(["demo", "-o", "json"]).kill_on_drop(true).output();
+    let output = tokio::time::timeout(4 * PATIENCE, demo).await.unwrap().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let last = report["events"].as_array().unwrap().last().unwrap();
+    assert!(
+        last["event"] == "FLUSHALL and restore" && last["acknowledged"] != 0 && last["lost"] == 0,
+        "{last}"
+    );
 }

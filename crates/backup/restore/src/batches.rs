@@ -29,6 +29,7 @@ pub(crate) struct Batch {
     /// How many the commands complete.
     pub(crate) keys: usize,
     pub(crate) bytes: usize,
+    pub(crate) value_bytes_max: usize,
 }
 
 struct LargeKey {
@@ -64,6 +65,7 @@ impl<'a> Batches<'a> {
                 let expires_at = number(&source.reply().await?).to_string();
                 let Value::Bulk(value) = source.reply().await? else { continue };
                 batch.keys += 1;
+                batch.value_bytes_max = batch.value_bytes_max.max(value.len());
                 batch.push(match self.existing {
                     Existing::Keep => cmd!["RESTORE", key, expires_at, value, "ABSTTL"],
                     Existing::Overwrite => cmd!["RESTORE", key, expires_at, value, "ABSTTL", "REPLACE"],

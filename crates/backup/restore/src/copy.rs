@@ -42,6 +42,7 @@ pub(crate) struct Copier<'a> {
     pub(crate) target: &'a mut Connection,
     pub(crate) selection: &'a Selection,
     pub(crate) existing: Existing,
+    pub(crate) value_bytes_max: usize,
     /// Set if the target is the primary of a group.
     pub(crate) guard: Option<Guard>,
     pub(crate) progress: &'a Progress,
@@ -125,6 +126,11 @@ pub(crate) async fn check_no_eviction(server: &mut Connection, before: u64) -> R
     Err(Error::Failed(format!("{} has evicted keys during the copy; raise its maxmemory", server.name)))
 }
 
+/// A server closes the connection over a larger value.
+pub(crate) async fn value_bytes_max(server: &mut Connection) -> Result<usize> {
+    Ok(server.setting("proto-max-bulk-len").await?.and_then(|bytes| bytes.parse().ok()).unwrap_or(usize::MAX))
+}
+
 impl Copier<'_> {
     /// Returns the number of keys.
     pub(crate) async fn copy(&mut self, from: u32, to: u32) -> Result<u64> {
@@ -206,6 +212,12 @@ impl Copier<'_> {
     }
 
     async fn write(&mut self, batch: Batch) -> Result<()> {
+        if batch.value_bytes_max > self.value_bytes_max {
+            let (name, size) = (&self.target.name, batch.value_bytes_max.div_ceil(1 << 20));
+            return Err(Check::Memory.refusal(format!(
+                "one value has {size} MiB; raise proto-max-bulk-len of {name} and of its replicas"
+            )));
+        }
         self.progress.advance(batch.keys);
         match &mut self.guard {
             _ if batch.commands.is_empty() => Ok(()),

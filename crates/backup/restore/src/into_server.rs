@@ -105,7 +105,7 @@ impl IntoOptions {
         if is_whole {
             copy::check_no_index(&mut source.connection).await?;
         } else if self.existing == Existing::Keep {
-            let count = self.copier(&mut source, target, progress).count_in_the_way(&census).await?;
+            let count = self.copier(&mut source, target, progress).await?.count_in_the_way(&census).await?;
             if count > 0 {
                 let message = format!("{} has {count} of these keys; --overwrite replaces them", target.name);
                 return Err(Check::NotEmpty.refusal(message));
@@ -121,7 +121,7 @@ impl IntoOptions {
         }
         progress.begin(Phase::Copying, census.count.restored);
         let evicted = target.info().await?.number("evicted_keys");
-        let mut copier = self.copier(&mut source, target, progress);
+        let mut copier = self.copier(&mut source, target, progress).await?;
         if self.selection == Selection::All {
             let flush = (self.existing == Existing::Overwrite).then(|| cmd!["FLUSHALL"]);
             let commands: Vec<_> = copier.functions().await?.into_iter().chain(flush).collect();
@@ -132,14 +132,23 @@ impl IntoOptions {
         source.erase().await.map(|()| keys)
     }
 
-    fn copier<'a>(
+    async fn copier<'a>(
         &'a self,
         source: &'a mut ScratchServer,
         target: &'a mut Connection,
         progress: &'a Progress,
-    ) -> Copier<'a> {
+    ) -> Result<Copier<'a>> {
+        let value_bytes_max = copy::value_bytes_max(target).await?;
         let (source, selection) = (&mut source.connection, &self.selection);
-        Copier { source, target, selection, existing: self.existing, guard: None, progress }
+        Ok(Copier {
+            source,
+            target,
+            selection,
+            existing: self.existing,
+            value_bytes_max,
+            guard: None,
+            progress,
+        })
     }
 }
 

@@ -50,6 +50,10 @@ impl Recipe {
             let before = |found: Found| (found.time, found.before);
             let (time, point) = match moment {
                 Moment::Latest => latest(&catalogue).map(|point| (point.time, point))?,
+                Moment::At(_, Some(id)) if !catalogue.branches().iter().any(|one| one.end.replid.starts_with(id)) => {
+                    let group = backup.group();
+                    return Err(Check::Moment.refusal(format!("the backup has no branch {id}; `primacy backup list {group}` shows its branches")));
+                }
                 Moment::At(time, branch) => (*time, backup.at(&catalogue, *time, branch.as_deref()).await?),
                 Moment::Before(command, time) => {
                     before(only_match(backup, &catalogue, command, *time).await?)

@@ -12,7 +12,7 @@ use primacy_resp::Value;
 /// The replicas are behind by about so much at most.
 const UNCONFIRMED_BYTES_MAX: usize = 512 << 10;
 /// The copy ends so far below `maxmemory`, where clients would be refused or keys evicted.
-const RESERVE_BYTES: u64 = 4 << 20;
+pub(super) const RESERVE_BYTES: u64 = 4 << 20;
 
 pub(crate) struct Guard {
     mark: &'static str,

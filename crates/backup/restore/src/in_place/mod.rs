@@ -218,8 +218,11 @@ impl<'a> InPlace<'a> {
         // The copies of an earlier attempt may still take memory.
         let until = now().after(STORED_WITHIN);
         loop {
-            let fits =
-                fit::check_memory(&member.name, &info, info.number("used_memory") + census.memory_bytes);
+            let fits = fit::check_memory(
+                &member.name,
+                &info,
+                info.number("used_memory") + census.memory_bytes + guard::RESERVE_BYTES,
+            );
             if fits.is_ok() || info.number("lazyfree_pending_objects") == 0 || now() > until {
                 return fits;
             }
@@ -254,6 +257,7 @@ impl<'a> InPlace<'a> {
             target: &mut session.writer,
             selection: self.selection,
             existing: Existing::Overwrite,
+            value_bytes_max: copy::value_bytes_max(&mut session.control).await?,
             guard: Some(Guard::new(if swap.is_some() { marks::STAGING } else { marks::COPYING }, &info)),
             progress: self.progress,
         };
