@@ -41,7 +41,8 @@ pub fn order(group: &Group, node: NodeId, mut report: BackupReport, view: &mut V
         return Order::Stop;
     }
     let records = report.recording.is_some();
-    let is_current = report.recording.as_ref().is_some_and(Recording::is_current);
+    // A node whose store fails holds writes with their times. The next node may only not have noticed that failure yet.
+    let is_needed = report.recording.as_ref().is_some_and(|own| own.is_current() || report.store().is_none());
     let mut known = view.backups.remove(name).unwrap_or(BackupView { since: now, ..BackupView::default() });
     if known.reporting(view, now).next().is_none() {
         known.since = now;
@@ -60,7 +61,7 @@ pub fn order(group: &Group, node: NodeId, mut report: BackupReport, view: &mut V
         match known.chosen {
             // A node that has missed a longer retention would delete too much.
             Some(chosen) if chosen == node && is_free && is_in_force && is_on_time => Order::Lease,
-            Some(chosen) if chosen == node || (is_current && !known.has_taken_over(chosen)) => Order::Record,
+            Some(chosen) if chosen == node || (is_needed && !known.has_taken_over(chosen)) => Order::Record,
             Some(_) | None => Order::Stop,
         }
     } else if records {

@@ -30,7 +30,7 @@ pub struct BackupStatus {
     pub stored_bytes: Option<u64>,
     /// The last restore test.
     pub last_test: Option<RestoreTest>,
-    /// Whether the backup keeps up, and its last test has passed and is not overdue.
+    /// Whether the backup keeps up, no damage is known, and its last test has passed and is not overdue.
     pub is_proven: bool,
 }
 
@@ -67,10 +67,12 @@ pub fn last_test<'a>(state: &'a State, group: &Group) -> Option<&'a RestoreTest>
 }
 
 /// A cluster that was installed anew finds the only copy of the data in the store, and its own group is empty. So it
-/// deletes nothing during its first retention.
+/// deletes nothing during its first retention. A restore in place may be reading the oldest objects.
 pub fn may_prune(state: &State, group: &Group, at: WallTime) -> bool {
     let known = notes(state, group).zip(group.spec.backup());
-    known.is_some_and(|(notes, spec)| at.since(notes.since) >= Duration::from_millis(spec.retention_ms))
+    state.admin.journal.progress.restores_under_way().all(|restore| restore.request.group != group.spec.name)
+        && known
+            .is_some_and(|(notes, spec)| at.since(notes.since) >= Duration::from_millis(spec.retention_ms))
 }
 
 fn notes<'a>(state: &'a State, group: &Group) -> Option<&'a BackupNotes> {
@@ -97,8 +99,9 @@ impl<'a> GroupBackup<'a> {
             .partition(|(_, report)| (&report.spec.store, &report.spec.key) == (&spec.store, &spec.key));
         let chosen = known.and_then(|known| known.chosen);
         let recorders = reports.iter().filter_map(|&(node, report)| Some((node, report.recording.as_ref()?)));
-        let recorder =
-            recorders.max_by_key(|(node, recording)| (recording.is_current(), Some(*node) == chosen));
+        let recorder = recorders.max_by_key(|(node, recording)| {
+            (recording.is_current(), recording.lag.is_some(), Some(*node) == chosen)
+        });
         let lag = recorder.and_then(|(node, recording)| {
             let of_standby = recording.source.as_ref().and_then(|source| {
                 let (at, status) = view.freshest(&group.spec.name, source)?;
@@ -188,7 +191,10 @@ impl<'a> GroupBackup<'a> {
             windows: recording.map(|recording| recording.windows.clone()).unwrap_or_default(),
             stored_bytes: recording.map(|recording| recording.stored_bytes),
             last_test: self.last_test.cloned(),
-            is_proven: is_tested && !self.is_test_overdue(at) && self.pace() == Pace::KeepsUp,
+            is_proven: is_tested
+                && self.failed_at.is_none()
+                && !self.is_test_overdue(at)
+                && self.pace() == Pace::KeepsUp,
         }
     }
 }

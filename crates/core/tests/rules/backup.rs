@@ -132,6 +132,19 @@ fn a_node_with_another_store_or_key_does_not_record_and_is_a_finding() {
 }
 
 #[test]
+fn a_recorder_whose_store_fails_keeps_its_writes_until_another_one_is_current() {
+    let mut scene = backed_up();
+    let failing = &BackupReport {
+        access: StoreAccess::Fails("down".into()),
+        ..recording(|r| r.lag = Some(20 * SECOND))
+    };
+    let next = &recording(|r| (r.age, r.lag) = (SECOND, None));
+    assert_eq!(scene.orders(NOW, [&idle(), failing, next]), [Stop, Record, Lease]);
+    assert!(scene.findings(FindingKind::BackupBehind)[0].starts_with("the backup on n2 is 20s behind"));
+    assert_eq!(scene.orders(NOW, [&idle(), failing, &recording(|_| {})]), [Stop, Stop, Lease]);
+}
+
+#[test]
 fn a_node_whose_clock_is_far_ahead_prunes_nothing() {
     let ahead = &BackupReport { at: WALL.after(Duration::from_hours(999)), ..recording(|_| {}) };
     let unnamed = &BackupReport { access: StoreAccess::Unnamed, ..idle() };

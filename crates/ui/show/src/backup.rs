@@ -80,9 +80,8 @@ impl BackupStatusReport {
         let Some((first, last)) = self.windows.first().zip(self.windows.last()) else {
             return "no moment is known".to_owned();
         };
-        // Rounded inwards, so that both times can be restored as they are printed.
-        let from = Stamp(first.from.0.saturating_add(999_999)).min(last.until);
-        let mut words = format!("{} to {} UTC", date(from), date(last.until));
+        // Both times can be given to `primacy restore --at` as they are printed.
+        let mut words = format!("{} to {}", first.from, last.until);
         let gaps = self.windows.len() as u64 - 1;
         words.extend((gaps > 0).then(|| format!(", with {}", plural(gaps, "gap"))));
         words

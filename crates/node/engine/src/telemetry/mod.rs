@@ -205,7 +205,7 @@ fn describe_recovery() {
     describe_gauge!("primacy_backup_stored_bytes", "The size of all objects of the backup.");
     describe_gauge!(
         "primacy_backup_proven",
-        "1 while the backup keeps up, and its last restore test has passed in time."
+        "1 while the backup keeps up, no damage is known, and its last restore test has passed in time."
     );
     describe_gauge!("primacy_backup_test_timestamp_seconds", "When the last restore test ended.");
     describe_gauge!(

@@ -122,8 +122,8 @@ fn of_present(report: &RecoveryReport) -> [Section; 6] {
         },
         Section {
             title: "Backups",
-            remark: "A standby does not protect against a deletion. A backup is proven while it keeps up, and its last \
-                     restore test has passed in time. Primacy backs up only Redis.",
+            remark: "A standby does not protect against a deletion. A backup is proven while it keeps up, no damage is known, \
+                     and its last restore test has passed in time. Primacy backs up only Redis.",
             columns: "GROUP,BACKUP,LAG,RESTORABLE,LAST RESTORE TEST",
             rows: present()
                 .map(|(group, _)| group)

@@ -64,6 +64,11 @@ impl GroupWork {
         self.running.is_some()
     }
 
+    /// A test would take an object that is pruned under it for damage.
+    pub(super) fn prunes(&self) -> bool {
+        self.pruning.is_some()
+    }
+
     pub(super) fn has_store_of(&self, spec: &BackupSpec) -> bool {
         self.spec.store == spec.store
     }
@@ -110,7 +115,6 @@ impl GroupWork {
         }
         let recording = self.running.as_ref().map(|running| self.recording(running));
         let may_begin = now() < self.lease_until && recording.as_ref().is_some_and(Recording::is_current);
-        self.prune(config);
         let recorded = self.services.consensus.read(|state| backup::last_test(state, &self.group).cloned());
         self.tests.last.take_if(|own| {
             recorded.as_ref().is_some_and(|test| test == own || (own.at..=wall()).contains(&test.at))
@@ -121,6 +125,7 @@ impl GroupWork {
                 self.tests.plan(&self.spec, recorded, recorder);
             }
         }
+        self.prune(config);
         let (spec, test) = (self.spec.clone(), self.tests.last.clone());
         Some(BackupReport { spec, at: wall(), access: self.store.access.clone()?, recording, test })
     }
@@ -133,12 +138,15 @@ impl GroupWork {
 
     /// A new recorder finds out what the store has, and takes a base if that is nothing.
     fn follow_store(&mut self, config: &Arc<NodeConfig>) {
+        self.store.is_in_doubt = self.running.as_ref().is_some_and(|running| {
+            running.recorder.status().troubles.contains_key(&recorder::Trouble::Store)
+        });
         let is_reopened = self.store.advance(config, self.services.consensus.store_id(), &self.group.spec);
         let Some(running) = &self.running else { return };
         let is_same =
             |view: &StoreView| (&view.mark, &view.key_id) == (&running.view.mark, &running.view.key_id);
         let is_outdated = self.store.opened.as_ref().is_none_or(|(_, view)| !is_same(view))
-            || (is_reopened && running.recorder.status().troubles.contains_key(&recorder::Trouble::Store));
+            || (is_reopened && self.store.is_in_doubt);
         if is_outdated || store::refusal(config, &self.group.spec).is_some() {
             self.stop();
             self.start();
@@ -159,7 +167,7 @@ impl GroupWork {
     fn stop(&mut self) {
         let Some(RunningRecorder { recorder, .. }) = self.running.take() else { return };
         info!(group = %self.group.spec.name, "this node stops recording the backup");
-        (self.lease_until, self.pruning) = (Moment(0), None);
+        (self.lease_until, self.pruning, self.prune_failure) = (Moment(0), None, None);
         self.tests.cancel();
         let stopping = async move {
             if timeout(STOP_WITHIN, recorder.stop()).await.is_err() {
@@ -230,7 +238,9 @@ impl GroupWork {
 
     /// Pruning also runs while the backup is behind: the store may be full.
     fn prune(&mut self, config: Arc<NodeConfig>) {
-        let Some(running) = self.running.as_ref().filter(|_| now() < self.lease_until) else {
+        let may_prune = now() < self.lease_until
+            && self.services.consensus.read(|state| backup::may_prune(state, &self.group, wall()));
+        let Some(running) = self.running.as_ref().filter(|_| may_prune) else {
             self.pruning = None;
             return;
         };
@@ -246,7 +256,7 @@ impl GroupWork {
         let pause = if self.prune_failure.is_some() { PRUNE_EVERY / 12 } else { PRUNE_EVERY };
         if self.pruning.is_none()
             && now().since(self.pruned_at) >= pause.min(retention / 4)
-            && self.services.consensus.read(|state| backup::may_prune(state, &self.group, wall()))
+            && !self.tests.needs_bases()
         {
             self.pruning = Some(spawn(prune(config, self.group.spec.clone(), retention)));
         }

@@ -70,7 +70,7 @@ fn follow(services: &Arc<SiteServices>, changes: &mut Changes, groups: &mut BTre
         match (found, groups.get_mut(&name)) {
             (Some((spec, group)), Some(work)) if work.has_store_of(&spec) => work.follow(spec, group),
             (Some((spec, group)), _) => {
-                drop(groups.insert(name, GroupWork::new(services.clone(), spec, group)))
+                drop(groups.insert(name, GroupWork::new(services.clone(), spec, group)));
             }
             (None, _) => drop(groups.remove(&name)),
         }
@@ -82,7 +82,7 @@ fn advance(groups: &mut BTreeMap<GroupName, GroupWork>) -> Vec<(GroupName, Backu
     let reports =
         groups.iter_mut().filter_map(|(name, work)| Some((name.clone(), work.advance()?))).collect();
     if !groups.values().any(|work| work.tests.is_running()) {
-        let waiting = groups.values_mut().filter(|work| work.tests.ready_since().is_some());
+        let waiting = groups.values_mut().filter(|work| work.tests.ready_since().is_some() && !work.prunes());
         if let Some(work) = waiting.min_by_key(|work| work.tests.ready_since()) {
             work.start_test();
         }

@@ -50,6 +50,11 @@ impl Tests {
         self.running.is_some()
     }
 
+    /// Whether a test runs, or has its bases and waits.
+    pub(super) fn needs_bases(&self) -> bool {
+        matches!(self.stage, Stage::Turn(_))
+    }
+
     /// Since when a test waits for its turn.
     pub(super) fn ready_since(&self) -> Option<Moment> {
         match self.stage {
@@ -106,7 +111,7 @@ impl Tests {
         match &outcome {
             TestOutcome::Passed { keys, took } => info!(%group, keys, ?took, "the restore test has passed"),
             TestOutcome::Failed(why) | TestOutcome::Unproven(why) => {
-                warn!(%group, why, "the restore test has not passed")
+                warn!(%group, why, "the restore test has not passed");
             }
         }
         self.last = Some(RestoreTest { at: wall(), node: self.me, outcome });

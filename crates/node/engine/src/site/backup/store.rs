@@ -29,11 +29,20 @@ pub(super) struct StoreCheck {
     pub(super) access: Option<StoreAccess>,
     /// The backup, as the last check that passed has found it. A new mark means that the store was emptied or replaced.
     pub(super) opened: Option<(Backup, StoreView)>,
+    /// Whether the recorder of this node has trouble with the store.
+    pub(super) is_in_doubt: bool,
     /// The node.toml and the name of the key that it was opened with.
     opened_with: Option<(Arc<NodeConfig>, String)>,
     asked_with: Option<(Arc<NodeConfig>, String)>,
     asked_at: Moment,
     running: Option<Task<Result<(Backup, StoreView), String>>>,
+}
+
+/// What is tried in a bucket. A write costs more, and finds a login that may only read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Probe {
+    Read,
+    Write,
 }
 
 impl StoreCheck {
@@ -63,13 +72,14 @@ impl StoreCheck {
             }
             None => {}
         }
-        let is_calm =
-            matches!((&store.location, &self.access), (Location::S3 { .. }, Some(StoreAccess::Open(_))));
+        let is_calm = !self.is_in_doubt
+            && matches!((&store.location, &self.access), (Location::S3 { .. }, Some(StoreAccess::Open(_))));
         let is_due = self.running.is_none() && waited >= if is_calm { BUCKET_EVERY } else { CHECK_EVERY };
         if is_due || !is_present(&self.asked_with) {
             let (backup, view) = self.opened.clone().unzip();
             let known = (backup.filter(|_| is_present(&self.opened_with)), view.map(|view| view.mark));
-            self.running = Some(spawn(check(config.clone(), me, group.clone(), known)));
+            let probe = if is_calm && known.0.is_some() { Probe::Read } else { Probe::Write };
+            self.running = Some(spawn(check(config.clone(), me, group.clone(), known, probe)));
             (self.asked_with, self.asked_at) = (Some((config.clone(), spec.key.clone())), now());
         }
         is_new
@@ -92,6 +102,7 @@ async fn check(
     me: u64,
     group: GroupSpec,
     (backup, mark): (Option<Backup>, Option<String>),
+    probe: Probe,
 ) -> Result<(Backup, StoreView), String> {
     let on_disk = blocking(move || {
         refusal(&config, &group).map_or(Ok(()), Err)?;
@@ -100,7 +111,7 @@ async fn check(
         let marks = match &store.location {
             Location::Directory(root) => Some(
                 exchange_marks(root, &group.name, me, mark.as_deref())
-                    .map_err(|error| format!("cannot write into {}: {error}", root.display()))?,
+                    .map_err(|error| unwritable(root, &error))?,
             ),
             Location::S3 { .. } => None,
         };
@@ -108,9 +119,18 @@ async fn check(
     });
     let (backup, marks, key_id) = on_disk.await.map_err(|error| error.to_string())??;
     let id = backup.store_id().await.map_err(|error| error.to_string())?;
+    if marks.is_none() && probe == Probe::Write {
+        backup.check_writing().await.map_err(|error| error.to_string())?;
+    }
     let (mark, marks) = marks.unwrap_or_else(|| (String::new(), vec![String::new()]));
     let marks = marks.iter().map(|mark| format!("{id}/{mark}")).collect();
     Ok((backup, StoreView { mark: format!("{id}/{mark}"), marks, key_id }))
+}
+
+fn unwritable(root: &Path, error: &io::Error) -> String {
+    let hint = (error.kind() == io::ErrorKind::ReadOnlyFilesystem)
+        .then_some("; under systemd, name it in ReadWritePaths and restart the node");
+    format!("cannot write into {}: {error}{}", root.display(), hint.unwrap_or_default())
 }
 
 /// Returns the mark of this node, and those of all nodes. The store's own directory is never created.
