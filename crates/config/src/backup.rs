@@ -50,6 +50,27 @@ pub enum Pruner {
     Operator,
 }
 
+impl BackupStore {
+    /// The text of a file of credentials for another host, and that of its `ca_file`, which is `ca_name` there.
+    ///
+    /// # Errors
+    /// The store cannot be opened with that file.
+    pub fn copy_login(
+        location: &Location,
+        file: &Path,
+        ca_name: &str,
+    ) -> Result<(String, Option<String>), String> {
+        Store::open(location, Some(file), Versions::Current).map_err(|error| error.to_string())?;
+        let read = |file: &Path| {
+            std::fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))
+        };
+        let mut login: Table = read(file)?.parse().map_err(|_| format!("{} is not TOML", file.display()))?;
+        let named = login.get_mut("ca_file").map(|name| std::mem::replace(name, ca_name.into()));
+        let authority = named.as_ref().and_then(Value::as_str).map(|name| read(&file.with_file_name(name)));
+        Ok((login.to_string(), authority.transpose()?))
+    }
+}
+
 impl BackupConfig {
     /// The backup of a group. It is written with the group's key, and read with every key of this node.
     ///
@@ -160,10 +181,10 @@ fn read_store(section: &Section<'_>, base: &Path, warned: &Findings) -> Option<B
     };
     match location.as_ref()? {
         Location::Directory(_) => {
-            refuse(section, &["credentials_file", "prune_credentials_file"], "for a directory")
+            refuse(section, &["credentials_file", "prune_credentials_file"], "for a directory");
         }
         Location::S3 { .. } => {
-            section.required("credentials_file", "credentials_file = \"s3.toml\"", |_| Ok(()))?
+            section.required("credentials_file", "credentials_file = \"s3.toml\"", |_| Ok(()))?;
         }
     }
     Some(BackupStore { location: location?, credentials_file, pruner })

@@ -134,7 +134,10 @@ pub(crate) fn run(args: &InitArgs, screen: Screen) -> Result<(), Failure> {
     let is_complete =
         files.iter().all(|file| file.path.ends_with("/app.password") || args.dir.join(&file.path).exists());
     match existing.first() {
-        None => lines.extend(hosts::write(&args.dir, &files)?),
+        None => {
+            lines.extend(hosts::write(&args.dir, &files)?);
+            lines.push(args.backup.advice(&args.dir));
+        }
         Some(_) if args.keep && is_complete => {
             lines = vec!["the files exist, and stay as they are".to_owned()];
         }
@@ -144,7 +147,6 @@ pub(crate) fn run(args: &InitArgs, screen: Screen) -> Result<(), Failure> {
             );
         }
     }
-    lines.push(args.backup.advice(&args.dir));
     lines.push("Next, on each host: install the package, copy the directory of its site there, and run its `setup` as root".to_owned());
     ChangedReport { changes: lines, token: None }.show(screen)
 }

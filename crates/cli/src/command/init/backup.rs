@@ -4,11 +4,15 @@ use super::hosts::{File, SECRET, file};
 use crate::exit::Failure;
 use clap::Args;
 use primacy_backup_store::{Keys, Location};
+use primacy_config::BackupStore;
 use primacy_core::SiteName;
 use std::path::{Path, PathBuf};
 
-pub(in crate::command) const KEY_FILE: &str = "backup.key";
-pub(in crate::command) const CREDENTIALS_FILE: &str = "s3.toml";
+/// The files that a host may have for its backup.
+pub(in crate::command) const HOST_FILES: [&str; 3] = [KEY_FILE, CREDENTIALS_FILE, CA_FILE];
+const KEY_FILE: &str = "backup.key";
+const CREDENTIALS_FILE: &str = "s3.toml";
+const CA_FILE: &str = "s3.crt";
 
 #[derive(Debug, Args)]
 pub(super) struct BackupOptions {
@@ -41,13 +45,14 @@ impl BackupOptions {
     }
 
     pub(super) fn files<'a>(&self, sites: impl Iterator<Item = &'a SiteName>) -> Result<Vec<File>, Failure> {
-        let login = match (&self.backup, &self.backup_credentials_file) {
+        let (login, authority) = match (&self.backup, &self.backup_credentials_file) {
             (None, _) => return Ok(Vec::new()),
-            (Some(Location::Directory(_)), None) => None,
-            (Some(Location::S3 { .. }), Some(path)) => Some(
-                std::fs::read_to_string(path)
-                    .map_err(|error| Failure::usage(format!("{} cannot be read: {error}", path.display())))?,
-            ),
+            (Some(Location::Directory(_)), None) => (None, None),
+            (Some(bucket @ Location::S3 { .. }), Some(path)) => {
+                let (login, authority) =
+                    BackupStore::copy_login(bucket, path, CA_FILE).map_err(Failure::usage)?;
+                (Some(login), authority)
+            }
             (Some(Location::Directory(_)), Some(_)) => {
                 return Err(
                     Failure::usage("a directory has no login").remedy("remove --backup-credentials-file")
@@ -60,9 +65,11 @@ impl BackupOptions {
         };
         let key = Keys::new_line().map_err(|error| Failure::failed(error.to_string()))?;
         let mut files = vec![file(KEY_FILE, &key, SECRET)];
+        let texts = [Some(key), login, authority];
         for site in sites {
-            files.push(file(&format!("{site}/{KEY_FILE}"), &key, SECRET));
-            files.extend(login.iter().map(|text| file(&format!("{site}/{CREDENTIALS_FILE}"), text, SECRET)));
+            for (name, text) in HOST_FILES.iter().zip(&texts) {
+                files.extend(text.iter().map(|text| file(&format!("{site}/{name}"), text, SECRET)));
+            }
         }
         Ok(files)
     }

@@ -83,7 +83,7 @@ fi
 
 install -d /etc/primacy
 install -m 644 groups.toml node.toml /etc/primacy/
-for file in *.password *.password.old backup.key s3.toml; do
+for file in *.password *.password.old backup.key s3.toml s3.crt; do
     # A secret that was changed on this host stays.
     [ ! -e "$file" ] || [ -e "/etc/primacy/${file%.old}" ] || echo "$file"
 done | sort | xargs -r install -m 640 -g primacy -t /etc/primacy

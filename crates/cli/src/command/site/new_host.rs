@@ -4,7 +4,7 @@ use super::cluster::ClusterSnapshot;
 use super::directory::{HostDirectory, HostStage, InitDirectory, JOINING, read};
 use super::goal::{Goal, NextDirectory};
 use crate::command::init::SERVER_PORT;
-use crate::command::init::backup::{CREDENTIALS_FILE, KEY_FILE};
+use crate::command::init::backup;
 use crate::command::init::hosts::{self, File, PUBLIC, SECRET, file};
 use crate::command::redis_conf::USERNAME;
 use crate::command::{cert, invalid_file};
@@ -153,7 +153,9 @@ fn files(
         file(&format!("{site}/redis.password"), &of_model("redis.password")?, SECRET),
         file(&format!("{site}/{JOINING}"), "", PUBLIC),
     ]);
-    for name in ["app.password", "app.password.old", "redis.password.old", KEY_FILE, CREDENTIALS_FILE] {
+    for name in
+        ["app.password", "app.password.old", "redis.password.old"].into_iter().chain(backup::HOST_FILES)
+    {
         if model.path.join(name).exists() {
             files.push(file(&format!("{site}/{name}"), &of_model(name)?, SECRET));
         }
