@@ -1,10 +1,13 @@
 #!/bin/sh
-# Makes the key of the backup once, and the two files of the nodes that switch the backup on.
+# Makes the secrets of the backup once, and the two files of the nodes that switch the backup on.
 set -eu
 umask 077
 mkdir -p /secrets/backup
 cd /secrets/backup
-[ -s backup.key ] || od -An -v -N32 -tx1 /dev/urandom | tr -d ' \n' >backup.key
+for file in backup.key scratch.password; do
+    [ -s $file ] || od -An -v -N32 -tx1 /dev/urandom | tr -d ' \n' >$file
+done
+echo "requirepass $(cat scratch.password)" >scratch.conf
 sed '/^\[\[redis]]/a backup_store = "default"' ../groups.toml >next
 mv next groups.toml
 sed 's|/secrets/groups.toml|groups.toml|' /etc/primacy/node.toml - >next <<EOF
@@ -12,6 +15,6 @@ sed 's|/secrets/groups.toml|groups.toml|' /etc/primacy/node.toml - >next <<EOF
 [backup]
 stores.default.url = "/backup"
 keys.default.file  = "backup.key"
-scratch.address    = "127.0.0.1:6390"
+scratch            = {address = "127.0.0.1:6390", password_file = "scratch.password"}
 EOF
 mv next node.toml

@@ -12,8 +12,10 @@ x-node: &node
 # For restore tests and restores in place. The image of a node has no server.
 x-scratch: &scratch
   <<: *shell
-  entrypoint: [redis-server, --bind, 127.0.0.1, --port, "6390", --save, "", --enable-debug-command, local]
-  command: []
+  entrypoint: [redis-server, /secrets/backup/scratch.conf]
+  command: [--bind, 127.0.0.1, --port, "6390", --save, "", --enable-debug-command, local]
+  volumes: ["secrets:/secrets:ro"]
+  depends_on: {backup-files: {condition: service_completed_successfully}}
   restart: unless-stopped
 
 services:

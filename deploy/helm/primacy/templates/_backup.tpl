@@ -26,7 +26,8 @@ credentials_file = "/etc/primacy/backup/s3.toml"
 file = "/etc/primacy/backup/backup.key"
 
 [backup.scratch]
-address = "127.0.0.1:6390"
+address       = "127.0.0.1:6390"
+password_file = "/run/primacy/scratch.password"
 {{- end }}
 {{- end }}
 

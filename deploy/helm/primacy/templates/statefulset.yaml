@@ -142,9 +142,20 @@ spec:
         {{- end }}
         {{- $tlsVolume | nindent 8 }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
-      {{- if or .Values.redis.enabled .Values.extraInitContainers }}
+      {{- if or .Values.redis.enabled .Values.extraInitContainers $backupSecret }}
       initContainers:
         {{- with .Values.extraInitContainers }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- end }}
+      {{- if $backupSecret }}
+        - name: scratch-password
+          {{- include "primacy.redisImage" . | nindent 10 }}
+          command:
+            - sh
+            - -c
+            - umask 027; [ -s "$0" ] || od -An -v -N32 -tx1 /dev/urandom | tr -d ' \n' >"$0"
+            - /run/primacy/scratch.password
+          resources: {{ .Values.initResources | default .Values.resources | include "primacy.resources" }}
+          volumeMounts: [{name: run, mountPath: /run/primacy}]
       {{- end }}
       {{- if .Values.redis.enabled }}
         - name: redis-conf
@@ -211,13 +222,16 @@ spec:
             - |
               trap 'kill $!; exit' TERM
               while sleep 1; do
-                redis-server --bind 127.0.0.1 --port 6390 --save '' --enable-debug-command local "$@" &
+                sed 's/^/requirepass /' /run/primacy/scratch.password |
+                  redis-server - --bind 127.0.0.1 --port 6390 --save '' --enable-debug-command local "$@" &
                 wait
               done
             - scratch
           args: {{ $scratch.args | default list | toJson }}
-          resources: {{ $scratch.resources | default dict | include "primacy.resources" }}
-          volumeMounts: {{ .Values.extraVolumeMounts | default list | toJson }}
+          {{- $ofRedis := pick (.Values.redis.resources | default dict) "limits" }}
+          resources: {{ merge (deepCopy ($scratch.resources | default dict)) $ofRedis | include "primacy.resources" }}
+          {{- $run := dict "name" "run" "mountPath" "/run/primacy" "readOnly" true }}
+          volumeMounts: {{ append (.Values.extraVolumeMounts | default list) $run | toJson }}
         {{- end }}
         {{- with .Values.extraContainers }}{{ toYaml . | nindent 8 }}{{ end }}
 {{- if ne (toString (.Values.podDisruptionBudget).enabled) "false" }}
