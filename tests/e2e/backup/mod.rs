@@ -1,5 +1,6 @@
 //! The backup in whole deployments: through faults, beside the fence, and in the displays.
 
+mod bucket;
 mod fence;
 mod moments;
 mod upkeep;
@@ -11,6 +12,7 @@ use anyhow::ensure;
 use primacy_core::WallTime;
 use primacy_testbed::{Deployment, DeploymentOptions, RedisAddress, Workdir, wait_for};
 use serde_json::Value;
+use std::fs;
 use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
@@ -94,6 +96,24 @@ impl BackedUp {
             let address = self.deployment.primary().await?.address.unwrap();
             let mut connection = RedisAddress::new(address).connect().await?;
             Ok(command(words).exec_async(&mut connection).await?)
+        })
+        .await
+        .unwrap();
+    }
+
+    async fn edit_node(&self, id: u64, from: &str, to: &str) {
+        let d = &self.deployment;
+        let file = d.cluster.node(id).unwrap().dir().join("node.toml");
+        fs::write(&file, fs::read_to_string(&file).unwrap().replace(from, to)).unwrap();
+        harness::ok(d, &format!("reload -c {}", file.display())).await;
+    }
+
+    async fn wait_says(&self, words: &str, says: &str) {
+        let d = &self.deployment;
+        wait_for(says, PATIENCE, async || {
+            let text = d.cli(words.split(' ')).await?.success()?.stdout;
+            ensure!(text.split_whitespace().collect::<Vec<_>>().join(" ").contains(says), "{text}");
+            Ok(())
         })
         .await
         .unwrap();

@@ -1,14 +1,15 @@
 //! Restores to random moments of a random load, which runs through switchovers, failovers and lost nodes.
 
-use super::writer::{Writer, count_at, data_at, random};
+use super::writer::{Standbys, Writer, count_at, data_at, random};
 use super::{BackedUp, command, fence, wall, windows};
 use crate::harness::{self, GROUP, PATIENCE};
 use anyhow::ensure;
 use primacy_core::WallTime;
 use primacy_testbed::{RedisAddress, RedisOptions, RedisServer, report_missing, wait_for};
 use serde_json::Value;
+use std::ops::Range;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// A write has its time in the backup within so long after the standby has passed it on.
 const PRECISION: Duration = Duration::from_millis(10);
@@ -35,8 +36,9 @@ const FAULTS: [Fault; 6] = [
 struct Trial {
     b: BackedUp,
     writer: Writer,
-    /// By each of these times, the standbys had passed on so many writes.
-    passed_on: Vec<(WallTime, usize)>,
+    standbys: Standbys,
+    /// A time without a fault after each fault.
+    calm: Vec<Range<WallTime>>,
 }
 
 impl Trial {
@@ -74,7 +76,7 @@ impl Trial {
             Fault::MajorityLost => self.lose_majority(node).await,
         }
         harness::at_rest(&self.b.deployment).await;
-        self.measure().await;
+        self.stay_calm().await;
     }
 
     async fn restart_member(&mut self, member: &str) {
@@ -107,28 +109,18 @@ impl Trial {
         }
     }
 
-    /// Waits until every standby has the acknowledged writes. That takes their lag out of the comparison. A request
-    /// through each gate does the same for a node that stalls.
-    async fn measure(&mut self) {
+    /// Notes a time in which the backup keeps up, and the standbys pass on many writes.
+    async fn stay_calm(&mut self) {
         self.b.wait_stored().await;
-        let before = self.writer.sent_by(wall());
-        let d = &self.b.deployment;
-        let gates = d.cluster.nodes().iter().filter_map(|node| node.gate(GROUP));
-        let addresses: Vec<_> = d.group.servers().map(RedisServer::address).chain(gates).collect();
-        let measured = wait_for("more writes at every standby", PATIENCE, async || {
-            let mut connections = Vec::new();
-            for address in &addresses {
-                connections.push(RedisAddress::new(*address).connect().await?);
-            }
-            let acknowledged = self.writer.sent_by(wall());
-            ensure!(acknowledged > before + 50, "{acknowledged} writes");
-            for connection in &mut connections {
-                ensure!(count_at(connection).await? >= acknowledged, "one lags");
-            }
-            Ok((wall(), acknowledged))
-        });
-        let measured = measured.await.unwrap();
-        self.passed_on.push(measured);
+        let (began, before) = (wall(), self.writer.sent_by(wall()));
+        wait_for("more writes at every standby", PATIENCE, async || {
+            let count = self.standbys.passed_on_by(wall());
+            ensure!(count > before + 100, "{count} writes");
+            Ok(())
+        })
+        .await
+        .unwrap();
+        self.calm.push(began..wall());
     }
 
     /// Returns whether the backup has exact times there.
@@ -142,10 +134,13 @@ impl Trial {
         command("FLUSHALL").exec_async(&mut connection).await.unwrap();
         // Times are whole milliseconds.
         assert!(count <= self.writer.sent_by(at.after(Duration::from_millis(1))), "{at} has later writes");
-        let is_timed = restored.get("untimed_from").unwrap().is_null();
-        let least = self.passed_on.iter().rfind(|(by, _)| by.after(PRECISION) <= at).unwrap().1;
-        assert!(count >= least || !is_timed, "{at} has {count} of {least} writes");
-        is_timed
+        let untimed_from = restored.get("untimed_from").unwrap().as_str().map(|text| {
+            WallTime(humantime::parse_rfc3339(text).unwrap().duration_since(UNIX_EPOCH).unwrap().as_micros()
+                as u64)
+        });
+        let least = self.standbys.passed_on_by(untimed_from.unwrap_or(at).min(at).before(PRECISION));
+        assert!(count >= least, "{at} has {count} of {least} writes: {restored}");
+        untimed_from.is_none()
     }
 }
 
@@ -163,8 +158,10 @@ async fn run(program: Option<PathBuf>, rounds: u64) {
     b.wait("the first restore test", |backup| backup["proven"] == true).await;
     let gates =
         b.deployment.cluster.nodes().iter().map(|node| node.gate(GROUP).unwrap().to_owned()).collect();
-    let mut trial = Trial { b, writer: Writer::start(seed, gates), passed_on: Vec::new() };
-    trial.measure().await;
+    let standbys =
+        Standbys::watch(b.deployment.group.servers().map(|server| server.address().to_owned()).collect());
+    let mut trial = Trial { b, writer: Writer::start(seed, gates), standbys, calm: Vec::new() };
+    trial.stay_calm().await;
     for round in 0..rounds {
         let mut faults = FAULTS;
         // First, because later the backup may move by itself, away from the node that is spared.
@@ -175,8 +172,7 @@ async fn run(program: Option<PathBuf>, rounds: u64) {
             trial.suffer(fault).await;
         }
     }
-    let measured: Vec<_> = trial.passed_on.iter().map(|(at, _)| at.after(PRECISION)).collect();
-    trial.measure().await;
+    trial.b.write("SET last 1").await;
     let last = trial.b.wait_stored().await;
     assert_eq!(windows(&last).len(), 1, "{last}");
 
@@ -185,15 +181,22 @@ async fn run(program: Option<PathBuf>, rounds: u64) {
     }
     let options = RedisOptions { program, ..RedisOptions::new("target", trial.b.dir.path().join("target")) };
     let (target, mut timed) = (RedisServer::start(options).await.unwrap(), 0);
-    for pair in measured.windows(2) {
+    let draw = |time: Range<WallTime>, n: u8| {
+        WallTime((time.start.0 + random((seed, time.start, n)) % (time.end.0 - time.start.0)) / 1_000 * 1_000)
+    };
+    for pair in trial.calm.windows(2) {
         for n in 0..3 {
-            trial
-                .check(&target, WallTime(pair[0].0 + random((seed, pair[0], n)) % (pair[1].0 - pair[0].0)))
-                .await;
+            trial.check(&target, draw(pair[0].end..pair[1].start, n)).await;
         }
-        timed += usize::from(trial.check(&target, pair[1]).await);
+        // A node that stalls on a busy machine rightly calls its times inexact.
+        for n in 0..20 {
+            if trial.check(&target, draw(pair[1].clone(), n)).await {
+                timed += 1;
+                break;
+            }
+        }
     }
-    assert!(2 * timed >= measured.len(), "only {timed} calm moments have exact times");
+    assert!(2 * timed >= trial.calm.len(), "only {timed} calm stretches have exact times");
 }
 
 #[tokio::test(flavor = "multi_thread")]

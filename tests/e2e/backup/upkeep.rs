@@ -10,26 +10,10 @@ use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-async fn edit_node(d: &Deployment, id: u64, from: &str, to: &str) {
-    let file = d.cluster.node(id).unwrap().dir().join("node.toml");
-    fs::write(&file, fs::read_to_string(&file).unwrap().replace(from, to)).unwrap();
-    harness::ok(d, &format!("reload -c {}", file.display())).await;
-}
-
 async fn apply(d: &Deployment, lines: &str) {
     let file = d.cluster.dir().join("changed.toml");
     fs::write(&file, d.group.toml(&[lines.to_owned()])).unwrap();
     harness::ok(d, &format!("apply -f {}", file.display())).await;
-}
-
-async fn wait_says(d: &Deployment, words: &str, says: &str) {
-    wait_for(says, PATIENCE, async || {
-        let text = d.cli(words.split(' ')).await?.success()?.stdout;
-        ensure!(text.split_whitespace().collect::<Vec<_>>().join(" ").contains(says), "{text}");
-        Ok(())
-    })
-    .await
-    .unwrap();
 }
 
 fn files(directory: &Path) -> Vec<PathBuf> {
@@ -38,16 +22,16 @@ fn files(directory: &Path) -> Vec<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restore_test_finds_a_missing_server_and_damage_and_every_display_shows_its_result() {
+async fn a_restore_test_finds_a_missing_server_and_damage() {
     let b = BackedUp::start_with(|options| {
-        options.cluster.node_toml += "[backup.scratch]\nprogram = './scratch-server'\n"
+        options.cluster.node_toml += "[backup.scratch]\nprogram = './scratch-server'\n";
     })
     .await;
     let d = &b.deployment;
     b.write("MSET a 1 b 2").await;
     let unproven = remedy::finding(d, "restore_unproven").await;
     assert!(unproven["detail"].as_str().unwrap().contains("scratch-server"), "{unproven}");
-    wait_says(d, "report", "backup not proven").await;
+    b.wait_says("report", "backup not proven").await;
 
     for node in d.cluster.nodes() {
         std::os::unix::fs::symlink(on_path("redis-server").unwrap(), node.dir().join("scratch-server"))
@@ -66,24 +50,13 @@ async fn a_restore_test_finds_a_missing_server_and_damage_and_every_display_show
         fs::write(file, bytes).unwrap();
     }
     remedy::follow(d, "restore_test_failed").await;
-    let backup = b.wait("a proven backup", |backup| backup["proven"] == true).await;
+    let backup = b.wait("a test that passes", |backup| backup["last_test"]["outcome"] == "passed").await;
     assert_eq!(backup["last_test"]["keys"], 2);
     remedy::finding(d, "backup_damaged").await;
 
-    wait_says(d, "status features", "restore test: passed at").await;
-    wait_says(d, "report", "features proven").await;
-    wait_says(d, "report", "is damaged").await;
-    wait_for("the page and the metrics", PATIENCE, async || {
-        let leader = d.cluster.leader().await?;
-        let page = http::get(d.cluster.node(leader)?.http(), "/group?name=features", PATIENCE).await?.body;
-        ensure!(page.contains("restorable") && page.contains("2 keys in"), "{page}");
-        for name in ["proven", "lag_seconds", "window_seconds", "stored_bytes", "test_duration_seconds"] {
-            ensure!(metric(&d.cluster, leader, &format!("primacy_backup_{name}")).await? > 0.0, "{name}");
-        }
-        Ok(())
-    })
-    .await
-    .unwrap();
+    b.wait_says("status features", "restore test: passed at").await;
+    b.wait_says("report", "features not proven").await;
+    b.wait_says("report", "is damaged").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -95,10 +68,10 @@ async fn another_directory_a_lost_store_and_old_objects_are_noticed() {
     let (other, copy) = (recorder % 3 + 1, b.dir.subdir("copy").unwrap().join(GROUP));
     fs::create_dir(&copy).unwrap();
     fs::copy(b.store().join(GROUP).join("store-id"), copy.join("store-id")).unwrap();
-    edit_node(d, other, "/store'", "/copy'").await;
+    b.edit_node(other, "/store'", "/copy'").await;
     let differs = remedy::finding(d, "backup_nodes_differ").await;
     assert!(differs["detail"].as_str().unwrap().starts_with(&format!("n{other} does not see")), "{differs}");
-    edit_node(d, other, "/copy'", "/store'").await;
+    b.edit_node(other, "/copy'", "/store'").await;
     remedy::gone(d, "backup_nodes_differ").await;
 
     fs::rename(b.store(), b.dir.path().join("unmounted")).unwrap();
@@ -113,7 +86,19 @@ async fn another_directory_a_lost_store_and_old_objects_are_noticed() {
         begins_after(backup, &emptied_at) && backup["proven"] == true && backup["last_test"]["keys"] == 1
     })
     .await;
-    wait_says(d, "report", "cannot restore the time").await;
+    b.wait_says("report", "cannot restore the time").await;
+    b.wait_says("report", "features proven").await;
+    wait_for("the page and the metrics", PATIENCE, async || {
+        let leader = d.cluster.leader().await?;
+        let page = http::get(d.cluster.node(leader)?.http(), "/group?name=features", PATIENCE).await?.body;
+        ensure!(page.contains("restorable") && page.contains("1 key in"), "{page}");
+        for name in ["proven", "lag_seconds", "window_seconds", "stored_bytes", "test_duration_seconds"] {
+            ensure!(metric(&d.cluster, leader, &format!("primacy_backup_{name}")).await? > 0.0, "{name}");
+        }
+        Ok(())
+    })
+    .await
+    .unwrap();
 
     apply(d, "backup_store = 'default'\nbackup_retention = '2s'\nbackup_test = '3s'").await;
     let shortened_at = wall().to_string();
@@ -121,7 +106,7 @@ async fn another_directory_a_lost_store_and_old_objects_are_noticed() {
         .await;
 
     apply(d, "").await;
-    wait_says(d, "report", "features none").await;
+    b.wait_says("report", "features none").await;
     wait_for("the reader to leave", PATIENCE, async || {
         for server in d.group.servers() {
             ensure!(!super::fence::has_reader(server).await, "{} has it", server.name());

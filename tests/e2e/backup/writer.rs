@@ -1,6 +1,7 @@
 //! A random load of which each prefix has a known result.
 
 use super::{command, wall};
+use futures::future::try_join_all;
 use primacy_core::WallTime;
 use primacy_testbed::RedisAddress;
 use redis::aio::MultiplexedConnection;
@@ -8,6 +9,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -30,6 +32,13 @@ pub(super) struct Writer {
     seed: u64,
     /// When each acknowledged write was first sent.
     sent: Arc<Mutex<Vec<WallTime>>>,
+    _task: JoinSet<()>,
+}
+
+/// Asks the servers again and again how far they are. That takes their lag out of a comparison.
+pub(super) struct Standbys {
+    /// By each of these times, every server that ran had passed on so many writes.
+    counts: Arc<Mutex<Vec<(WallTime, usize)>>>,
     _task: JoinSet<()>,
 }
 
@@ -79,6 +88,41 @@ impl Writer {
             }
         }
         data
+    }
+}
+
+impl Standbys {
+    pub(super) fn watch(servers: Vec<String>) -> Standbys {
+        let (counts, mut task) = (Arc::<Mutex<Vec<_>>>::default(), JoinSet::new());
+        let watching = timeout(LASTS_MAX, watch(servers, counts.clone()));
+        task.spawn(async { watching.await.unwrap() });
+        Standbys { counts, _task: task }
+    }
+
+    pub(super) fn passed_on_by(&self, at: WallTime) -> usize {
+        self.counts.lock().unwrap().iter().rfind(|(by, _)| *by <= at).map_or(0, |(_, count)| *count)
+    }
+}
+
+async fn watch(servers: Vec<String>, counts: Arc<Mutex<Vec<(WallTime, usize)>>>) {
+    let mut kept = vec![None::<MultiplexedConnection>; servers.len()];
+    for _ in 0..ATTEMPTS_MAX {
+        let asked = servers.iter().zip(&mut kept).map(|(server, kept)| async move {
+            let mut connection = match kept.take() {
+                Some(connection) => connection,
+                None if TcpStream::connect(server).await.is_err() => return Ok(usize::MAX),
+                None => RedisAddress::new(server).connect().await?,
+            };
+            let count = count_at(&mut connection).await?;
+            // A server may answer before it writes to its replicas, but not twice.
+            command("PING").exec_async(&mut connection).await?;
+            *kept = Some(connection);
+            anyhow::Ok(count)
+        });
+        if let Ok(all) = try_join_all(asked).await {
+            counts.lock().unwrap().extend(all.into_iter().min().map(|least| (wall(), least)));
+        }
+        sleep(Duration::from_millis(8)).await;
     }
 }
 

@@ -193,7 +193,9 @@ fn lost_hosts_come_back_under_approvals() {
 
 #[test]
 fn a_lone_survivor_gets_its_sites_back() {
-    Hosts::run("", async |mut hosts| {
+    let store = primacy_testbed::Workdir::create().unwrap();
+    Hosts::run(&format!("--backup {}", store.path().display()), async |mut hosts| {
+        hosts.says("west", "primacy status features", "passed at").await;
         let writer = Writer::start(&hosts).await;
         hosts.ok("west", "primacy switchover features --to west-a").await;
         hosts.whole("west", 3).await;
@@ -220,6 +222,8 @@ fn a_lone_survivor_gets_its_sites_back() {
         hosts.whole("east", 3).await;
         hosts.power_off("west");
         writer.has_lost_nothing("spare").await;
+        // Only new nodes are left, and they have the key of the backup.
+        hosts.says("spare", "primacy status features -o json", "\"proven\":true").await;
     });
 }
 
