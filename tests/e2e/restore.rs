@@ -141,6 +141,12 @@ async fn long_a_restore_that_has_failed_midway_is_shown_until_it_is_undone_or_re
     remedy::follow(d, "restore_unfinished").await;
     assert_eq!(last_restore(d, "restored").await["keys"], 2);
     assert_eq!(values(gate(d), "KEYS *").await, "orders");
+    ok(d, "restore features --at 1s --in-place --dry-run").await;
+
+    // The backup reads a standby, so it stands still now.
+    let primary = wait_for("a primary", PATIENCE, async || d.primary().await).await.unwrap().member.unwrap();
+    d.group.servers().filter(|server| server.name() != primary).for_each(|server| server.kill().unwrap());
+    assert!(refused(d, RESTORE, 3).await.contains("it may lack the FLUSHALL that you mean"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

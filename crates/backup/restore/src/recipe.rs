@@ -69,8 +69,7 @@ impl Recipe {
                 Ok(recipe) => recipe,
                 Err(error) => Recipe::avoiding(backup, &point, vec![], error).await?,
             };
-            let is_vague = matches!(moment, Moment::At(..)) && point.untimed_until.is_some();
-            Ok(Recipe { time, untimed_from: is_vague.then_some(point.time), ..recipe })
+            Ok(Recipe { time, untimed_from: point.untimed_from, ..recipe })
         })
     }
 

@@ -3,7 +3,7 @@
 mod catch_up;
 mod store;
 
-pub(crate) use catch_up::catch_up;
+pub(crate) use catch_up::{Reach, catch_up};
 pub(crate) use store::StoreArgs;
 
 use super::bar::Bar;

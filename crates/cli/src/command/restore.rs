@@ -131,6 +131,16 @@ impl RestoreArgs {
             At::Time(time) => Some(time),
         }
     }
+
+    /// The stored backup of an idle group ends before the time of `--at`, with the same data.
+    fn stored_time(&self, stored: Option<WallTime>, screen: Screen) -> Result<Option<WallTime>, Failure> {
+        match (self.time().zip(stored), &self.before, &self.branch) {
+            (Some((asked, end)), None, None) if asked != end => {
+                say(screen, &format!("nothing was written from {end} to {asked} (UTC)")).map(|()| stored)
+            }
+            _ => Ok(self.time()),
+        }
+    }
 }
 
 fn at(text: &str) -> Result<At, String> {

@@ -11,30 +11,50 @@ use std::time::{Duration, Instant};
 const STORED_WITHIN: Duration = Duration::from_secs(10);
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
-/// Waits until the backup has the writes up to `wanted`, or all so far. Returns a time with the data of `wanted`: the end of
-/// the backup, if no write lies between the two.
+/// Whether the backup has the wanted writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reach {
+    Complete,
+    /// It ends at this earlier time, and no write lies between the two.
+    IdleSince(WallTime),
+    Behind,
+}
+
+impl Reach {
+    /// A time with the data of `wanted`.
+    pub(crate) fn time(self, wanted: Option<WallTime>) -> Option<WallTime> {
+        match self {
+            Reach::IdleSince(end) => Some(end),
+            Reach::Complete | Reach::Behind => wanted,
+        }
+    }
+}
+
+/// Waits until the backup has the writes up to `wanted`, or all so far.
 pub(crate) async fn catch_up(
     ask: &Ask,
     group: &GroupName,
     wanted: Option<WallTime>,
-) -> Result<Option<WallTime>, Failure> {
+) -> Result<Reach, Failure> {
     let (present, began) = (WallTime(now_us()), Instant::now());
     while began.elapsed() < STORED_WITHIN {
         let waited = began.elapsed();
         let status = ask.client.admin().status(v1::StatusRequest { group: Some(group.to_string()) }).await;
         let backup = status.map_err(|error| failure_of(&error))?.groups.pop().and_then(|group| group.backup);
-        let Some(backup) = backup else { return Ok(wanted) };
+        let Some(backup) = backup else { return Ok(Reach::Complete) };
         if let Some(end) = backup.windows.last().map(|window| WallTime(window.until_us)) {
             if wanted.is_some_and(|wanted| wanted <= end) {
-                return Ok(wanted);
+                return Ok(Reach::Complete);
             }
             // Two durations, so the clocks of the hosts may differ.
             if backup.lag_us.is_some_and(|lag_us| Duration::from_micros(lag_us) <= waited) {
-                return Ok(wanted.map(|wanted| if wanted <= present { end } else { wanted }));
+                return Ok(wanted
+                    .filter(|wanted| *wanted <= present)
+                    .map_or(Reach::Complete, |_| Reach::IdleSince(end)));
             }
         }
         tokio::time::sleep(ASK_EVERY).await;
     }
     tracing::warn!("the backup is behind, and may lack the newest commands; check the times below");
-    Ok(wanted)
+    Ok(Reach::Behind)
 }

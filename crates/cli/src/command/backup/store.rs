@@ -70,10 +70,11 @@ impl StoreArgs {
         // A node reads the store also without a leader.
         let caught_up =
             super::catch_up(&Ask::new(global, Screen::stdout(global.output))?, group, wanted).await;
-        Ok(caught_up.unwrap_or_else(|_| {
+        let Ok(reach) = caught_up else {
             tracing::warn!("no leader tells whether the backup has the newest commands");
-            wanted
-        }))
+            return Ok(wanted);
+        };
+        Ok(reach.time(wanted))
     }
 
     pub(super) async fn open_for(

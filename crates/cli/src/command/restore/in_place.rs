@@ -1,20 +1,19 @@
 //! Starts a restore in place, and watches it.
 
 use super::{RestoreArgs, say};
+use crate::command::backup::{Reach, catch_up};
 use crate::command::bar::Bar;
 use crate::command::{Ask, failure_of, now_us, requested_by, understood};
 use crate::exit::{Exit, Failure};
 use crate::show::Stamp;
 use crate::show::restore::{RestorePlanReport, RestoreReport, set_aside_words};
 use futures::TryStreamExt;
+use primacy_backup_restore::Check;
 use primacy_client::ClientError;
+use primacy_core::WallTime;
 use primacy_core::restore::{LaterWrites, Restore};
 use primacy_wire::v1;
-use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
-
-/// The longest wait for the last writes to reach the store.
-const STORED_WITHIN: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
     let (admin, screen) = (ask.client_in(&args.emergency)?.admin(), ask.screen);
@@ -28,7 +27,16 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
             Some(_) => Err(Failure::failed("the restore had happened already")),
         };
     }
-    let plan = plan(request(&args, ask).await?, &args, ask).await?;
+    let reach = catch_up(ask, &args.group, args.time()).await?;
+    let plan = plan(request(&args, reach, ask).await?, &args, ask).await?;
+    if let (Reach::Behind, Some(command), None) = (reach, &args.before, args.at) {
+        let message = format!("the backup is behind, so it may lack the {command} that you mean");
+        let remedy = format!(
+            "repeat this when it has caught up, or add --at {} for the one that it has",
+            WallTime(plan.moment_us)
+        );
+        return Err(Failure::refused(Check::Moment.word(), message).remedy(remedy));
+    }
     let report = RestorePlanReport {
         group: args.group.to_string(),
         moment: Stamp(plan.moment_us),
@@ -65,10 +73,10 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
     if ended.failure.is_some() { Err(Failure::failed(ended.summary)) } else { Ok(()) }
 }
 
-async fn request(args: &RestoreArgs, ask: &Ask) -> Result<v1::RestoreRequest, Failure> {
+async fn request(args: &RestoreArgs, reach: Reach, ask: &Ask) -> Result<v1::RestoreRequest, Failure> {
     let request = v1::RestoreRequest {
         group: args.group.to_string(),
-        at_us: args.time().map(|time| time.0),
+        at_us: args.stored_time(reach.time(args.time()), ask.screen)?.map(|time| time.0),
         branch: args.branch.clone(),
         before: args.before.clone(),
         undoes: args.undo,
@@ -78,7 +86,6 @@ async fn request(args: &RestoreArgs, ask: &Ask) -> Result<v1::RestoreRequest, Fa
         hidden_versions: args.store.hidden_versions,
     };
     let Some(id) = args.undo else {
-        wait_for_backup(&request, ask).await?;
         return Ok(request);
     };
     let undone = ask.client.admin().get_restore(v1::GetRestoreRequest { id }).await;
@@ -88,24 +95,6 @@ async fn request(args: &RestoreArgs, ask: &Ask) -> Result<v1::RestoreRequest, Fa
     }
     let keys = undone.request.keys;
     Ok(v1::RestoreRequest { at_us: Some(undone.started_at.0), prune: keys.is_some(), keys, ..request })
-}
-
-/// The command of a moment ago is not in the store yet, and a search would find an earlier one of its name.
-async fn wait_for_backup(request: &v1::RestoreRequest, ask: &Ask) -> Result<(), Failure> {
-    let (wanted_us, began) = (request.at_us.unwrap_or(u64::MAX).min(now_us()), Instant::now());
-    while began.elapsed() < STORED_WITHIN {
-        let status =
-            ask.client.admin().status(v1::StatusRequest { group: Some(request.group.clone()) }).await;
-        let backup = status.map_err(|error| failure_of(&error))?.groups.pop().and_then(|group| group.backup);
-        if backup
-            .is_none_or(|backup| backup.windows.last().is_some_and(|window| window.until_us >= wanted_us))
-        {
-            return Ok(());
-        }
-        sleep(2 * Bar::EVERY).await;
-    }
-    tracing::warn!("the backup is behind, and may lack the newest commands; check the time below");
-    Ok(())
 }
 
 async fn plan(

@@ -62,12 +62,13 @@ pub(super) async fn run(args: &RestoreArgs, global: &Global, screen: Screen) -> 
         .iter()
         .try_for_each(|directory| check_directory(directory, options.existing))
         .map_err(failure)?;
-    let moment = match (args.before.clone(), args.time()) {
+    let backup = args.store.open(global, &args.group).await?;
+    let stored = args.store.catch_up(global, &args.group, args.time()).await?;
+    let moment = match (args.before.clone(), args.stored_time(stored, screen)?) {
         (Some(command), time) => Moment::Before(command, time),
         (None, Some(time)) => Moment::At(time, args.branch.clone()),
         (None, None) => Moment::Latest,
     };
-    let backup = args.store.open(global, &args.group).await?;
     let recipe = &shown(Recipe::find(&backup, &moment), progress).await.map_err(failure)?;
     let mut report = report(args, recipe);
     say(screen, &report.moment_text(now_us()))?;
