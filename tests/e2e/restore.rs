@@ -8,8 +8,8 @@ use crate::tls::Certificates;
 use anyhow::{Context, ensure};
 use primacy_testbed::session_client::{Reply, SessionClient};
 use primacy_testbed::{
-    Deployment, RedisAddress, RedisOptions, RedisServer, on_loopback, ports, report_missing, valkey_server,
-    wait_for,
+    Deployment, Minio, RedisAddress, RedisOptions, RedisServer, on_loopback, ports, report_missing,
+    valkey_server, wait_for,
 };
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;
@@ -265,6 +265,55 @@ async fn long_the_store_and_the_key_suffice_also_for_expiring_fields_of_valkey()
     for server in [fed, secure, RedisServer::start(options("loaded")).await.unwrap()] {
         assert_eq!(values(server.address(), "HMGET login token").await, "abc");
     }
+}
+
+/// What another client of the bucket `vault` does.
+async fn ask_bucket(minio: &Minio, method: &str, path: &str) -> anyhow::Result<String> {
+    let words = format!(
+        "-q -sSf --noproxy * --aws-sigv4 aws:amz:us-east-1:s3 -u {}:{} -H x-amz-content-sha256:UNSIGNED-PAYLOAD \
+         -H x-amz-bucket-object-lock-enabled:true -X {method} http://{}/vault{path}",
+        Minio::USER,
+        Minio::SECRET,
+        on_loopback(&minio.address)
+    );
+    let output =
+        tokio::process::Command::new("curl").args(words.split(' ')).kill_on_drop(true).output().await?;
+    ensure!(output.status.success(), "{method} {path}: {output:?}");
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_a_restore_reads_the_bases_that_were_deleted_in_a_bucket_with_versions() {
+    let Some(minio) = Minio::start().await.unwrap() else { return };
+    wait_for("a bucket", PATIENCE, || ask_bucket(&minio, "PUT", "")).await.unwrap();
+    let file = minio.dir.path().join("s3.toml").display().to_string();
+    std::fs::write(&file, minio.login(Minio::SECRET)).unwrap();
+    let group = BackedUp::start_with(|options| {
+        options
+            .cluster
+            .node_toml
+            .extend([format!("[backup.stores.s3]\nurl = 's3://vault'\ncredentials_file = '{file}'\n")]);
+        options.group_settings = ["backup_store = 's3'", "backup_test = 'off'"].map(str::to_owned).into();
+    })
+    .await;
+    let (d, dir) = (&group.deployment, group.dir.path().display());
+    group.write("SET orders 200").await;
+    group.write("FLUSHALL").await;
+    group.wait_stored().await;
+    let listing = ask_bucket(&minio, "GET", "").await.unwrap();
+    for name in listing.split(['<', '>']).filter(|name| name.starts_with("features/parts/")) {
+        ask_bucket(&minio, "DELETE", &format!("/{name}")).await.unwrap();
+    }
+    let as_files = format!(
+        "restore features --before FLUSHALL --files {dir}/files --store s3://vault --credentials-file {file} \
+         --backup-key-file {dir}/backup.key"
+    );
+    for restore in [as_files.as_str(), RESTORE] {
+        let without = harness::run(d, restore).await;
+        assert!(without.status != Some(0) && without.stderr.contains("is missing"), "{}", without.stderr);
+        ok(d, &format!("{restore} --hidden-versions")).await;
+    }
+    assert_eq!(values(gate(d), "MGET orders").await, "200");
 }
 
 #[tokio::test]
