@@ -24,7 +24,7 @@ pub use network::{Stream, Unsent, connect, connect_tcp, connect_with_inbox, keep
 pub use task::{Cancelled, Task, blocking, spawn, yield_now};
 pub use time::{
     Elapsed, FIRST_MOMENT, Interval, SLOT, Sleep, Timeout, interval, now, sleep, sleep_until, slot_within,
-    timeout, timeout_at, wall,
+    tick_of, timeout, timeout_at, wall,
 };
 
 /// 64 random bits. In a simulation they come from its seed.

@@ -17,10 +17,16 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 /// Periodic work is due at multiples of this time, because waking a thread costs more than most such work.
 pub const SLOT: Duration = Duration::from_millis(50);
 
-/// When periodic work is due next: within `period`, and less than a [`SLOT`] before its end.
+/// The time between the ticks that work of this period shares with other work: 250 ms, 100 ms or a [`SLOT`].
+pub fn tick_of(period: Duration) -> Duration {
+    let divides = |tick: &Duration| period.as_micros().is_multiple_of(tick.as_micros());
+    [5 * SLOT, 2 * SLOT].into_iter().find(divides).unwrap_or(SLOT)
+}
+
+/// When periodic work is due next: at the last of its ticks within `period`.
 pub fn slot_within(period: Duration) -> Moment {
     let end = now().after(period);
-    if period < SLOT { end } else { Moment(end.0 - end.0 % SLOT.as_micros() as u64) }
+    if period < SLOT { end } else { Moment(end.0 - end.0 % tick_of(period).as_micros() as u64) }
 }
 
 /// Where the clock of a process begins. Other nodes report what happened before, and ten years of that fit.

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use primacy_config::TlsSection;
 use primacy_core::assess::shell_word;
 use primacy_core::{CollectOrdered, Identity, State, WallTime};
-use primacy_runtime::{sleep, wall};
+use primacy_runtime::{sleep_until, slot_within, wall};
 use primacy_tls::Certificate;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -104,6 +104,6 @@ pub(crate) async fn follow(api: Arc<Api>) {
             api.neighbours.note_file_problem("clients", warning.clone());
             before = warning;
         }
-        sleep(LOOK_EVERY).await;
+        sleep_until(slot_within(LOOK_EVERY)).await;
     }
 }

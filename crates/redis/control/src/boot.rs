@@ -13,7 +13,7 @@ pub(crate) mod files;
 
 use crate::probe::{Claim, age_of, is_here, locate, runs_here};
 use crate::users::{User, hash};
-use crate::{Link, cgroup, info, next_tick, reply, sentinels};
+use crate::{Link, cgroup, info, reply, sentinels};
 use faults::{Logins, is_nowhere};
 use files::Files;
 use primacy_core::view::{BootFence, FENCED_MIN_REPLICAS, LocalFacts, LogAtStart, MemberRole};
@@ -52,7 +52,7 @@ impl BootWatch {
             loop {
                 server.uptime_s = uptime_s + now().since(started).as_secs();
                 tell.send(look(&server, &link).await);
-                sleep_until(next_tick(&group, now(), LOOK_EVERY)).await;
+                sleep_until(link.ticks.next(&group, now(), LOOK_EVERY)).await;
             }
         });
         Self { verdict, _task: task }

@@ -1,13 +1,8 @@
-//! When a periodic question or acknowledgement is due, and whether a primary is being written to.
-//!
-//! The problem: waking a thread costs more than the question that it then sends. The idea: slow timers end
-//! together, at multiples of [`SLOT`]. The name of the group chooses the slot, so that the work of many groups is
-//! spread over the whole period.
+//! Whether a primary stands still, or is being written to.
 
 use crate::reply;
-use primacy_core::view::{MemberRole, MemberStatus, PROBE_EVERY};
-use primacy_core::{GroupName, Moment};
-use primacy_runtime::SLOT;
+use primacy_core::Moment;
+use primacy_core::view::{MemberRole, MemberStatus};
 use redis::Value;
 use std::time::Duration;
 
@@ -19,19 +14,6 @@ const SLOWER_US: u64 = 10_000;
 const PING_EARLY: Duration = Duration::from_millis(200);
 /// A primary counts as written to for this long after its last write.
 const WRITTEN_FOR: Duration = Duration::from_secs(10);
-
-/// The next tick of a group's timer: after `at`, and at most `every` later.
-pub fn next_tick(group: &GroupName, at: Moment, every: Duration) -> Moment {
-    if every <= PROBE_EVERY {
-        return at.after(every);
-    }
-    let slot_us = SLOT.as_micros() as u64;
-    let slots = every.as_micros() as u64 / slot_us;
-    let hash =
-        group.as_str().bytes().fold(0_u64, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
-    let next = at.0 / slot_us + 1;
-    Moment((next + (hash % slots + slots - next % slots) % slots) * slot_us)
-}
 
 /// What the answer to `ROLE` shows of a primary that stands still.
 #[derive(Clone, Copy, Debug)]
@@ -107,21 +89,6 @@ impl Writes {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use std::collections::BTreeSet;
-
-    #[test]
-    fn a_thousand_timers_share_twenty_ticks_and_none_is_late() {
-        let every = Duration::from_secs(1);
-        let mut ticks = BTreeSet::new();
-        for n in 0..1_000 {
-            let (group, at) = (GroupName::new(format!("group-{n}")).unwrap(), Moment(7_000_000 + n * 997));
-            let first = next_tick(&group, at, every);
-            assert!(at < first && first <= at.after(every));
-            assert_eq!(next_tick(&group, first.after(Duration::from_millis(2)), every), first.after(every));
-            ticks.insert(first.0 % 1_000_000);
-        }
-        assert_eq!(ticks.len(), 20);
-    }
 
     #[test]
     fn a_write_a_lost_replica_a_slow_turn_and_another_role_end_a_standstill() {

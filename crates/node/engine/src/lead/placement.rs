@@ -3,7 +3,7 @@
 use crate::observe::ClusterView;
 use primacy_consensus::Consensus;
 use primacy_core::placement::{better_leader, in_its_place};
-use primacy_runtime::{now, sleep};
+use primacy_runtime::{now, sleep_until, slot_within};
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::info;
@@ -19,7 +19,7 @@ const STAYS_FOR_REQUESTS: Duration = Duration::from_secs(15);
 pub(crate) async fn place_leader(consensus: Consensus, cluster_view: Arc<ClusterView>) {
     let mut was_idle_at = now();
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep_until(slot_within(LOOK_EVERY)).await;
         let is_idle = !cluster_view.has_requests();
         if is_idle {
             was_idle_at = now();

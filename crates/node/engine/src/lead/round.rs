@@ -23,7 +23,7 @@ use primacy_core::{
     Action, ActionKey, ActionVerb, CollectOrdered, Command, GroupName, Moment, NodeId, Revision, Term,
 };
 use primacy_redis::ActionExecutor;
-use primacy_runtime::{now, wall, yield_now};
+use primacy_runtime::{now, slot_within, wall, yield_now};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,6 +39,8 @@ const NODES_EVERY: Duration = Duration::from_millis(200);
 /// [`SOON`].
 const PLANS_APART: Duration = Duration::from_micros(500);
 const SOON: Duration = Duration::from_millis(400);
+/// A plan that is at least this far away moves forward to a common tick.
+const DISTANT: Duration = Duration::from_secs(4);
 /// While transitions wait for their turn, a group that serves gets a plan without news only this often.
 const SERVING_EVERY: Duration = Duration::from_secs(2);
 /// So many groups are planned before other tasks of the thread may run.
@@ -218,7 +220,7 @@ impl<'a> Round<'a> {
         if at < self.nodes_at {
             return;
         }
-        self.nodes_at = at.after(NODES_EVERY);
+        self.nodes_at = slot_within(NODES_EVERY);
         self.starts.note_round_trip(self.lead.neighbours.round_trip_max());
         self.lead.cluster_view.set_nodes(voters(&self.lead.consensus), learners(&self.lead.consensus));
         let heard = self.lead.cluster_view.read(|view| {
@@ -365,7 +367,12 @@ impl<'a> Round<'a> {
             self.hurried.remove(group);
         }
         let earliest = at.after((PLANS_APART * self.hurried.len() as u32).min(SOON));
-        self.wake_at.set(group, wanted_at.map(|wake| wake.max(earliest)));
+        // A plan that comes early names its time again.
+        let shared = |wake: Moment| {
+            let rest = wake.since(at);
+            if rest < DISTANT { wake } else { slot_within(Duration::from_secs(rest.as_secs())).min(wake) }
+        };
+        self.wake_at.set(group, wanted_at.map(|wake| shared(wake).max(earliest)));
     }
 
     fn perform(&mut self, rule: &'static str, action: Action) {

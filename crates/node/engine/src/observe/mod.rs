@@ -206,6 +206,7 @@ impl Observer {
         self.consensus.read(|state| {
             let changed = groups.changes.since_last(state);
             // First, because the pace of each depends on their number.
+            self.links.ticks().set_groups(state.groups.len());
             groups.active.extend(changed.iter().cloned());
             for name in changed {
                 self.links.address_book().set_group(&name, state.groups.get(&name).map(|group| &group.spec));

@@ -8,7 +8,7 @@ use crate::peers::Peers;
 use primacy_consensus::Consensus;
 use primacy_core::vouch::Vouch;
 use primacy_core::{CollectOrdered, GroupName, MemberName, NodeId, SiteName};
-use primacy_runtime::{now, sleep, spawn};
+use primacy_runtime::{now, sleep, sleep_until, slot_within, spawn};
 use primacy_wire::v1::site_client::SiteClient;
 use primacy_wire::{v1, vouch};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -104,7 +104,7 @@ impl Vouches {
                     .entry(address.clone())
                     .or_insert_with(|| spawn(self.clone().send_to(me, address, peers.clone())));
             }
-            sleep(AGAIN_AFTER).await;
+            sleep_until(slot_within(AGAIN_AFTER)).await;
         }
     }
 

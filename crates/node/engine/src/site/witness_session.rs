@@ -5,7 +5,7 @@ use super::leases::Leases;
 use crate::telemetry::Totals;
 use primacy_core::view::{IDLE_EVERY, WitnessReport};
 use primacy_core::{Epoch, GroupName, MemberName, Moment};
-use primacy_redis::{Links, Tail, Witness, WitnessOptions, WitnessStatus, next_tick};
+use primacy_redis::{Links, Tail, Witness, WitnessOptions, WitnessStatus};
 use primacy_runtime::{Task, now, spawn, timeout_at};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -112,8 +112,9 @@ async fn forward_reports(
         attached = status.attached;
         let is_open = status.closed_at.is_none();
         let every = if is_open && services.cluster_view.may_pause() { IDLE_EVERY } else { TOLD_EVERY };
+        let due = services.links.ticks().next(&group, now(), every);
         drop(services);
-        if let Ok(Err(_)) = timeout_at(next_tick(&group, now(), every), changes.changed()).await {
+        if let Ok(Err(_)) = timeout_at(due, changes.changed()).await {
             return;
         }
     }

@@ -23,7 +23,7 @@ pub(crate) use record::Recording;
 pub(crate) use requests::{Answer, PackedCommands};
 pub(crate) use session::{AskError, Quiet, Resync, Session};
 
-use crate::Access;
+use crate::{Access, Ticks};
 use futures::future::BoxFuture;
 use naming::Naming;
 use parking_lot::{Mutex, MutexGuard};
@@ -99,6 +99,7 @@ pub struct Link {
     access: Mutex<Arc<Access>>,
     store_id: StoreId,
     pub(crate) redials: Arc<Redials>,
+    pub(crate) ticks: Ticks,
     session: Mutex<Option<Arc<Session>>>,
     /// Locked while a session is being opened, so that there is one attempt at a time.
     opening: tokio::sync::Mutex<()>,
@@ -108,19 +109,14 @@ pub struct Link {
 }
 
 impl Link {
-    fn new(
-        address: Address,
-        naming: Naming,
-        access: Access,
-        store_id: StoreId,
-        redials: Arc<Redials>,
-    ) -> Self {
+    fn new(address: Address, naming: Naming, access: Access, links: &Links) -> Self {
         Link {
             address,
             naming,
             access: Mutex::new(Arc::new(access)),
-            store_id,
-            redials,
+            store_id: links.store_id.clone(),
+            redials: links.redials.clone(),
+            ticks: links.ticks.clone(),
             session: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
             turn: Mutex::default(),
@@ -257,6 +253,7 @@ pub struct Links {
     access_for: Arc<AccessFor>,
     store_id: StoreId,
     redials: Arc<Redials>,
+    ticks: Ticks,
     registry: Arc<Mutex<Registry>>,
     book: Arc<Mutex<AddressBook>>,
 }
@@ -269,6 +266,7 @@ impl Links {
             access_for: Arc::new(access_for),
             store_id: Arc::default(),
             redials: Arc::default(),
+            ticks: Ticks::default(),
             registry: Arc::default(),
             book: Arc::default(),
         }
@@ -277,6 +275,11 @@ impl Links {
     /// Where the nodes reach the members that have names. Take no other lock while the guard lives.
     pub fn address_book(&self) -> MutexGuard<'_, AddressBook> {
         self.book.lock()
+    }
+
+    /// When the periodic work for each group is due.
+    pub fn ticks(&self) -> &Ticks {
+        &self.ticks
     }
 
     /// Shows the store id of this node's data directory on each server that it controls.
@@ -319,8 +322,7 @@ impl Links {
             member: member.clone(),
             was_announced: false.into(),
         };
-        let link =
-            Arc::new(Link::new(address.clone(), naming, access, self.store_id.clone(), self.redials.clone()));
+        let link = Arc::new(Link::new(address.clone(), naming, access, self));
         links.insert(key, Arc::downgrade(&link));
         link
     }

@@ -7,7 +7,7 @@
 //! That command has a reply only if it is refused. It has a connection of its own, so that no action gets a wrong reply.
 
 use crate::link::{PackedCommands, log_in};
-use crate::{Link, Writes, next_tick};
+use crate::{Link, Writes};
 use primacy_core::view::{MemberRole, MemberStatus};
 use primacy_core::{GroupName, Moment};
 use primacy_runtime::{Task, now, sleep_until, spawn, timeout};
@@ -58,10 +58,11 @@ async fn request_acks(link: Arc<Link>, group: GroupName) {
                     tracing::debug!(%group, address = %link.address(), ?error, "the standby refuses to acknowledge");
                     return;
                 }
-                sleep_until(next_tick(&group, now(), EVERY)).await;
+                sleep_until(link.ticks.next(&group, now(), EVERY)).await;
             }
         }
         let is_refused = session.is_err_and(|error| error.access().is_some());
-        sleep_until(next_tick(&group, now(), if is_refused { LOGIN_AGAIN_WITHIN } else { EVERY })).await;
+        sleep_until(link.ticks.next(&group, now(), if is_refused { LOGIN_AGAIN_WITHIN } else { EVERY }))
+            .await;
     }
 }

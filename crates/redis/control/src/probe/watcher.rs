@@ -81,7 +81,7 @@ impl Watcher {
         sink: mpsc::Sender<Sighting>,
         orders: Arc<Orders>,
     ) -> Self {
-        let at = now();
+        let (at, ticks) = (now(), link.ticks.clone());
         Watcher {
             waits: Waits::default(),
             timer: None,
@@ -92,7 +92,7 @@ impl Watcher {
             session: None,
             quiet: QuietWatch::new(at),
             redial: Redial::at(at),
-            schedule: Schedule::new(every, at),
+            schedule: Schedule::new(ticks, every, at),
             questions: Questions::new(at),
             process: ProcessWatch::default(),
             health: Health::new(at),

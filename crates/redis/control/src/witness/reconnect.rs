@@ -7,7 +7,7 @@ use super::socket::Socket;
 use super::tail::Tail;
 use super::wire::Wire;
 use crate::link::{DialError, Link, Quiet};
-use crate::pace::{Writes, next_tick};
+use crate::pace::Writes;
 use futures::FutureExt;
 use futures::future::{FusedFuture, OptionFuture};
 use primacy_core::view::LinkEnd;
@@ -200,7 +200,7 @@ async fn stream_into(shared: &Shared, link: &Link, tail: &Tail, silence_max: Dur
                 writes.note(at, end);
                 let is_idle = !writes.are_fresh(at) && at.since(began) >= LASTING;
                 let every = if is_idle { ACK_IDLE_EVERY } else { ACK_EVERY };
-                tick = sleep_until(next_tick(&shared.options.group, at, every));
+                tick = sleep_until(link.ticks.next(&shared.options.group, at, every));
             }
             Some(()) = &mut abandoned => return LinkEnd::Unanswered,
             read = poll_fn(|cx| socket.poll_fill(cx)) => match read {

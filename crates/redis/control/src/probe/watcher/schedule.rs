@@ -1,6 +1,6 @@
 //! When a prober asks, and how long it waits for an answer.
 
-use crate::pace::next_tick;
+use crate::Ticks;
 use primacy_core::view::IDLE_EVERY;
 use primacy_core::{GroupName, Moment};
 use std::time::Duration;
@@ -11,6 +11,7 @@ const FULL_EVERY: Duration = Duration::from_secs(1);
 const FULL_IDLE_EVERY: Duration = Duration::from_secs(5);
 
 pub(super) struct Schedule {
+    ticks: Ticks,
     every: Duration,
     pause: Duration,
     tick_at: Moment,
@@ -18,8 +19,8 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    pub(super) fn new(every: Duration, at: Moment) -> Self {
-        Self { every, pause: Duration::ZERO, tick_at: at.after(every), turn: Duration::ZERO }
+    pub(super) fn new(ticks: Ticks, every: Duration, at: Moment) -> Self {
+        Self { ticks, every, pause: Duration::ZERO, tick_at: at.after(every), turn: Duration::ZERO }
     }
 
     /// The time between two probes without a pause.
@@ -70,17 +71,17 @@ impl Schedule {
     }
 
     /// Begins with a pause, and returns when to connect. The probers of many groups begin together. They connect
-    /// one slot after the other.
+    /// one tick after the other.
     pub(super) fn begin_paused(&mut self, group: &GroupName, pause: Duration, at: Moment) -> Moment {
         self.pause = pause;
-        let dial_at = next_tick(group, at, self.interval());
+        let dial_at = self.ticks.next(group, at, self.interval());
         self.tick_at = dial_at.after(self.interval());
         dial_at
     }
 
     pub(super) fn plan_next(&mut self, group: &GroupName, pause: Duration, at: Moment) {
         self.pause = pause;
-        self.tick_at = next_tick(group, at, self.interval());
+        self.tick_at = self.ticks.next(group, at, self.interval());
     }
 
     /// Lets `pause` take effect now if it is shorter. Then returns the latest time of the next probe.
