@@ -32,8 +32,16 @@ pub async fn get(address: &str, path: &str, deadline: Duration) -> Result<Respon
 
 /// How many reads of the gate at `listen` a standby has answered, by the text of a node's `/metrics`.
 pub fn reads_by_standby(metrics: &str, listen: &str) -> u64 {
-    let labels = [format!("listen={listen:?}"), "to=\"standby\"".to_owned()];
-    let lines = metrics.lines().filter(|line| line.starts_with("primacy_gate_reads_total{"));
+    sum(metrics, "primacy_gate_reads_total{", &[&format!("listen={listen:?}"), "to=\"standby\""])
+}
+
+/// How many requests the gate at `listen` has sent over shared connections, by the same text.
+pub fn shared_requests(metrics: &str, listen: &str) -> u64 {
+    sum(metrics, "primacy_gate_shared_requests_total{", &[&format!("listen={listen:?}")])
+}
+
+fn sum(metrics: &str, start: &str, labels: &[&str]) -> u64 {
+    let lines = metrics.lines().filter(|line| line.starts_with(start));
     let of_gate = lines.filter(|line| labels.iter().all(|label| line.contains(label)));
     of_gate.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
 }

@@ -102,8 +102,10 @@ enum Subject {
     Sentinel,
     /// A gate, compared with a direct connection.
     Gate,
-    /// The throughput of a default gate and of a byte relay, compared with HAProxy.
+    /// The throughput of a default gate and of a byte relay, compared with HAProxy and twemproxy.
     GateHaproxy,
+    /// Gates that share connections, compared with gates that do not: beside large replies, far away, and at a standby.
+    GateSharing,
     /// Reads and writes through a gate that is far from the primary, compared with a direct connection.
     FarGate,
     /// A witness, compared with a group without a witness.
@@ -207,6 +209,7 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::Sentinel => Box::pin(sentinel::figures(binary, plan)).await,
         Subject::Gate => gate::figures(binary, plan).await,
         Subject::GateHaproxy => gate::haproxy::figures(binary, plan).await,
+        Subject::GateSharing => gate::sharing::figures(binary, plan),
         Subject::FarGate => site::far::figures(binary, plan),
         Subject::Witness => Box::pin(witness::figures(binary, plan)).await,
         Subject::Backup => Box::pin(backup::figures(binary, plan)).await,

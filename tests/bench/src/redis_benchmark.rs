@@ -6,7 +6,36 @@ use std::time::Duration;
 
 /// The number of different keys, which limits the size of the data.
 const KEYS: u32 = 100_000;
+/// Large values have fewer keys.
+const DATA_BYTES_MAX: u32 = 8 << 20;
 const DEADLINE: Duration = Duration::from_mins(2);
+
+/// What each client sends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Request {
+    Set {
+        value_bytes: u32,
+    },
+    /// Reads the keys that SETs of this size have written.
+    Get {
+        value_bytes: u32,
+    },
+    Command(&'static str),
+}
+
+impl Request {
+    pub(crate) const SET: Request = Request::Set { value_bytes: 3 };
+    pub(crate) const GET: Request = Request::Get { value_bytes: 3 };
+
+    fn arguments(self) -> String {
+        let keys = |value_bytes: u32| KEYS.min(DATA_BYTES_MAX / value_bytes);
+        match self {
+            Request::Set { value_bytes } => format!("-t SET -r {} -d {value_bytes}", keys(value_bytes)),
+            Request::Get { value_bytes } => format!("-t GET -r {}", keys(value_bytes)),
+            Request::Command(words) => words.to_owned(),
+        }
+    }
+}
 
 /// The number of requests, and how they are sent.
 #[derive(Clone, Copy, Debug)]
@@ -21,21 +50,22 @@ pub(crate) struct BenchmarkLoad {
 pub(crate) struct BenchmarkResult {
     pub(crate) per_second: f64,
     pub(crate) p50_us: f64,
+    pub(crate) p99_us: f64,
 }
 
 /// Sends SETs, see [`run`].
 pub(crate) async fn set(from: Option<&Host>, address: &str, sets: BenchmarkLoad) -> Result<BenchmarkResult> {
-    run(from, address, "SET", sets).await
+    run(from, address, Request::SET, sets).await
 }
 
-/// Sends `command`, such as `GET`, to `address`, from a host of a WAN or from this machine.
+/// Sends `request` to `address`, from a host of a WAN or from this machine.
 ///
 /// # Errors
 /// If the program is not installed, does not end in two minutes, or prints no result.
 pub(crate) async fn run(
     from: Option<&Host>,
     address: &str,
-    command: &str,
+    request: Request,
     load: BenchmarkLoad,
 ) -> Result<BenchmarkResult> {
     let program =
@@ -43,8 +73,11 @@ pub(crate) async fn run(
     let workdir = Workdir::create()?;
     let (host, port) = address.rsplit_once(':').context("an address is host:port")?;
     let text = format!(
-        "-h {host} -p {port} -t {command} -r {KEYS} -c {} -P {} -n {} --csv",
-        load.clients, load.pipeline, load.requests
+        "-h {host} -p {port} -c {} -P {} -n {} --csv {}",
+        load.clients,
+        load.pipeline,
+        load.requests,
+        request.arguments()
     );
     let spec = ProcessSpec {
         name: "redis-benchmark".to_owned(),
@@ -61,12 +94,13 @@ pub(crate) async fn run(
     read(&said).with_context(|| format!("cannot read the output of redis-benchmark {text}: {said}"))
 }
 
-/// The last line is `"SET","requests a second","average ms","min ms","p50 ms",...`.
+/// The last line is `"SET","requests a second","average ms","min ms","p50 ms","p95 ms","p99 ms",...`.
 fn read(said: &str) -> Result<BenchmarkResult> {
     let last = said.trim_end().lines().last().context("there is no output")?;
     let cells: Vec<&str> = last.split(',').map(|cell| cell.trim_matches('"')).collect();
-    let [_, per_second, _, _, p50_ms, ..] = cells[..] else { bail!("there is no result") };
-    Ok(BenchmarkResult { per_second: per_second.parse()?, p50_us: p50_ms.parse::<f64>()? * 1_000.0 })
+    let [_, per_second, _, _, p50_ms, _, p99_ms, ..] = cells[..] else { bail!("there is no result") };
+    let us = |ms: &str| ms.parse::<f64>().map(|ms| ms * 1_000.0);
+    Ok(BenchmarkResult { per_second: per_second.parse()?, p50_us: us(p50_ms)?, p99_us: us(p99_ms)? })
 }
 
 #[cfg(test)]
@@ -79,7 +113,10 @@ mod tests {
     fn the_result_is_read_from_the_last_line() {
         let said = "WARNING: Could not fetch server CONFIG\n\"test\",\"rps\",\"avg\"\n\
                     \"SET\",\"190114.06\",\"0.143\",\"0.048\",\"0.135\",\"0.207\",\"0.295\",\"0.431\"\n";
-        assert_eq!(read(said).unwrap(), BenchmarkResult { per_second: 190_114.06, p50_us: 135.0 });
+        assert_eq!(
+            read(said).unwrap(),
+            BenchmarkResult { per_second: 190_114.06, p50_us: 135.0, p99_us: 295.0 }
+        );
         assert!(read("Could not connect to Redis at 127.0.0.1:1: Connection refused").is_err());
     }
 

@@ -1,5 +1,7 @@
-//! The CPU time and memory of a process, read from /proc.
+//! The CPU time, wake-ups and memory of a process, read from /proc.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
@@ -19,10 +21,32 @@ pub(crate) fn cpu_time(pid: u32) -> Result<Duration> {
 pub(crate) fn resident_bytes(pid: u32) -> Result<u64> {
     let path = format!("/proc/{pid}/status");
     let status = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
-    let kib = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:")?.trim().strip_suffix(" kB")?.trim().parse::<u64>().ok());
-    Ok(kib.ok_or_else(|| anyhow!("{path} has no VmRSS"))? * 1024)
+    Ok(number(&status, "VmRSS:").ok_or_else(|| anyhow!("{path} has no VmRSS"))? * 1024)
+}
+
+/// How often each thread of a process has gone to sleep, and so was woken.
+pub(crate) struct WakeUps(BTreeMap<PathBuf, u64>);
+
+impl WakeUps {
+    pub(crate) fn of(pid: u32) -> Result<WakeUps> {
+        let path = format!("/proc/{pid}/task");
+        let threads = std::fs::read_dir(&path).with_context(|| format!("cannot read {path}"))?;
+        // A thread may end meanwhile.
+        let counts = threads.flatten().filter_map(|thread| {
+            let status = std::fs::read_to_string(thread.path().join("status")).ok()?;
+            Some((thread.path(), number(&status, "voluntary_ctxt_switches:")?))
+        });
+        Ok(WakeUps(counts.collect()))
+    }
+
+    /// The sum over the threads that still run.
+    pub(crate) fn since(&self, before: &WakeUps) -> u64 {
+        self.0.iter().map(|(thread, count)| count.saturating_sub(*before.0.get(thread).unwrap_or(&0))).sum()
+    }
+}
+
+fn number(status: &str, field: &str) -> Option<u64> {
+    status.lines().find_map(|line| line.strip_prefix(field)?.split_whitespace().next()?.parse().ok())
 }
 
 fn ticks(stat: &str) -> Option<u64> {
@@ -47,9 +71,12 @@ mod tests {
     }
 
     #[test]
-    fn cpu_time_and_memory_of_this_process_are_plausible() {
+    fn the_usage_of_this_process_is_plausible() {
         let pid = std::process::id();
         assert!(resident_bytes(pid).unwrap() > 100_000);
         assert!(cpu_time(pid).unwrap() < Duration::from_hours(1));
+        let before = WakeUps::of(pid).unwrap();
+        std::thread::sleep(Duration::from_millis(50));
+        assert!(WakeUps::of(pid).unwrap().since(&before) > 0);
     }
 }

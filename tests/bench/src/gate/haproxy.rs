@@ -1,31 +1,35 @@
-//! The throughput of a gate with default settings, and of one that relays bytes, compared with HAProxy in front
-//! of the same server. HAProxy reads no command, checks no lease and holds no reply.
+//! The throughput of a gate with default settings, and of one that relays bytes, compared with HAProxy and twemproxy in
+//! front of the same server. Neither checks a lease or holds a reply.
 
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use primacy_testbed::Haproxy;
 
 use super::small;
+use super::turns::{PathSamples, Turns, all_figures};
+use super::twemproxy::Twemproxy;
 use crate::fault::{FailoverSystem, PrimacyDeployment, site_of};
 use crate::figure::{Figure, Goal};
-use crate::plan::Plan;
+use crate::plan::{BenchmarkPlan, Plan};
 use crate::progress;
-use crate::redis_benchmark::{BenchmarkLoad, run};
+use crate::redis_benchmark::{BenchmarkLoad, Request};
 
-const CLIENTS: u32 = 50;
-const GOAL: Goal = Goal::RatioAtLeast(0.9);
+const EMBEDDING_BYTES: u32 = 4 << 10;
 
-/// The command, the pipeline, and the names of the figures of both gates. SET comes first, so that GET finds
-/// the keys.
-const LOADS: [(&str, u32, [&str; 2]); 4] = [
-    ("SET", 16, ["gate.set_pipelined", "gate.bytes_set_pipelined"]),
-    ("SET", 1, ["gate.set", "gate.bytes_set"]),
-    ("GET", 16, ["gate.get_pipelined", "gate.bytes_get_pipelined"]),
-    ("GET", 1, ["gate.get", "gate.bytes_get"]),
-];
+/// One load, and its figures.
+struct Row {
+    title: &'static str,
+    request: Request,
+    load: BenchmarkLoad,
+    /// The goal for the rate, as a multiple of HAProxy's.
+    haproxy_min: f64,
+    /// The figures beside HAProxy, and beside twemproxy.
+    names: [&'static str; 2],
+    bytes_name: Option<&'static str>,
+}
 
-/// Measures each load over all three paths.
+/// Measures each load over all paths.
 pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     progress!("gate-haproxy: starting a deployment with two gates at each node");
     let mut options = small(binary, &[]);
@@ -33,26 +37,125 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     options.cluster.gate_lines = vec![String::new(), "relay = \"bytes\"".to_owned()];
     let mut ours = PrimacyDeployment::start_with(options).await?;
     let primary = ours.ready().await?;
-    let haproxy = Haproxy::start(ours.deployment.group.member(&primary)?.address()).await?;
-    let paths: Vec<&str> = ours.node_at(site_of(&primary))?.gates().chain([haproxy.address()]).collect();
-    let mut figures = Vec::new();
-    for (command, pipeline, names) in LOADS {
-        let count = if pipeline == 1 { plan.benchmark.single * 3 } else { plan.benchmark.pipelined };
-        let requests = BenchmarkLoad { clients: CLIENTS, pipeline, requests: count };
-        let mut rates = [vec![], vec![], vec![]];
-        for round in 0..plan.rate_rounds {
-            // Each path comes first in turn.
-            for path in (0..paths.len()).map(|turn| (round + turn) % paths.len()) {
-                rates[path].push(run(None, paths[path], command, requests).await?.per_second);
-            }
-        }
-        let [commands, bytes, peer] = rates;
-        let load = format!("{command}/s, {CLIENTS} clients, pipeline {pipeline}");
-        progress!("{load}: gate {commands:.0?}, relaying bytes {bytes:.0?}, HAProxy {peer:.0?}");
-        for (name, gate, ours) in [(names[0], "default gate", commands), (names[1], "byte relay", bytes)] {
-            let figure = Figure::of(name, format!("{gate}: {load}"), "1/s", ours, GOAL)?;
-            figures.push(figure.beside("HAProxy", peer.clone()));
-        }
+    let (server, node) = (ours.deployment.group.member(&primary)?, ours.node_at(site_of(&primary))?);
+    let (haproxy, twemproxy) =
+        (Haproxy::start(server.address()).await?, Twemproxy::start(server.address()).await?);
+    let (gate, bytes) = node.gates().zip(node.gates().skip(1)).next().context("a gate is missing")?;
+    let turns = Turns { from: None, node, server, rounds: plan.benchmark.rounds, beside: None };
+    let mut loads = Vec::new();
+    for row in rows(plan.benchmark) {
+        let measured = rates(turns, [gate, bytes, haproxy.address(), &twemproxy.address], &row).await;
+        loads.push(measured.context(row.title));
+    }
+    loads.push(work_of_the_primary(turns, gate, many(plan.benchmark)).await);
+    all_figures(loads)
+}
+
+pub(super) fn many(plan: BenchmarkPlan) -> BenchmarkLoad {
+    BenchmarkLoad { clients: 50, pipeline: 1, requests: plan.single * 2 }
+}
+
+/// SET comes first, so that GET finds the keys.
+fn rows(plan: BenchmarkPlan) -> [Row; 8] {
+    let many = many(plan);
+    let pipelined = BenchmarkLoad { pipeline: 16, requests: plan.pipelined, ..many };
+    let one = BenchmarkLoad { clients: 1, requests: plan.single / 5, ..many };
+    let large = BenchmarkLoad { requests: plan.single, ..many };
+    [
+        Row {
+            title: "SET, 50 clients, pipeline 16",
+            request: Request::SET,
+            load: pipelined,
+            haproxy_min: 1.1,
+            names: ["gate.set_pipelined", "gate.set_pipelined_twemproxy"],
+            bytes_name: Some("gate.bytes_set_pipelined"),
+        },
+        Row {
+            title: "GET, 50 clients, pipeline 16",
+            request: Request::GET,
+            load: pipelined,
+            haproxy_min: 1.2,
+            names: ["gate.get_pipelined", "gate.get_pipelined_twemproxy"],
+            bytes_name: Some("gate.bytes_get_pipelined"),
+        },
+        Row {
+            title: "SET, 50 clients",
+            request: Request::SET,
+            load: many,
+            haproxy_min: 1.2,
+            names: ["gate.set", "gate.set_twemproxy"],
+            bytes_name: Some("gate.bytes_set"),
+        },
+        Row {
+            title: "GET, 50 clients",
+            request: Request::GET,
+            load: many,
+            haproxy_min: 1.5,
+            names: ["gate.get", "gate.get_twemproxy"],
+            bytes_name: Some("gate.bytes_get"),
+        },
+        Row {
+            title: "SET, one client",
+            request: Request::SET,
+            load: one,
+            haproxy_min: 0.45,
+            names: ["gate.set_alone", "gate.set_alone_twemproxy"],
+            bytes_name: None,
+        },
+        Row {
+            title: "GET, one client",
+            request: Request::GET,
+            load: one,
+            haproxy_min: 0.9,
+            names: ["gate.get_alone", "gate.get_alone_twemproxy"],
+            bytes_name: None,
+        },
+        Row {
+            title: "SET of 4 KiB, 50 clients",
+            request: Request::Set { value_bytes: EMBEDDING_BYTES },
+            load: large,
+            haproxy_min: 1.0,
+            names: ["gate.set_4k", "gate.set_4k_twemproxy"],
+            bytes_name: None,
+        },
+        Row {
+            title: "GET of 4 KiB, 50 clients",
+            request: Request::Get { value_bytes: EMBEDDING_BYTES },
+            load: large,
+            haproxy_min: 1.0,
+            names: ["gate.get_4k", "gate.get_4k_twemproxy"],
+            bytes_name: None,
+        },
+    ]
+}
+
+async fn rates(turns: Turns<'_>, paths: [&str; 4], row: &Row) -> Result<Vec<Figure>> {
+    let Row { title, request, load, haproxy_min, names, bytes_name } = *row;
+    progress!("gate-haproxy: {title}");
+    let [gate, bytes, haproxy, twemproxy] = if bytes_name.is_some() {
+        turns.measure(paths, request, load).await?
+    } else {
+        let [gate, haproxy, twemproxy] = turns.measure([paths[0], paths[2], paths[3]], request, load).await?;
+        [gate, PathSamples::default(), haproxy, twemproxy]
+    };
+    let figure = |name, of: &str, ours: &PathSamples, goal| {
+        Figure::of(name, format!("{of}: {title}"), "1/s", ours.per_second.clone(), Goal::RatioAtLeast(goal))
+    };
+    let noted = Figure { note: Some(gate.note()), ..figure(names[0], "default gate", &gate, haproxy_min)? };
+    let mut figures = vec![
+        noted.beside("HAProxy", haproxy.per_second.clone()),
+        figure(names[1], "default gate", &gate, haproxy_min.min(1.0))?
+            .beside("twemproxy", twemproxy.per_second),
+    ];
+    if let Some(name) = bytes_name {
+        figures.push(figure(name, "byte relay", &bytes, 0.9)?.beside("HAProxy", haproxy.per_second));
     }
     Ok(figures)
+}
+
+async fn work_of_the_primary(turns: Turns<'_>, gate: &str, load: BenchmarkLoad) -> Result<Vec<Figure>> {
+    let [gate, direct] = turns.measure([gate, turns.server.address()], Request::SET, load).await?;
+    let title = "default gate: CPU time of the primary for a SET, 50 clients";
+    let figure = Figure::of("gate.set_primary_cpu", title, "us", gate.server_cpu_us, Goal::RatioAtMost(0.7))?;
+    Ok(vec![figure.beside("direct clients", direct.server_cpu_us)])
 }

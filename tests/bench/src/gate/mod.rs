@@ -6,6 +6,9 @@
 //! latency, because the latency of many clients in a closed loop only reflects their throughput.
 
 pub(crate) mod haproxy;
+pub(crate) mod sharing;
+mod turns;
+mod twemproxy;
 
 use std::path::Path;
 

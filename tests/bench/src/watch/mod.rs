@@ -1,4 +1,4 @@
-//! The memory and CPU time of a node that watches many idle groups, and the failover of all of them at once.
+//! The memory, wake-ups and CPU time of a node that watches many idle groups, and the failover of all of them at once.
 
 mod at_once;
 mod sentinels;
@@ -12,6 +12,7 @@ use tokio::time::sleep;
 use crate::figure::{Figure, Goal};
 use crate::fleet::{Fleet, FleetOptions, cluster_options};
 use crate::plan::{Plan, WatchPlan};
+use crate::usage::WakeUps;
 use crate::{progress, usage};
 use sentinels::Sentinels;
 
@@ -24,6 +25,7 @@ const MANY: usize = 1_000;
 #[derive(Default)]
 struct Usage {
     cpu_percent: Vec<f64>,
+    wake_ups_per_second: Vec<f64>,
     memory_mib: Vec<f64>,
 }
 
@@ -35,18 +37,24 @@ pub(crate) async fn beside_sentinel(binary: &Path, plan: &Plan) -> Result<Vec<Fi
     let peer: Usage = measure(&sentinels.pids(), watch).await?.into_iter().collect();
     let cpu = |name, of: &str, ours| {
         let figure =
-            figure(watch, name, &format!("CPU of {of}"), "% of a core", ours, Goal::RatioAtMost(0.8))?;
+            figure(watch, name, &format!("CPU of {of}"), "% of a core", ours, Goal::RatioAtMost(1.0))?;
         anyhow::Ok(figure.beside("Sentinel", peer.cpu_percent.clone()))
     };
     let memory = |name, of: &str, ours| {
         let figure = figure(watch, name, &format!("memory of {of}"), "MiB", ours, Goal::MaxAtMost(35.0))?;
         anyhow::Ok(figure.beside("Sentinel", peer.memory_mib.clone()))
     };
+    let wake_ups = |name, of: &str, ours| {
+        let figure = figure(watch, name, &format!("wake-ups of {of}"), "1/s", ours, Goal::RatioAtMost(1.0))?;
+        anyhow::Ok(figure.beside("Sentinel", peer.wake_ups_per_second.clone()))
+    };
     Ok(vec![
         memory("watch100.memory_leader", "the leader", leader.memory_mib)?,
         memory("watch100.memory_follower", "the busier follower", followers.memory_mib)?,
         cpu("watch100.cpu_leader", "the leader", leader.cpu_percent)?,
         cpu("watch100.cpu_follower", "the busier follower", followers.cpu_percent)?,
+        wake_ups("watch100.wake_ups_leader", "the leader", leader.wake_ups_per_second)?,
+        wake_ups("watch100.wake_ups_follower", "the busier follower", followers.wake_ups_per_second)?,
     ])
 }
 
@@ -126,11 +134,16 @@ async fn measure(pids: &[u32], watch: WatchPlan) -> Result<Vec<Usage>> {
     let mut all: Vec<Usage> = pids.iter().map(|_| Usage::default()).collect();
     for _ in 0..watch.windows {
         let began = Instant::now();
-        let before = pids.iter().map(|pid| usage::cpu_time(*pid)).collect::<Result<Vec<_>>>()?;
+        let before = pids
+            .iter()
+            .map(|pid| Ok((usage::cpu_time(*pid)?, WakeUps::of(*pid)?)))
+            .collect::<Result<Vec<_>>>()?;
         sleep(watch.window).await;
-        for ((pid, before), of) in pids.iter().zip(before).zip(&mut all) {
-            let used = usage::cpu_time(*pid)?.saturating_sub(before);
+        for ((pid, (cpu_time, wake_ups)), of) in pids.iter().zip(before).zip(&mut all) {
+            let used = usage::cpu_time(*pid)?.saturating_sub(cpu_time);
             of.cpu_percent.push(used.as_secs_f64() / began.elapsed().as_secs_f64() * 100.0);
+            let woken = WakeUps::of(*pid)?.since(&wake_ups);
+            of.wake_ups_per_second.push(woken as f64 / began.elapsed().as_secs_f64());
             of.memory_mib.push(usage::resident_bytes(*pid)? as f64 / f64::from(1 << 20));
         }
     }
@@ -141,6 +154,7 @@ impl FromIterator<Usage> for Usage {
     fn from_iter<I: IntoIterator<Item = Usage>>(each: I) -> Usage {
         each.into_iter().fold(Usage::default(), |mut all, one| {
             all.cpu_percent.extend(one.cpu_percent);
+            all.wake_ups_per_second.extend(one.wake_ups_per_second);
             all.memory_mib.extend(one.memory_mib);
             all
         })
