@@ -43,8 +43,15 @@ const NEEDS: [(&str, &str); 12] = [
 ];
 
 /// The keys of a gate that reads the commands of Redis.
-const REDIS_KEYS: [&str; 6] =
-    ["plain_clients", "reads", "stale_max", "standby_commands", "on_missed_messages", "member_cert_file"];
+const REDIS_KEYS: [&str; 7] = [
+    "plain_clients",
+    "reads",
+    "stale_max",
+    "standby_commands",
+    "on_missed_messages",
+    "share_connections",
+    "member_cert_file",
+];
 
 /// A TCP port that leads to the primary of a group.
 #[derive(Clone, Debug)]
@@ -67,6 +74,8 @@ pub struct GateConfig {
     pub standby_commands: Vec<String>,
     /// What happens to subscribers in a failover.
     pub on_missed_messages: OnMissedMessages,
+    /// When the clients of a gate to Redis share connections to the servers.
+    pub share_connections: ShareConnections,
     /// Where clients of Sentinel reach this gate, if not at the host of that listener.
     pub sentinel_announce: Option<Address>,
     /// TLS towards clients.
@@ -97,6 +106,17 @@ pub enum OnMissedMessages {
     Ignore,
     /// It closes the connection.
     Close,
+}
+
+/// When a gate to Redis sends the plain commands of several clients over one connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShareConnections {
+    /// While several clients keep it busy.
+    WhenBusy,
+    /// Each client has only connections of its own.
+    Never,
+    /// At any load.
+    Always,
 }
 
 /// What a gate to a Kafka group needs besides.
@@ -140,6 +160,7 @@ impl GateConfig {
                 gate.reads,
                 gate.stale_max,
                 gate.on_missed_messages,
+                gate.share_connections,
             );
             (gate.group.clone(), gate.listen, gate.proxy_protocol, gate.connections_max, redis, kafka)
         };
@@ -193,6 +214,13 @@ impl GateConfig {
                 format!("it is set, and the endpoints of {group} have no subscribers"),
                 "remove the key from node.toml",
             ),
+            (GroupKind::Endpoint, None) if self.share_connections == ShareConnections::Always => (
+                "share_connections",
+                format!(
+                    "it is \"always\", and a gate to the endpoints of {group} passes bytes on as they are"
+                ),
+                "remove the key from node.toml",
+            ),
             (GroupKind::Kafka(_), Some(_)) | (GroupKind::Redis(_) | GroupKind::Endpoint, None) => {
                 return None;
             }
@@ -216,6 +244,12 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
     let standby_commands = section.optional("standby_commands", |v| standby_commands(v, reads));
     let reactions = [("ignore", OnMissedMessages::Ignore), ("close", OnMissedMessages::Close)];
     let on_missed_messages = section.optional("on_missed_messages", |v| word(v, &reactions));
+    let occasions = [
+        ("busy", ShareConnections::WhenBusy),
+        ("never", ShareConnections::Never),
+        ("always", ShareConnections::Always),
+    ];
+    let share_connections = section.optional("share_connections", |v| word(v, &occasions));
     let (ports, announce) = (section.optional("ports", ports), section.optional("announce", host));
     let announce_peers = section.optional("announce_peers", boolean).unwrap_or(true);
     let sentinel_announce = section.optional("sentinel_announce", super::sentinel::announced);
@@ -237,6 +271,7 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
         stale_max,
         standby_commands: standby_commands.unwrap_or_default(),
         on_missed_messages: on_missed_messages.unwrap_or(OnMissedMessages::Ignore),
+        share_connections: share_connections.unwrap_or(ShareConnections::WhenBusy),
         sentinel_announce,
         tls,
         has_plain_clients,

@@ -22,6 +22,8 @@ fn keys_without_an_effect_are_refused() {
         ("reads = 'local'", "reads"),
         ("on_missed_messages = 'drop'", "on_missed_messages"),
         ("on_missed_messages = 'close'\nrelay = 'bytes'", "on_missed_messages"),
+        ("share_connections = false", "share_connections"),
+        ("share_connections = 'always'\nrelay = 'bytes'", "share_connections"),
         ("standby_commands = ['bf.card']", "standby_commands"),
         ("reads = 'session'\nstandby_commands = 'bf.card'", "standby_commands"),
         ("reads = 'session'\nstandby_commands = ['xinfo stream']", "standby_commands"),
@@ -50,11 +52,13 @@ fn local_reads_need_commands_that_the_gate_can_read() {
 }
 
 #[test]
-fn other_commands_or_another_treatment_of_subscribers_make_another_gate() {
+fn another_treatment_of_commands_subscribers_or_connections_makes_another_gate() {
     let gate = |line: &str| parse(&format!("reads = 'session'\n{line}")).unwrap().gates.remove(0);
     let with_commands = gate("standby_commands = ['XINFO|Stream', 'bf.card']");
     assert_eq!(with_commands.standby_commands, ["bf.card", "xinfo|stream"]);
     assert!(!gate("").is_same_gate(&with_commands));
     assert!(!gate("").is_same_gate(&gate("on_missed_messages = 'close'")));
     assert!(gate("").is_same_gate(&gate("on_missed_messages = 'ignore'")));
+    assert!(!gate("").is_same_gate(&gate("share_connections = 'never'")));
+    assert!(gate("").is_same_gate(&gate("share_connections = 'busy'")));
 }

@@ -17,9 +17,9 @@ use crate::redis_benchmark::{BenchmarkLoad, Request, run};
 const PEER: &str = "a gate that does not share";
 const GATE_LINES: [&str; 4] = [
     "",
-    "share_connections = false",
+    "share_connections = \"never\"",
     "reads = \"session\"",
-    "reads = \"session\"\nshare_connections = false",
+    "reads = \"session\"\nshare_connections = \"never\"",
 ];
 /// Fewer would only measure the round trip.
 const FAR_CLIENTS: u32 = 500;

@@ -152,6 +152,13 @@ fn describe() {
         "Connections that a gate closed against the will of both sides."
     );
     describe_counter!("primacy_gate_moved_total", "Connections that outlived a primary.");
+    describe_gauge!("primacy_gate_shared_connections", "Open connections to servers that clients share.");
+    describe_counter!("primacy_gate_shared_requests_total", "Requests that went over shared connections.");
+    describe_counter!("primacy_gate_shared_batches_total", "The batches in which shared requests were sent.");
+    describe_counter!(
+        "primacy_gate_shared_connections_lost_total",
+        "Shared connections that broke or were given up."
+    );
     describe_counter!("primacy_gate_reads_total", "Reads by the member that got them, and the reason.");
     describe_counter!("primacy_gate_sent_bytes_total", Unit::Bytes, "Bytes towards members.");
     describe_counter!("primacy_gate_received_bytes_total", Unit::Bytes, "Bytes towards clients.");

@@ -9,7 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 use primacy_config::GateConfig;
 use primacy_core::{CollectOrdered, Group, GroupName, Moment};
 use primacy_kafka_gate::KafkaGate;
-use primacy_redis_gate::{ReadReason, RedisGate};
+use primacy_redis_gate::{ReadReason, RedisGate, SharedCount};
 use primacy_relay::{Gate, GateOptions, GateStats, RelayMode, Upstream};
 use primacy_runtime::{now, watch};
 use std::collections::BTreeMap;
@@ -234,6 +234,14 @@ impl Entrance {
         self.totals.record("primacy_gate_barriers_failed_total", &labels, stats.barriers_failed_total);
         if let Relay::Redis(gate) = &*self.relay() {
             self.totals.record("primacy_gate_moved_total", &labels, gate.moved_total());
+            gauge!("primacy_gate_shared_connections", &labels).set(gate.shared_connections() as f64);
+            for (name, count) in [
+                ("primacy_gate_shared_requests_total", SharedCount::Requests),
+                ("primacy_gate_shared_batches_total", SharedCount::Batches),
+                ("primacy_gate_shared_connections_lost_total", SharedCount::Lost),
+            ] {
+                self.totals.record(name, &labels, gate.shared_total(count));
+            }
             for (reason, to, word) in ReadReason::ALL {
                 let labels = [&labels[..], &[("to", to.to_owned()), ("reason", word.to_owned())]].concat();
                 self.totals.record("primacy_gate_reads_total", &labels, gate.reads_total(reason));

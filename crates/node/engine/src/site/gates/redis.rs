@@ -5,11 +5,11 @@ use super::entrance::Relay;
 use super::tls::for_clients;
 use super::tracker::has_all;
 use crate::site::{Intent, SiteServices, intent};
-use primacy_config::{GateConfig, NodeConfig, OnMissedMessages, Reads};
+use primacy_config::{GateConfig, NodeConfig, OnMissedMessages, Reads, ShareConnections};
 use primacy_core::view::GateRequests;
 use primacy_core::{Group, GroupName, MemberSpec, Moment, Phase};
 use primacy_redis::Server;
-use primacy_redis_gate::{GateTls, LocalReads, MissedMessages, RedisGateOptions, Route, Stage};
+use primacy_redis_gate::{GateTls, LocalReads, MissedMessages, RedisGateOptions, Route, Sharing, Stage};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +34,11 @@ pub(super) fn options(config: &GateConfig) -> RedisGateOptions {
         on_missed_messages: match config.on_missed_messages {
             OnMissedMessages::Ignore => MissedMessages::Ignore,
             OnMissedMessages::Close => MissedMessages::Close,
+        },
+        sharing: match config.share_connections {
+            ShareConnections::WhenBusy => Sharing::WhenBusy,
+            ShareConnections::Never => Sharing::Never,
+            ShareConnections::Always => Sharing::Always,
         },
         standby_commands: config.standby_commands.clone(),
     }
