@@ -23,6 +23,7 @@ cases:
         reads: eventual
         staleMax: 2s
         standbyCommands: [bf.card]
+        shareConnections: never
         durability: local
         appendonly: false
         maxmemory: 2000000000

@@ -84,6 +84,8 @@ redis:
   staleMax: ""
   # `standby_commands` of its gates.
   standbyCommands: []
+  # `share_connections` of its gates: busy, never or always. Empty is busy.
+  shareConnections: ""
 
   # If one of the next six is empty, a new installation takes its first word, and an upgrade keeps what the release has.
   # `durability` of the group: site, local or async.
@@ -127,7 +129,7 @@ backup:
 # For servers, brokers and endpoints that the chart does not run: sections of groups.toml, and a gate for each.
 groups: ""
 # Each is {group, port}. A gate for Kafka also has brokerPorts, such as "9200-9215". One for Redis may have reads, staleMax,
-# standbyCommands and onMissedMessages. With `tls: true` a gate for Redis or Kafka has the certificate of tls.enabled.
+# standbyCommands, shareConnections and onMissedMessages. With `tls: true` a gate for Redis or Kafka has the certificate of tls.enabled.
 gates: []
 # Further sections of node.toml, such as [kafka.default] or [[webhook]].
 nodeToml: ""

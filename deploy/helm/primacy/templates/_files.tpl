@@ -1,6 +1,6 @@
 {{/* node.toml and groups.toml. A key of 0.5.0 has no line for its default, because a node of 0.4.0 refuses it. */}}
 
-{{/* The lines of a gate for its reads and its subscribers. */}}
+{{/* The lines of a gate for its reads, its connections and its subscribers. */}}
 {{- define "primacy.gateKeys" -}}
 {{- with .reads }}
 reads  = {{ quote . }}
@@ -10,6 +10,9 @@ stale_max = {{ quote . }}
 {{- end }}
 {{- with .standbyCommands }}
 standby_commands = {{ toJson . }}
+{{- end }}
+{{- if has .shareConnections (list "never" "always") }}
+share_connections = {{ quote .shareConnections }}
 {{- end }}
 {{- if eq (toString .onMissedMessages) "close" }}
 on_missed_messages = "close"
