@@ -8,6 +8,7 @@ use super::section::{Findings, Section, ValueError, string};
 use super::{NodeConfig, Problem, Problems, text};
 use primacy_core::GroupName;
 use primacy_core::compare::{PasswordHash, is_of_applications};
+use primacy_core::users::DEFAULT_USER;
 use primacy_redis::{Passwords, UserPasswords, fenced_rules, password_hash};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -175,7 +176,7 @@ pub(super) fn read(
             );
             continue;
         };
-        let control = redis.of(&group).username.as_deref().filter(|name| *name != "default");
+        let control = redis.of(&group).username.as_deref().filter(|name| *name != DEFAULT_USER);
         if control.is_none() {
             let remedy = "set username = \"primacy\" and password_file under [redis.default]";
             section.wrong(name, ValueError::new("the nodes have no user of their own in this group", remedy));
@@ -214,7 +215,7 @@ fn read_group(section: Section<'_>, control: Option<&str>, base: &Path, warned: 
             match text::read_line(&file).and_then(|new| Ok(Passwords::from(new).or(read_old(&file)?))) {
                 Ok(passwords) => users.push(UserPasswords { name, passwords, former: vec![], rules }),
                 // A server would start without a password.
-                Err(wrong) if name == "default" => entry.wrong("password_file", wrong),
+                Err(wrong) if name == DEFAULT_USER => entry.wrong("password_file", wrong),
                 Err(ValueError { reason, remedy }) => {
                     let key = entry.key("password_file");
                     warned.add(&key, &reason, &remedy);
@@ -234,7 +235,7 @@ fn rules(value: &Value, user: Option<&str>) -> Result<Vec<String>, ValueError> {
         rule.starts_with(['>', '<', '#', '!'])
             || ["nopass", "resetpass", "reset"].contains(&rule.to_lowercase().as_str())
     };
-    if user == Some("default") {
+    if user == Some(DEFAULT_USER) {
         return Err(ValueError::new(
             "the rights of default are part of the fence",
             "give applications a user with another name",

@@ -5,6 +5,7 @@ use super::node::NodeSection;
 use super::section::{Findings, Section, ValueError, boolean, duration, plain_address, string, word};
 use super::tls::{TlsMode, TlsSection};
 use primacy_core::Address;
+use primacy_core::users::DEFAULT_USER;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,7 +83,7 @@ pub(super) fn read(
     let announce = announce.unwrap_or(Address { host, port: listen.port(), tls: false });
     Some(SentinelSection {
         announce,
-        username: username.unwrap_or_else(|| "default".to_owned()),
+        username: username.unwrap_or_else(|| DEFAULT_USER.to_owned()),
         password,
         needs_tls,
         own_tls,

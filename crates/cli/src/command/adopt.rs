@@ -6,6 +6,7 @@ use crate::show::adoption::{AdoptionOutcome, AdoptionReport};
 use crate::show::apply::ProblemReport;
 use clap::Args;
 use primacy_config::Secret;
+use primacy_core::users::DEFAULT_USER;
 use primacy_core::{GroupName, GroupSpec};
 use primacy_redis::adoption::{Adoption, Plan, Servers};
 use primacy_wire::note::Note;
@@ -43,7 +44,7 @@ pub(crate) struct AdoptArgs {
 pub(crate) async fn run(args: AdoptArgs, ask: &Ask) -> Result<(), Failure> {
     let (of, admin_password) = (&args.of, adoption::secret(args.admin_password_file.as_deref())?);
     let servers = of.servers(of.spec_in_file()?, ask)?;
-    if servers.control.username.as_deref().is_none_or(|name| name == "default") {
+    if servers.control.username.as_deref().is_none_or(|name| name == DEFAULT_USER) {
         return Err(Failure::usage(format!(
             "{} gives the nodes no user of their own",
             of.node_path().display()

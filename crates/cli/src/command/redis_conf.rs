@@ -6,6 +6,7 @@ use crate::exit::Failure;
 use crate::screen::Screen;
 use clap::{Args, ValueEnum};
 use primacy_config::{Credentials, GroupsFile, NodeConfig, Secret};
+use primacy_core::users::DEFAULT_USER;
 use primacy_core::{GroupName, GroupSpec, MemberName, MemberSpec};
 use primacy_redis::{ConfSecrets, backup_user, require_password, with_passwords};
 use std::path::{Path, PathBuf};
@@ -174,7 +175,7 @@ fn lines(
         let defined = section.users.iter().filter(|user| !user.rules.is_empty());
         lines.extend(defined.map(|user| format!("user {} on {}\n", user.name, user.rules.join(" "))));
         let mut users = section.users.clone();
-        users.retain(|user| user.name != "default" || args.app_password_file.is_none());
+        users.retain(|user| user.name != DEFAULT_USER || args.app_password_file.is_none());
         lines = with_passwords(&lines, &spec.name, &control, &users);
     }
     // An aclfile takes no comments.

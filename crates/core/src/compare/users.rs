@@ -3,7 +3,7 @@
 use super::rights::{Gap, RightsRule};
 use super::{Difference, Extent, Login, Profile, User};
 use crate::restore::RESTORE_USER;
-use crate::users::{DECLARATION_USER_PREFIX, LEDGER_USER, REPLICATION_USER_PREFIX};
+use crate::users::{DECLARATION_USER_PREFIX, DEFAULT_USER, LEDGER_USER, REPLICATION_USER_PREFIX};
 
 /// Primacy takes these from a `default` with all commands, wholly or in part, and on each member at another moment.
 const TAKEN_FROM_DEFAULT: [&str; 9] =
@@ -30,7 +30,7 @@ pub enum UserDifference {
 
 /// Whether a user is none of Primacy's own.
 pub fn is_of_applications(name: &str, control_user: Option<&str>) -> bool {
-    name == "default"
+    name == DEFAULT_USER
         || !(Some(name) == control_user
             || [LEDGER_USER, RESTORE_USER].contains(&name)
             || name.starts_with(DECLARATION_USER_PREFIX)
@@ -43,7 +43,7 @@ pub fn user_differences(
     (wanted, of_wanted): (&User, &Profile),
     (found, of_found): (&User, &Profile),
 ) -> Vec<UserDifference> {
-    let is_default = name == "default";
+    let is_default = name == DEFAULT_USER;
     let awaits_limit = is_default && (wanted.has_all_commands() || found.has_all_commands());
     let rights = RightsRule {
         tables: of_wanted.commands.as_deref().zip(of_found.commands.as_deref()),

@@ -30,6 +30,9 @@ use ledger::{Digest, Version};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+/// The user of a client that names none.
+pub const DEFAULT_USER: &str = "default";
+
 /// A primary that is first read later than this after its promotion may have been changed meanwhile.
 const READ_WITHIN: Duration = Duration::from_secs(30);
 

@@ -2,6 +2,7 @@
 
 use crate::users::password_hash;
 use primacy_core::compare::PasswordHash;
+use primacy_core::users::DEFAULT_USER;
 use redis::{RedisWrite, ToRedisArgs};
 use std::fmt;
 use std::sync::Arc;
@@ -121,7 +122,7 @@ impl Access {
     /// Primacy's own ACL user, if it has one. Only nodes log in as that user. Applications log in as
     /// `default` too.
     pub fn own_user(&self) -> Option<&str> {
-        let named = self.username.as_deref().filter(|name| *name != "default");
+        let named = self.username.as_deref().filter(|name| *name != DEFAULT_USER);
         named.filter(|_| self.password.is_some())
     }
 }

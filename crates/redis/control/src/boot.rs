@@ -16,6 +16,7 @@ use crate::users::{User, hash};
 use crate::{Link, cgroup, info, reply, sentinels};
 use faults::{Logins, is_nowhere};
 use files::Files;
+use primacy_core::users::DEFAULT_USER;
 use primacy_core::view::{BootFence, FENCED_MIN_REPLICAS, LocalFacts, LogAtStart, MemberRole};
 use primacy_core::{Address, GroupName};
 use primacy_runtime::{Task, now, sleep_until, spawn, watch};
@@ -75,7 +76,7 @@ async fn look(server: &info::Server, link: &Link) -> (BootFence, LocalFacts) {
     };
     let access = link.access();
     let hashes = access.password.iter().flat_map(|passwords| passwords.all().map(hash)).collect();
-    let default = ask(link, &["ACL", "GETUSER", "default"]).await;
+    let default = ask(link, &["ACL", "GETUSER", DEFAULT_USER]).await;
     let logins = Logins {
         control: access.own_user().map(|name| (name.to_owned(), hashes)),
         default: default.as_ref().and_then(User::of_reply),

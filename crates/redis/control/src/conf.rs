@@ -10,6 +10,7 @@
 //! So there is one secret to keep. A file contains its own member's password and the hashes of the others.
 
 use crate::Passwords;
+use primacy_core::users::DEFAULT_USER;
 pub(crate) use primacy_core::users::REPLICATION_USER_PREFIX;
 use primacy_core::{GroupName, GroupSpec, MemberName, MemberSpec};
 use sha2::{Digest, Sha256};
@@ -106,7 +107,7 @@ pub fn redis_conf(spec: &GroupSpec, member: &MemberName, secrets: &ConfSecrets) 
             known: known.join(", "),
         });
     };
-    let taken = |name: &str| name == "default" || name.is_empty() || name.contains(char::is_whitespace);
+    let taken = |name: &str| name == DEFAULT_USER || name.is_empty() || name.contains(char::is_whitespace);
     if taken(&secrets.username) {
         return Err(ConfError::UserTaken(secrets.username.clone()));
     }
@@ -311,7 +312,7 @@ mod tests {
         let spec = spec();
         let unknown = redis_conf(&spec, &MemberName::new("north").unwrap(), &secrets("primacy")).unwrap_err();
         assert_eq!(unknown.to_string(), "group features has no member north; it has east-a, west-a");
-        assert!(redis_conf(&spec, &spec.members[0].name, &secrets("default")).is_err());
+        assert!(redis_conf(&spec, &spec.members[0].name, &secrets(DEFAULT_USER)).is_err());
         let model = GroupSpec { kind: primacy_core::GroupKind::Endpoint, ..spec.clone() };
         let error = redis_conf(&model, &spec.members[0].name, &secrets("primacy")).unwrap_err();
         assert_eq!(error.to_string(), "group features is of kind endpoint: its members have no redis.conf");

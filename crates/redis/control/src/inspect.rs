@@ -14,6 +14,7 @@ use crate::{Access, TailAccess, info, reply, resources, sentinels};
 use futures::future::BoxFuture;
 use primacy_core::Address;
 use primacy_core::tuning::Resources;
+use primacy_core::users::DEFAULT_USER;
 use primacy_core::view::{BootFence, MemberRole};
 use redis::{Pipeline, Value};
 use std::collections::BTreeSet;
@@ -356,7 +357,7 @@ fn check_rights(answers: &[Value]) -> Result<(), Finding> {
 /// Questions that need the rights that were checked before.
 fn more_questions() -> Pipeline {
     let mut pipeline = redis::pipe();
-    pipeline.cmd("ACL").arg("GETUSER").arg("default");
+    pipeline.cmd("ACL").arg("GETUSER").arg(DEFAULT_USER);
     pipeline.cmd("INFO").arg("commandstats");
     pipeline
 }
@@ -412,7 +413,7 @@ async fn check_source(role: &MemberRole, group: &[Address]) -> Result<(), Findin
 
 fn unknown_as(answers: &[Value], tails: &TailAccess) -> Result<Option<String>, Finding> {
     let (user, password) = (setting(answers, "masteruser")?, setting(answers, "masterauth")?);
-    let user = if user.is_empty() { "default" } else { user };
+    let user = if user.is_empty() { DEFAULT_USER } else { user };
     Ok((!tails.knows(user, password)).then(|| user.to_owned()))
 }
 

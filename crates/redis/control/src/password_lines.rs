@@ -5,7 +5,7 @@ use crate::boot::files::Line;
 use crate::conf::{DEFAULT_DENIED, REPLICATION_USER_PREFIX, replication_password};
 use crate::users::{hash, password_hash};
 use primacy_core::compare::PasswordHash;
-use primacy_core::users::DeclaredUser;
+use primacy_core::users::{DEFAULT_USER, DeclaredUser};
 use primacy_core::{CollectOrdered, GroupName, MemberName};
 use std::path::Path;
 
@@ -67,7 +67,7 @@ pub fn with_passwords(
     };
     let lines = Line::all(Path::new(""), text);
     let last = |directive: &str| lines.iter().rfind(|line| line.directive == directive);
-    let of_default = named("default").map(|user| user.passwords.first());
+    let of_default = named(DEFAULT_USER).map(|user| user.passwords.first());
     let renewed = |line: &Line| match line.directive.as_str() {
         "requirepass" => of_default.map(requirepass),
         "masterauth" => {

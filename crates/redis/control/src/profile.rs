@@ -8,6 +8,7 @@ use crate::link::{Link, Session, log_in};
 use crate::{Links, info, reply, users};
 use futures::future::BoxFuture;
 use primacy_core::compare::{CommandTable, Extent, Login, Profile, Setting, User, Users};
+use primacy_core::users::DEFAULT_USER;
 use primacy_core::{CollectOrdered, GroupSpec, MemberSpec, Moment};
 use primacy_runtime::{blocking, now, timeout};
 use redis::{Pipeline, Value};
@@ -41,7 +42,7 @@ impl Links {
     ) -> BoxFuture<'a, Option<Profile>> {
         Box::pin(async move {
             let link = self.link(&group.name, &member.name, &member.address);
-            let control_user = link.access().own_user().unwrap_or("default").to_owned();
+            let control_user = link.access().own_user().unwrap_or(DEFAULT_USER).to_owned();
             let reader = Reader { session: link.session(WITHIN).await.ok()?, link, control_user };
             let (mut profile, version) = reader.settings().await?;
             let (users, names_only) = reader.users(group, before, &version).await?;
@@ -158,7 +159,7 @@ impl Reader {
     }
 
     async fn known_users(&self, group: &GroupSpec) -> Option<Users> {
-        let mut names = vec!["default".to_owned(), self.control_user.clone()];
+        let mut names = vec![DEFAULT_USER.to_owned(), self.control_user.clone()];
         names.extend(group.members.iter().map(|member| replication_user(&member.name)));
         let mut questions = redis::pipe();
         for name in &names {

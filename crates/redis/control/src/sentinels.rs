@@ -11,6 +11,7 @@ use crate::InspectError;
 use crate::link::Session;
 use crate::users::User;
 use primacy_core::Address;
+use primacy_core::users::DEFAULT_USER;
 use std::collections::BTreeSet;
 
 /// The commands with which a Sentinel changes the role of a server.
@@ -34,7 +35,7 @@ pub(crate) fn watchers(clients: &str) -> impl Iterator<Item = Watcher<'_>> {
         Some(Watcher {
             name: value("name=").filter(|name| name.starts_with("sentinel-"))?,
             address: value("addr=").unwrap_or("an unknown address"),
-            user: value("user=").unwrap_or("default"),
+            user: value("user=").unwrap_or(DEFAULT_USER),
             is_silent: value("idle=").and_then(|s| s.parse().ok()).is_some_and(|s: u64| s >= SILENT_S),
         })
     })

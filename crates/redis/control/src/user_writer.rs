@@ -13,7 +13,8 @@ use crate::{Access, Links, Passwords, info, reply};
 use futures::future::BoxFuture;
 use primacy_core::compare::{Profiles, User};
 use primacy_core::users::{
-    Declaration, LEDGER_USER, MemberChanges, OwnPassword, OwnUsers, Repair, UPKEEP_RIGHTS, UserChange,
+    DEFAULT_USER, Declaration, LEDGER_USER, MemberChanges, OwnPassword, OwnUsers, Repair, UPKEEP_RIGHTS,
+    UserChange,
 };
 use primacy_core::{CollectOrdered, GroupSpec, MemberName};
 use primacy_runtime::{blocking, now};
@@ -296,7 +297,7 @@ fn commands_of(changes: &[UserChange]) -> Pipeline {
             .arg(user.login_rules())
             .arg(&user.rules);
         // The source may have restarted, and still have the rights that can undo a fence.
-        if name == "default" && user.has_all_commands() {
+        if name == DEFAULT_USER && user.has_all_commands() {
             commands.arg(DEFAULT_DENIED.split(' ').collect::<Vec<_>>());
         }
     }

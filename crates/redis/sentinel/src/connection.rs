@@ -8,6 +8,7 @@ use crate::settings::Settings;
 use crate::subscriptions::Subscriptions;
 use crate::{Cluster, Login};
 use primacy_core::State;
+use primacy_core::users::DEFAULT_USER;
 use primacy_resp::{Decoder, Value};
 use primacy_runtime::{now, timeout, timeout_at};
 use std::io;
@@ -149,7 +150,7 @@ impl<C: Cluster, L: Login> Client<'_, C, L> {
                 Value::error(&format!("ERR wrong number of arguments for '{command}' command"))
             }
             ("quit", _) => return self.end(&Value::ok()),
-            ("auth", [password]) => self.log_in("default", password).err().unwrap_or(Value::ok()),
+            ("auth", [password]) => self.log_in(DEFAULT_USER, password).err().unwrap_or(Value::ok()),
             ("auth", [user, password]) => self.log_in(user, password).err().unwrap_or(Value::ok()),
             ("auth", _) => resp::syntax_error(),
             ("hello", _) => self.hello(words).unwrap_or_else(|error| error),

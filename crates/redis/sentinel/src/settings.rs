@@ -4,6 +4,7 @@
 //! port has no keys, so it accepts every setting about keys, and nothing follows from it.
 
 use crate::resp;
+use primacy_core::users::DEFAULT_USER;
 use primacy_resp::{Protocol, Value};
 
 const HELP: [&str; 3] = [
@@ -25,7 +26,14 @@ pub(crate) struct Settings {
 
 impl Settings {
     pub(crate) fn new(id: i64) -> Settings {
-        Settings { id, name: None, user: "default".to_owned(), is_resp3: false, tracking: vec![], skipped: 0 }
+        Settings {
+            id,
+            name: None,
+            user: DEFAULT_USER.to_owned(),
+            is_resp3: false,
+            tracking: vec![],
+            skipped: 0,
+        }
     }
 
     /// Whether the client wants the reply to its present request.

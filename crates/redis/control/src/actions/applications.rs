@@ -11,10 +11,11 @@ use super::Attempt;
 use super::settings::{Answers, Commands};
 use crate::conf::{DEFAULT_DENIED, DEFAULT_DENIED_6, replication_user};
 use crate::reply;
+use primacy_core::users::DEFAULT_USER;
 
 const MASTER_USER: &str = "masteruser";
-const GET_DEFAULT: [&str; 3] = ["ACL", "GETUSER", "default"];
-const SET_DEFAULT: [&str; 3] = ["ACL", "SETUSER", "default"];
+const GET_DEFAULT: [&str; 3] = ["ACL", "GETUSER", DEFAULT_USER];
+const SET_DEFAULT: [&str; 3] = ["ACL", "SETUSER", DEFAULT_USER];
 
 /// Adds the questions whose answers [`limit`] needs.
 pub(super) fn ask(commands: &mut Commands) {

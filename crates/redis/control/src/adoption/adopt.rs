@@ -5,7 +5,7 @@
 //! and the login change. That is how a password is changed.
 
 use super::lines::{MASTER_AUTH, MASTER_USER, MIN_REPLICAS};
-use super::server::{ADMIN, DEFAULT, LOG_IN, Survey, config_set};
+use super::server::{ADMIN, LOG_IN, Survey, config_set};
 use super::{Plan, Record, Servers, Step, Work, edits, problem, set_commands, words};
 use crate::conf::replication_user;
 use crate::inspect::inspect_beside_sentinel;
@@ -13,6 +13,7 @@ use crate::sentinels::{self, ROLE_COMMANDS};
 use crate::users::{User, hash};
 use crate::{InspectError, TailAccess};
 use futures::future::BoxFuture;
+use primacy_core::users::DEFAULT_USER;
 use primacy_core::view::{BootFence, MemberRole};
 use primacy_core::{Address, CollectOrdered, FencePolicy, GroupSpec};
 use std::collections::BTreeSet;
@@ -132,7 +133,7 @@ impl Servers {
         let watchers = servers.iter().flat_map(|server| sentinels::watchers(&server.clients));
         let watching: BTreeSet<&str> = watchers.map(|watcher| watcher.user).collect_ordered();
         for server in servers {
-            for user in watching.iter().copied().filter(|user| *user != DEFAULT).chain([DEFAULT]) {
+            for user in watching.iter().copied().filter(|user| *user != DEFAULT_USER).chain([DEFAULT_USER]) {
                 plan.steps.extend(limit(server, user, record).await?);
             }
         }
@@ -229,7 +230,7 @@ fn settings(server: &Survey, adoption: &Adoption<'_>) -> Option<Step> {
 /// Takes from `default` what can undo a fence, and from the user of a Sentinel what changes a role.
 async fn limit(server: &Survey, name: &str, record: &mut Record) -> Result<Option<Step>, InspectError> {
     let Some(user) = server.user(name).await? else { return Ok(None) };
-    let (rules, what): (Vec<String>, _) = if name == DEFAULT {
+    let (rules, what): (Vec<String>, _) = if name == DEFAULT_USER {
         // A rule that gives a right back is only for a user that had all.
         let rules =
             server.printed.denied(&server.server).filter(|r| r.starts_with('-') || user.commands == "+@all");
@@ -239,7 +240,7 @@ async fn limit(server: &Survey, name: &str, record: &mut Record) -> Result<Optio
         (ROLE_COMMANDS.map(|command| format!("-{command}")).to_vec(), what)
     };
     let mut feared =
-        ROLE_COMMANDS.into_iter().chain(["psync", "config|set"].into_iter().filter(|_| name == DEFAULT));
+        ROLE_COMMANDS.into_iter().chain(["psync", "config|set"].into_iter().filter(|_| name == DEFAULT_USER));
     if !feared.any(|command| user.may(command)) {
         return Ok(None);
     }

@@ -2,11 +2,12 @@
 
 use super::lines::{self, MASTER_AUTH, MASTER_USER, MIN_REPLICAS, REPLICA_OF};
 use super::release::ReleasedServer;
-use super::server::{ADMIN, DEFAULT, Survey, is_own};
+use super::server::{ADMIN, Survey, is_own};
 use super::words;
 use crate::boot::faults::{applications, duplicates, lifted};
 use crate::boot::files::{Files, Line, quoted};
 use crate::users::{User, hash, is_about_commands};
+use primacy_core::users::DEFAULT_USER;
 use primacy_core::view::BootFence;
 use primacy_core::{CollectOrdered, GroupSpec, MemberName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -254,7 +255,7 @@ pub(super) fn to_release(
                     .settings
                     .get(MASTER_USER)
                     .filter(|user| !user.is_empty())
-                    .map_or(DEFAULT, |user| user);
+                    .map_or(DEFAULT_USER, |user| user);
                 check.remark = Some(format!("replace PASSWORD by the password of the user {user}"));
             }
         }

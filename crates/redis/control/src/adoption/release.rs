@@ -5,7 +5,7 @@
 //! of Primacy still exist, so that every step until then can be undone.
 
 use super::lines::{self, MASTER_AUTH, MASTER_USER, MIN_REPLICAS, TLS_REPLICATION};
-use super::server::{DEFAULT, NAME, Survey, config_set};
+use super::server::{NAME, Survey, config_set};
 use super::{Plan, Record, Servers, Step, Work, edits, problem, set_commands, words};
 use crate::boot::files::{Files, Line};
 use crate::conf::REPLICATION_USER_PREFIX;
@@ -14,6 +14,7 @@ use crate::users::User;
 use crate::{Access, InspectError};
 use futures::future::BoxFuture;
 use primacy_core::CollectOrdered;
+use primacy_core::users::DEFAULT_USER;
 use primacy_core::view::{FENCED_MIN_REPLICAS, MemberRole};
 use std::collections::BTreeMap;
 
@@ -90,8 +91,8 @@ impl Servers {
                 let login = self.login(server, servers, record).await?;
                 after.settings.extend([MASTER_USER, MASTER_AUTH].into_iter().zip(login));
                 let default = earlier_commands(server, &server.default.clone().unwrap_or_default(), record);
-                let others = record.users(&server.member.address).filter(|(name, _)| *name != DEFAULT);
-                for (name, commands) in others.chain([(DEFAULT, default.as_str())]) {
+                let others = record.users(&server.member.address).filter(|(name, _)| *name != DEFAULT_USER);
+                for (name, commands) in others.chain([(DEFAULT_USER, default.as_str())]) {
                     after.commands.insert(name.to_owned(), commands.to_owned());
                     plan.steps.extend(give_back(server, name, commands).await?);
                 }
@@ -142,7 +143,7 @@ impl Servers {
         let mut tried = Vec::new();
         for login in known.chain(guessed).map(|login| login.map(Option::unwrap_or_default)) {
             let [user, password] = &login;
-            let name = if user.is_empty() { DEFAULT } else { user };
+            let name = if user.is_empty() { DEFAULT_USER } else { user };
             if tried.contains(&login)
                 || name.starts_with(REPLICATION_USER_PREFIX)
                 || name == self.control_user()
@@ -150,7 +151,7 @@ impl Servers {
                 continue;
             }
             let Some(mut found) = primary.user(name).await? else { continue };
-            if name == DEFAULT {
+            if name == DEFAULT_USER {
                 found.commands = earlier_commands(primary, &found, record);
             }
             let access = Access {
@@ -239,9 +240,9 @@ fn in_files(server: &Survey, name: &str) -> Option<String> {
 
 /// The commands of `default` before Primacy.
 fn earlier_commands(server: &Survey, present: &User, record: &Record) -> String {
-    let recorded = record.users(&server.member.address).find(|(name, _)| *name == DEFAULT);
+    let recorded = record.users(&server.member.address).find(|(name, _)| *name == DEFAULT_USER);
     let in_files =
-        server.files.as_ref().ok().and_then(|files: &Files| files.rules_of(DEFAULT)).map(User::of_rules);
+        server.files.as_ref().ok().and_then(|files: &Files| files.rules_of(DEFAULT_USER)).map(User::of_rules);
     match (recorded, in_files) {
         (Some((_, commands)), _) => commands.to_owned(),
         (None, Some(user)) if !is_limited_by_primacy(&user) => user.commands,

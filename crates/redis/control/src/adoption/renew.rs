@@ -5,12 +5,13 @@
 //! fence the server, or are the leader's to set.
 
 use super::lines::{ConfLines, MASTER_AUTH};
-use super::server::{DEFAULT, LOG_IN, NAME, Survey, config_set, send};
+use super::server::{LOG_IN, NAME, Survey, config_set, send};
 use super::{Plan, Servers, Step, Work, problem, words};
 use crate::conf::REPLICATION_USER_PREFIX;
 use crate::users::{User, hash};
 use crate::{InspectError, backup_user, link};
 use futures::future::{BoxFuture, join_all};
+use primacy_core::users::DEFAULT_USER;
 
 /// What the lines have besides Primacy's own users. It holds passwords, so it has no `Debug`.
 pub struct Renewal<'a> {
@@ -123,9 +124,9 @@ fn applications(server: &Survey, password: &str) -> Option<Step> {
     // A server ignores a `requirepass` that it has already, whatever passwords `default` has got since.
     let work = Work::Send(vec![
         words(["CONFIG", "SET", "requirepass", password]),
-        words(["ACL", "SETUSER", DEFAULT, "resetpass", &format!("#{hash}")]),
+        words(["ACL", "SETUSER", DEFAULT_USER, "resetpass", &format!("#{hash}")]),
     ]);
-    let what = format!("set the password of the user {DEFAULT}");
+    let what = format!("set the password of the user {DEFAULT_USER}");
     (!has_it || server.requirepass != password).then(|| Step::new(server, Some(what), work, Work::NOTHING))
 }
 

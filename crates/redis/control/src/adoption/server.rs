@@ -12,7 +12,7 @@ use crate::{Access, ConfSecrets, InspectError, info, redis_conf, sentinels};
 use futures::future::BoxFuture;
 use futures::future::join_all;
 use primacy_core::restore::RESTORE_USER;
-use primacy_core::users::{DECLARATION_USER_PREFIX, LEDGER_USER};
+use primacy_core::users::{DECLARATION_USER_PREFIX, DEFAULT_USER, LEDGER_USER};
 use primacy_core::view::{BootFence, MemberRole};
 use primacy_core::{MemberName, MemberSpec};
 use primacy_runtime::{now, sleep};
@@ -22,7 +22,6 @@ use std::time::Duration;
 
 pub(super) const NAME: &str = "primacy-adoption";
 pub(super) const ADMIN: &str = "admin";
-pub(super) const DEFAULT: &str = "default";
 /// A replica tries to connect once a second.
 const RECONNECT_WITHIN: Duration = Duration::from_secs(10);
 const POLL_PAUSE: Duration = Duration::from_millis(10);
@@ -150,7 +149,7 @@ impl Servers {
         let (session, access) = self.connect(member).await?;
         let mut questions = vec![words(["INFO", "server"]), words(["CONFIG", "GET", "requirepass"])];
         questions.extend(["normal", "replica"].map(|kind| words(["CLIENT", "LIST", "TYPE", kind])));
-        questions.extend([words(["INFO", "keyspace"]), words(["ACL", "GETUSER", DEFAULT])]);
+        questions.extend([words(["INFO", "keyspace"]), words(["ACL", "GETUSER", DEFAULT_USER])]);
         questions.extend(SETTINGS.map(|(name, _)| words(["CONFIG", "GET", name])));
         let failed = |why: String| {
             let remedy = if why.contains("unknown command") { RENAMED } else { LOG_IN };
@@ -194,7 +193,7 @@ impl Servers {
     }
 
     async fn connect_as(&self, member: &MemberSpec, access: &Access) -> Result<Session, InspectError> {
-        let user = access.username.as_deref().unwrap_or(DEFAULT);
+        let user = access.username.as_deref().unwrap_or(DEFAULT_USER);
         let session =
             link::log_in(&member.address, access, NAME, self.within).await.map_err(|error| match error {
                 DialError::NoPassword | DialError::WrongPassword(_) | DialError::NoPermission(_) => {

@@ -7,6 +7,7 @@ use super::files::{Files, Line};
 use crate::conf::REPLICATION_USER_PREFIX;
 use crate::users::{User, hash};
 use primacy_core::CollectOrdered;
+use primacy_core::users::DEFAULT_USER;
 use primacy_core::view::{BootFault, BootFence, FENCED_MIN_REPLICAS};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -153,7 +154,7 @@ fn wrong_logins(files: &Files, logins: &Logins) -> Vec<String> {
 /// nothing: the command line may give one.
 pub(crate) fn applications<'a>(files: &'a Files, running: &User) -> Option<(&'a Line, String)> {
     let line =
-        files.users()?.into_iter().rfind(|line| line.user().is_some_and(|(name, _)| name == "default"));
+        files.users()?.into_iter().rfind(|line| line.user().is_some_and(|(name, _)| name == DEFAULT_USER));
     let (line, then, remedy) = if let Some(line) = line {
         let remedy = "write it there as >PASSWORD instead of the old one or nopass: requirepass has no effect beside it";
         (line, User::of_rules(line.user()?.1), remedy)

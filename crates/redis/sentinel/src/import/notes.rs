@@ -2,6 +2,7 @@
 
 use super::{Fields, Liveness, Sentinel};
 use primacy_core::Address;
+use primacy_core::users::DEFAULT_USER;
 
 /// The lines that Sentinel writes for itself, and those that its port tells.
 const TOLD: [&str; 21] = [
@@ -69,8 +70,8 @@ pub(super) fn of_sentinel(settings: &[String], users: &[String]) -> Vec<String> 
     let user = |line: &String| {
         let words: Vec<&str> = line.split(' ').collect();
         match *words.get(1)? {
-            "default" if words.contains(&"nopass") || words.contains(&"off") => None,
-            "default" => Some(
+            DEFAULT_USER if words.contains(&"nopass") || words.contains(&"off") => None,
+            DEFAULT_USER => Some(
                 "Clients of Sentinel send a password (requirepass): put it into a file, and name that as password_file \
                  under [sentinel] in node.toml."
                     .to_owned(),

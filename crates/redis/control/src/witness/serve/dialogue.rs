@@ -4,6 +4,7 @@ use super::access::{Caller, Login};
 use super::request;
 use super::{Read, Source, TailServer};
 use bytes::BytesMut;
+use primacy_core::users::DEFAULT_USER;
 use primacy_resp::Decoder;
 use primacy_runtime::{now, timeout};
 use std::io;
@@ -109,7 +110,7 @@ async fn greet(
         let Some((command, arguments)) = words.split_first() else { continue };
         let answer: &[u8] = match (command.to_ascii_uppercase().as_str(), arguments) {
             ("PING", _) => b"+PONG\r\n",
-            ("AUTH", [password]) => authenticate(server, Login::new("default", password), &mut caller),
+            ("AUTH", [password]) => authenticate(server, Login::new(DEFAULT_USER, password), &mut caller),
             ("AUTH", [user, password]) => authenticate(server, Login::new(user, password), &mut caller),
             ("REPLCONF", [what, ..]) if what.eq_ignore_ascii_case("ack") => continue,
             ("REPLCONF", options) => replconf(options),
