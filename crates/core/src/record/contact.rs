@@ -79,8 +79,9 @@ impl Contact {
     /// The time after `recorded` in which no leader is known to have watched.
     pub fn gap(self, recorded: WallTime) -> Option<(WallTime, WallTime)> {
         let (from, to) = (recorded.max(self.before), self.since);
-        // If this node did not run yet, all nodes may have been down.
-        let allowed = if self.started <= from { Self::GAP_MAX } else { Duration::ZERO };
+        // If this node did not run yet, all nodes may have been down, unless one that still runs has said that it watched.
+        let has_run = self.started <= from || self.before.0 > 0;
+        let allowed = if has_run { Self::GAP_MAX } else { Duration::ZERO };
         (recorded.0 > 0 && to.since(from) > allowed).then_some((from, to))
     }
 
@@ -138,6 +139,13 @@ mod tests {
         assert_eq!(gap(node(50, 50), node(119, 123)), Some((at(120), at(123))), "no leader for too long");
         assert_eq!(gap(node(50, 50), node(121, 121)), Some((at(120), at(121))), "all nodes were down");
         assert_eq!(gap(node(119, 119), node(119, 121)), Some((at(100), at(121))), "the leader had a gap");
+
+        let mut restarted = Contact::new(at(121));
+        restarted.note(Moment(at(9).0), at(121), at(100));
+        restarted.note_watched_until(Moment(at(6).0));
+        assert_eq!(restarted.gap(at(100)), Some((at(118), at(121))));
+        restarted.note_watched_until(Moment(at(8).0));
+        assert_eq!(restarted.gap(at(100)), None, "an election, which another node has seen");
     }
 
     #[test]
