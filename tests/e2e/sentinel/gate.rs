@@ -34,7 +34,7 @@ async fn name_the_first(d: &Deployment, nodes: &[u64]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_nodes_name_one_gate_until_its_node_is_frozen_or_stops() {
+async fn all_nodes_name_one_gate_until_a_reload_or_until_its_node_is_frozen_or_stops() {
     let d = with_gates().await;
     name_the_first(&d, &[1, 2, 3]).await;
     harness::can_go_to(&d, "west-a").await;
@@ -42,6 +42,13 @@ async fn all_nodes_name_one_gate_until_its_node_is_frozen_or_stops() {
     name_the_first(&d, &[1, 2, 3]).await;
 
     let first = d.cluster.node(1).unwrap();
+    let (gate, server) = ("primary = \"gate\"", "primary = \"server\"");
+    let (plain, announced) = ("[[gate]]", "[[gate]]\nsentinel_announce = \"gates.test:7000\"");
+    name_after_reload(&d, plain, announced, "gates.test:7000").await;
+    name_after_reload(&d, gate, server, d.group.member("west-a").unwrap().address()).await;
+    name_after_reload(&d, server, gate, "gates.test:7000").await;
+    name_after_reload(&d, announced, plain, first.gate(GROUP).unwrap()).await;
+
     first.freeze().unwrap();
     name_the_first(&d, &[2, 3]).await;
     first.thaw().unwrap();
@@ -51,6 +58,25 @@ async fn all_nodes_name_one_gate_until_its_node_is_frozen_or_stops() {
     // The standbys confirm the primary to the last node.
     d.cluster.node(2).unwrap().kill().unwrap();
     name_the_first(&d, &[3]).await;
+}
+
+/// Edits and reloads the file of each node, and waits until all name this address.
+async fn name_after_reload(d: &Deployment, from: &str, to: &str, expected: &str) {
+    for node in d.cluster.nodes() {
+        let file = node.dir().join("node.toml");
+        std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replace(from, to)).unwrap();
+        harness::ok(d, &format!("reload -c {} --timeout 1m", file.display())).await;
+    }
+    for node in d.cluster.nodes() {
+        wait_for("the new address", PATIENCE, async || {
+            let address: Vec<String> =
+                ask(node.sentinel().unwrap(), "SENTINEL GET-MASTER-ADDR-BY-NAME features").await?;
+            ensure!(address.join(":") == expected, "{address:?}");
+            Ok(())
+        })
+        .await
+        .unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

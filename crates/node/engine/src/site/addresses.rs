@@ -25,6 +25,7 @@ impl SiteServices {
     /// Runs until it is dropped. Neither a silent node nor a silent name service delays the rest.
     pub(crate) async fn keep_addresses(self: Arc<Self>, mut saved: SavedAddresses) {
         let (mut ticks, mut asking) = (interval(EVERY), BTreeMap::<NodeId, Task<()>>::new());
+        let mut has_warned = false;
         for round in 0_u64.. {
             ticks.tick().await;
             asking.retain(|_, question| !question.is_finished());
@@ -41,10 +42,14 @@ impl SiteServices {
                 }
             }
             if next != saved {
-                saved = next.clone();
                 let dir = self.config.node.data_dir.clone();
-                if let Ok(Err(error)) = blocking(move || next.write(&dir)).await {
-                    tracing::warn!(%error, "cannot save the addresses of names; the next start may need the name service");
+                match blocking(move || next.write(&dir).map(|()| next)).await {
+                    Ok(Ok(written)) => (saved, has_warned) = (written, false),
+                    Ok(Err(error)) if !has_warned => {
+                        tracing::warn!(%error, "cannot save the addresses of names; the next start may need the name service");
+                        has_warned = true;
+                    }
+                    Ok(Err(_)) | Err(_) => {}
                 }
             }
         }

@@ -77,9 +77,10 @@ impl SiteServices {
 
     async fn follow_offers(self: Arc<Self>, named: [watch::Sender<NamedGates>; 2]) {
         let (mut ticks, mut asking) = (interval(EVERY), BTreeMap::<NodeId, Task<()>>::new());
-        let mut last = now();
+        let (mut last, mut reloads) = (now(), self.latest.clone());
         loop {
             ticks.tick().await;
+            let names_gates = self.naming_section().is_some();
             self.note_own_gates(now().since(std::mem::replace(&mut last, now())));
             let nodes = self.nodes_to_ask();
             self.gate_offers.lock().retain(|id, _| *id == self.me || nodes.contains_key(id));
@@ -89,6 +90,11 @@ impl SiteServices {
             }
             for (named, chosen) in named.iter().zip(self.choose_gates()) {
                 named.send_if_modified(|named| std::mem::replace(named, chosen.clone()) != chosen);
+            }
+            // Without a gate to name, only a reload gives this loop work.
+            if !names_gates && named.iter().all(|named| named.borrow().is_empty()) {
+                let Ok(()) = reloads.changed().await else { return };
+                last = now();
             }
         }
     }
