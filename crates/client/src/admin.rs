@@ -6,11 +6,13 @@ use crate::endpoint::Endpoint;
 use crate::error::AttemptError;
 use crate::pool::Pool;
 use crate::{ClientError, v1};
+use futures::future::BoxFuture;
 use futures::{Stream, StreamExt, stream};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
+use tokio::time::timeout;
 use tonic::{Response, Status, Streaming};
 use v1::admin_client::AdminClient;
 
@@ -219,17 +221,29 @@ impl Admin {
     }
 
     /// Finds the leader for a request that must not be repeated. A follower that hangs at the first attempt
-    /// would leave the outcome unknown.
+    /// would leave the outcome unknown. So would a leader that this client cannot reach, as while the name service
+    /// is down. The node that has just answered then forwards the request.
     async fn locate_leader(&self, policy: RetryPolicy) -> Result<(), ClientError> {
         match policy {
             RetryPolicy::Read | RetryPolicy::Repeatable => return Ok(()),
             RetryPolicy::Once => {}
         }
         let status = self.cluster_status(v1::ClusterStatusRequest {}).await?;
-        if let Some(leader) = status.leader.and_then(|leader| self.pool.known(&leader.address)) {
+        if let Some(leader) = status.leader.and_then(|leader| self.pool.known(&leader.address))
+            && !self.pool.is_preferred(&leader)
+            && self.reaches(&leader).await
+        {
             self.pool.prefer(&leader);
         }
         Ok(())
+    }
+
+    fn reaches<'a>(&'a self, node: &'a Endpoint) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let Ok(mut node) = node.channel().map(AdminClient::new) else { return false };
+            let question = node.cluster_status(v1::ClusterStatusRequest {});
+            timeout(self.pool.settings.attempt_max, question).await.is_ok_and(|said| said.is_ok())
+        })
     }
 }
 

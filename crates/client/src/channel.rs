@@ -6,8 +6,8 @@ use hyper_util::rt::TokioIo;
 use primacy_core::Address;
 use primacy_tls::Protocol;
 use primacy_wire::refusal::EMERGENCY;
-use std::fmt;
 use std::time::Duration;
+use std::{fmt, io};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -58,22 +58,24 @@ impl Interceptor for Headers {
 pub(crate) fn lazy(address: &str, settings: &Settings) -> Result<Channel, AttemptError> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| AttemptError::Unreached(error.to_string()))?
-        .connect_timeout(settings.connect_max)
         .tcp_nodelay(true)
         .tcp_keepalive(Some(KEEPALIVE))
         .http2_keep_alive_interval(KEEPALIVE)
         .keep_alive_timeout(KEEPALIVE)
         .keep_alive_while_idle(true);
     let Some(tls) = settings.tls.clone() else {
-        return Ok(InterceptedService::new(endpoint.connect_lazy(), settings.headers.clone()));
+        return Ok(InterceptedService::new(
+            endpoint.connect_timeout(settings.connect_max).connect_lazy(),
+            settings.headers.clone(),
+        ));
     };
-    let (known, known_within) = (settings.known_ips.get(address).copied(), settings.connect_max / 2);
+    let (known, within) = (settings.known_ips.get(address).copied(), settings.connect_max);
     let address = address.parse::<Address>().map_err(|error| AttemptError::Unreached(error.to_string()))?;
     let connector = tower::service_fn(move |_| {
         let (tls, address) = (tls.clone(), address.clone());
-        async move {
+        let connection = async move {
             let stream = if let Some(ip) = known
-                && let Ok(Ok(stream)) = timeout(known_within, TcpStream::connect((ip, address.port))).await
+                && let Ok(Ok(stream)) = timeout(within / 2, TcpStream::connect((ip, address.port))).await
                 && stream.set_nodelay(true).is_ok()
                 && let Ok(stream) = tls.connect(stream, &address.host, Protocol::Grpc).await
             {
@@ -89,6 +91,12 @@ pub(crate) fn lazy(address: &str, settings: &Settings) -> Result<Channel, Attemp
                 Ok(Err(error)) => Err(error),
                 Ok(Ok(_)) | Err(_) => Ok(TokioIo::new(stream)),
             }
+        };
+        // The end of tonic's own limit would look like a request without an answer.
+        async move {
+            timeout(within, connection)
+                .await
+                .unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut)))
         }
     });
     Ok(InterceptedService::new(endpoint.connect_with_connector_lazy(connector), settings.headers.clone()))

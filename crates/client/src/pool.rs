@@ -50,9 +50,13 @@ impl Pool {
         find(&self.endpoints.load())
     }
 
+    pub(crate) fn is_preferred(&self, endpoint: &Arc<Endpoint>) -> bool {
+        self.endpoints.load().first().is_some_and(|first| Arc::ptr_eq(first, endpoint))
+    }
+
     /// Asks this node first from now on.
     pub(crate) fn prefer(&self, endpoint: &Arc<Endpoint>) {
-        if self.endpoints.load().first().is_some_and(|first| Arc::ptr_eq(first, endpoint)) {
+        if self.is_preferred(endpoint) {
             return;
         }
         self.endpoints.rcu(|all| {

@@ -182,6 +182,21 @@ async fn remove_node_reaches_the_leader_past_a_follower_that_hangs() {
 }
 
 #[tokio::test]
+async fn a_change_goes_by_way_of_the_node_that_answers_if_the_leader_is_out_of_reach() {
+    let world = World::new();
+    let (forwarding, named) = (Node::leader(&world, 2), Node::leader(&world, 1));
+    named.behaviour.hangs.store(true, Ordering::SeqCst);
+    client([&forwarding])
+        .build()
+        .unwrap()
+        .admin()
+        .remove_node(v1::RemoveNodeRequest { id: 3 })
+        .await
+        .unwrap();
+    assert_eq!(world.done(), ["n2 remove"]);
+}
+
+#[tokio::test]
 async fn the_progress_of_a_switchover_arrives_in_order_from_the_leader() {
     let world = World::new();
     let (follower, _leader) = (Node::follower(&world, 2), Node::leader(&world, 1));

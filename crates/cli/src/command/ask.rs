@@ -28,7 +28,7 @@ pub(crate) struct Ask {
 #[derive(Default)]
 pub(super) struct Login {
     endpoints: Vec<String>,
-    /// With these a command reaches the leader while the name service is down.
+    /// With these a command reaches the nodes while the name service is down.
     known_ips: BTreeMap<String, IpAddr>,
     pems: Option<Pems>,
     token: Option<Secret>,
@@ -40,8 +40,7 @@ impl Login {
     fn of(global: &Global) -> Result<Login, Failure> {
         if let Some(path) = &global.as_node {
             let config = NodeConfig::load(path).map_err(|problems| invalid_file(path, &problems))?;
-            let mut known_ips = primacy_node::site::saved_ips(&config.node.data_dir);
-            known_ips.remove(&config.node.advertise);
+            let known_ips = primacy_node::site::saved_ips(&config.node.data_dir);
             return Ok(Login { known_ips, ..Login::as_node(&config, vec![config.node.advertise.clone()])? });
         }
         let pems = read(files(global)?)?;
