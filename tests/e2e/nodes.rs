@@ -186,6 +186,19 @@ async fn a_minority_serves_only_local_reads_with_their_age() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn long_a_transfer_waits_for_a_successor_that_stalls() {
+    let d = deployment().await;
+    place_leader(&d).await;
+    let successor = d.cluster.node(3).unwrap();
+    successor.freeze().unwrap();
+    let began = std::time::Instant::now();
+    assert!(refused(&d, "cluster transfer --to 3", 3).await.contains("node 3 does not answer"));
+    assert!(began.elapsed() >= Duration::from_secs(5));
+    successor.thaw().unwrap();
+    assert!(ok(&d, "cluster transfer --to 3").await.contains("leader n3 "));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn long_all_nodes_can_be_replaced_one_by_one() {
     let mut d = deployment().await;
     let load = load(&d);

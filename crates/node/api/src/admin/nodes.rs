@@ -1,7 +1,7 @@
 //! The coordinator nodes: their status, and changes of the membership.
 
 use crate::{Api, refuse};
-use primacy_consensus::Peer;
+use primacy_consensus::{ChangeError, Peer};
 use primacy_core::assess::{self, Finding, Source, Surroundings};
 use primacy_core::{NodeId, SiteName};
 use primacy_runtime::{now, sleep};
@@ -13,6 +13,7 @@ use tonic::{Response, Status};
 
 /// How long to wait until a new leader has reports from all nodes.
 const SETTLED_WITHIN: Duration = Duration::from_secs(2);
+const SUCCESSOR_PAUSE: Duration = Duration::from_millis(100);
 
 impl Api {
     /// The nodes as this node knows them. Fields that only the leader knows are unset on other nodes.
@@ -113,8 +114,17 @@ impl Api {
         let heard = |status: &v1::ClusterStatusResponse| {
             status.nodes.iter().filter(|n| n.reachable && n.version.is_some()).count()
         };
-        let (deadline, before) = (now().after(within), heard(&self.cluster_status()));
-        let leader = self.consensus.transfer(to, within).await.map_err(refuse::change)?;
+        let (deadline, fit_until) = (now().after(within), now().after(within / 2));
+        // A successor may have stalled for a moment. Each attempt checks all conditions anew.
+        let (before, leader) = loop {
+            let before = heard(&self.cluster_status());
+            match self.consensus.transfer(to, deadline.since(now())).await {
+                Err(ChangeError::Refused {
+                    code: "node_unreachable" | "node_lags" | "no_successor", ..
+                }) if now() < fit_until => sleep(SUCCESSOR_PAUSE).await,
+                outcome => break (before, outcome.map_err(refuse::change)?),
+            }
+        };
         // Only the new leader knows which nodes answer it, a moment after its election.
         let patience = now().after(SETTLED_WITHIN).min(deadline);
         loop {
