@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 /// Keeps a stopped server from ignoring its snapshot when it first starts with `appendonly yes`
 ///
-/// Copies the snapshot to the append-only file, if that is missing or outdated. Deletes no data. The script `setup`
+/// Copies the snapshot to the append-only file, if that is missing or outdated. Sets that aside. The script `setup`
 /// and the Helm chart run it.
 #[derive(Debug, Args)]
 #[command(after_long_help = "Examples:

@@ -2,16 +2,21 @@
 //!
 //! The problem: with `appendonly yes` a server loads only its append-only file, also if there is none, or one that it
 //! stopped writing long ago. The idea: a snapshot is a valid append-only file, so a copy of it becomes the first one.
-//! No data is deleted, and a run that is interrupted can be repeated.
+//! A log that was switched off looks like one that had nothing to write. The later snapshot has the data in both cases.
+//! The log is only set aside, and a run that is interrupted can be repeated.
 
 use crate::boot::files::{self, Files, Line};
+use primacy_runtime::wall;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Exists while the server starts with `appendonly yes`. So no clock decides about an append-only file that is in use.
+/// Exists while the server starts with `appendonly yes`, and has the time of the last such start.
 const IN_USE: &str = "primacy-appendonly";
+/// Precedes the names of a log that was in use. Each restart of an idle server leaves one, so only the last is kept.
+const PREVIOUS: &str = "previous-";
 /// In the head of a snapshot, this precedes the second in which it began.
 const BEGAN_FIELD: &[u8] = b"\xfa\x05ctime\xc2";
 const HEAD_BYTES: u64 = 256;
@@ -30,22 +35,39 @@ pub fn keep_snapshot(conf: &Path) -> io::Result<Vec<String>> {
     }
     let (name, snapshot) =
         (value("appendfilename", "appendonly.aof"), dir.join(value("dbfilename", "dump.rdb")));
-    let log = log_files(&dir, &value("appenddirname", "appendonlydir"), &name)?;
+    let parts = value("appenddirname", "appendonlydir");
+    let log = log_files(&dir, &parts, &name)?;
+    let started = in_use.metadata().and_then(|about| about.modified()).ok().filter(|_| !log.is_empty());
     let mut changes = Vec::new();
-    if snapshot.try_exists()? && (log.is_empty() || !in_use.try_exists()? && is_later(&snapshot, &log)?) {
+    if snapshot.try_exists()? && is_later(&snapshot, &log, started)? {
+        if started.is_some() {
+            for folder in [&dir, &dir.join(parts)].into_iter().filter(|folder| folder.is_dir()) {
+                beginning_with(folder, &format!("{PREVIOUS}{name}"))?.iter().try_for_each(fs::remove_file)?;
+            }
+        }
         let (copy, first) = (dir.join("temp-primacy.aof"), dir.join(name));
-        copy_durably(&snapshot, &copy).inspect_err(|_| drop(fs::remove_file(&copy)))?;
+        let (source, done) =
+            match copy_durably(&snapshot, &copy).inspect_err(|_| drop(fs::remove_file(&copy))) {
+                // A plain restart must need no room on the disk.
+                Err(_) if started.is_some() => (&snapshot, "moved"),
+                copied => copied.map(|()| (&copy, "copied"))?,
+            };
         for file in &log {
-            let name = file.file_name().unwrap_or_default().display();
-            let aside = file.with_file_name(format!("outdated-{}-{name}", file.metadata()?.mtime()));
+            let prefix = if started.is_some() {
+                PREVIOUS.to_owned()
+            } else {
+                format!("outdated-{}-", file.metadata()?.mtime())
+            };
+            let aside =
+                file.with_file_name(format!("{prefix}{}", file.file_name().unwrap_or_default().display()));
             rename_durably(file, &aside)?;
             changes.push(format!("set aside {}, which is older than the snapshot", aside.display()));
         }
-        rename_durably(&copy, &first)?;
-        changes.push(format!("copied {} to {}", snapshot.display(), first.display()));
+        rename_durably(source, &first)?;
+        changes.push(format!("{done} {} to {}", snapshot.display(), first.display()));
     }
-    // The next start compares the times again, which is better than no start on a full disk.
-    let _ = File::create_new(in_use);
+    // A full disk must not prevent the start.
+    let _ = if_exists(fs::remove_file(&in_use)).and_then(|()| File::create_new(&in_use));
     Ok(changes)
 }
 
@@ -55,19 +77,32 @@ fn log_files(dir: &Path, parts: &str, name: &str) -> io::Result<Vec<PathBuf>> {
     let (manifest, single) = (dir.join(parts).join(format!("{name}.manifest")), dir.join(name));
     let mut all = Vec::new();
     if manifest.try_exists()? {
-        for entry in fs::read_dir(dir.join(parts))? {
-            let entry = entry?;
-            all.extend(entry.file_name().to_string_lossy().starts_with(name).then(|| entry.path()));
-        }
+        all = beginning_with(&dir.join(parts), name)?;
         all.sort_by_key(|file| *file != manifest);
     }
     all.extend(single.try_exists()?.then_some(single));
     Ok(all)
 }
 
+fn beginning_with(dir: &Path, prefix: &str) -> io::Result<Vec<PathBuf>> {
+    let mut all = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        all.extend(entry.file_name().to_string_lossy().starts_with(prefix).then(|| entry.path()));
+    }
+    Ok(all)
+}
+
 /// Whether the snapshot began after the last write to the log. That of a full copy has the time of another host, so the
 /// time of its file must agree.
-fn is_later(snapshot: &Path, log: &[PathBuf]) -> io::Result<bool> {
+///
+/// A log that was in use when the server `started` yields only to a snapshot between then and now. Any other one looks
+/// later only because the clock has stepped back.
+fn is_later(snapshot: &Path, log: &[PathBuf], started: Option<SystemTime>) -> io::Result<bool> {
+    let (saved, now) = (snapshot.metadata()?.modified()?, UNIX_EPOCH + Duration::from_micros(wall().0));
+    if started.is_some_and(|started| saved <= started || saved > now) {
+        return Ok(false);
+    }
     let mut head = Vec::new();
     File::open(snapshot)?.take(HEAD_BYTES).read_to_end(&mut head)?;
     let field =

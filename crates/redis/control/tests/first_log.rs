@@ -59,4 +59,24 @@ async fn a_snapshot_replaces_a_missing_or_outdated_log_and_no_other() {
     save(&server).await;
     restart(&mut server, "yes").await;
     assert_eq!(count(&server).await, 5, "from the snapshot again");
+
+    let parts = || fs::read_dir(conf.with_file_name("appendonlydir")).unwrap().count();
+    let mut kept = Vec::new();
+    for expected in [7, 9] {
+        let mut connection = server.connection().await.unwrap();
+        redis::cmd("CONFIG").arg(&["SET", "appendonly", "no"]).exec_async(&mut connection).await.unwrap();
+        count(&server).await;
+        save(&server).await;
+        restart(&mut server, "yes").await;
+        assert_eq!(count(&server).await, expected, "the log was switched off");
+        kept.push(parts());
+    }
+    assert_eq!(kept[0], kept[1], "restarts do not fill the disk");
+
+    save(&server).await;
+    count(&server).await;
+    let snapshot = File::open(conf.with_file_name("dump.rdb")).unwrap();
+    snapshot.set_modified(SystemTime::now() + Duration::from_hours(1)).unwrap();
+    restart(&mut server, "yes").await;
+    assert_eq!(count(&server).await, 11, "the clock has stepped back since the snapshot");
 }
