@@ -58,7 +58,7 @@ pub use probe::{Prober, ProberHandle, ServerProcess, Sighting, end_process};
 pub use profile::CommandTables;
 pub use server::{CommandInfo, Server, ServerPosition, offset_in_role};
 pub use ticks::Ticks;
-pub use trial_start::try_server;
+pub use trial_start::{ServerMemory, try_server};
 pub use user_writer::{UserWriter, WriteReport};
 pub use users::password_hash;
 pub use witness::{

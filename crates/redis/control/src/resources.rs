@@ -29,15 +29,20 @@ pub(crate) fn tuning(repl: &Value, buffers: &Value) -> Option<Tuning> {
     })
 }
 
+/// The memory in `INFO memory` without the buffers of replication.
+pub(crate) fn data_bytes(memory: &str) -> u64 {
+    let number = |name| info::number(memory, name);
+    number("used_memory")
+        .saturating_sub(number("mem_not_counted_for_evict"))
+        .saturating_sub(number("mem_replication_backlog"))
+}
+
 /// Reads `INFO memory`, `INFO persistence` and the answers for [`tuning`]; none if the server refused one.
 pub(crate) fn read(memory: &str, persistence: &str, repl: &Value, buffers: &Value) -> Option<Resources> {
     let number = |name| info::number(memory, name);
     let limit_bytes =
         ["maxmemory", "total_system_memory"].into_iter().map(number).find(|bytes| *bytes > 0)?;
-    let data_bytes = number("used_memory")
-        .saturating_sub(number("mem_not_counted_for_evict"))
-        .saturating_sub(number("mem_replication_backlog"));
-    let free_bytes = limit_bytes.saturating_sub(data_bytes);
+    let free_bytes = limit_bytes.saturating_sub(data_bytes(memory));
     Some(Resources {
         limit_bytes,
         unbounded: number("maxmemory") == 0,
