@@ -11,5 +11,6 @@ mod reads;
 mod same_bytes;
 mod scene;
 mod server_rules;
+mod sharing;
 mod subscribers;
 mod switchover;

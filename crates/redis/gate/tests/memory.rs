@@ -4,16 +4,16 @@ use crate::client::{Client, SOON, encode};
 use crate::scene::{FAR, SESSION, Scene, ask};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-const MIB: usize = 1 << 20;
+pub(crate) const MIB: usize = 1 << 20;
 
 /// The most memory that this process has had.
-fn peak_bytes() -> usize {
+pub(crate) fn peak_bytes() -> usize {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
     line.trim().trim_end_matches(" kB").parse::<usize>().unwrap() << 10
 }
 
-async fn expect_repeated(client: &mut Client, bytes: &[u8], times: usize) {
+pub(crate) async fn expect_repeated(client: &mut Client, bytes: &[u8], times: usize) {
     let mut read = vec![0; bytes.len()];
     for _ in 0..times {
         tokio::time::timeout(SOON, client.stream.read_exact(&mut read)).await.unwrap().unwrap();

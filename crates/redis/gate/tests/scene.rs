@@ -5,12 +5,13 @@ use futures::future::BoxFuture;
 use primacy_core::{Epoch, Lineage, Position};
 use primacy_redis::{Access, Links, Server, StreamOffset};
 use primacy_redis_gate::{
-    GateTls, LocalReads, MissedMessages, ReadReason, RedisGate, RedisGateOptions, Route, Stage,
+    GateTls, LocalReads, MissedMessages, ReadReason, RedisGate, RedisGateOptions, Route, Sharing, Stage,
 };
 use primacy_relay::{DurabilityTracker, StreamEnd};
 use primacy_runtime::watch;
 use primacy_testbed::{RedisOptions, RedisServer, Workdir};
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -50,7 +51,7 @@ impl DurabilityTracker for Tracker {
 
     fn want(&self, offset: u64) {
         if self.covers.load(Ordering::SeqCst) {
-            self.covered.send(offset);
+            self.covered.send_modify(|covered| *covered = offset.max(*covered));
         }
     }
 
@@ -66,6 +67,7 @@ pub(crate) struct Setup {
     pub(crate) local_reads: Option<LocalReads>,
     pub(crate) wait_max: Duration,
     pub(crate) on_missed_messages: MissedMessages,
+    pub(crate) sharing: Sharing,
 }
 
 pub(crate) const NEAR: Setup = Setup {
@@ -74,6 +76,7 @@ pub(crate) const NEAR: Setup = Setup {
     local_reads: None,
     wait_max: SOON,
     on_missed_messages: MissedMessages::Ignore,
+    sharing: Sharing::WhenBusy,
 };
 pub(crate) const FAR: Setup = Setup { is_far: true, ..NEAR };
 pub(crate) const ASYNC: Setup = Setup { holds_replies: false, ..NEAR };
@@ -101,9 +104,15 @@ pub(crate) async fn number(server: &RedisServer, field: &str) -> u64 {
 
 impl Scene {
     pub(crate) async fn start(setup: Setup) -> Scene {
+        Scene::start_with(setup, None).await
+    }
+
+    /// `program` takes the place of the installed server.
+    pub(crate) async fn start_with(setup: Setup, program: Option<PathBuf>) -> Scene {
         let workdir = Workdir::create().unwrap();
         let start = async |name| {
             let mut options = RedisOptions::new(name, workdir.subdir(name).unwrap());
+            options.program.clone_from(&program);
             let lines = [
                 "repl-ping-replica-period 3600",
                 "repl-diskless-sync-delay 0",
@@ -118,13 +127,14 @@ impl Scene {
         let links = Links::new(|_| Access::default());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let Setup { is_far, holds_replies, local_reads, wait_max, on_missed_messages } = setup;
+        let Setup { is_far, holds_replies, local_reads, wait_max, on_missed_messages, sharing } = setup;
         let options = RedisGateOptions {
             name: "shop".to_owned(),
             connections_max: 100,
             local_reads,
             wait_max,
             on_missed_messages,
+            sharing,
             standby_commands: Vec::new(),
         };
         let gate = RedisGate::spawn(listener, options, GateTls::default());

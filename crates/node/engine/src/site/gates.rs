@@ -122,6 +122,7 @@ impl Gates {
             gate.record();
             let labels = gate.labels();
             gauge!("primacy_gate_connections", &labels).set(0.0);
+            gauge!("primacy_gate_shared_connections", &labels).set(0.0);
             gauge!("primacy_gate_held_bytes", &labels).set(0.0);
             gauge!("primacy_gate_lost", &labels).set(0.0);
         }

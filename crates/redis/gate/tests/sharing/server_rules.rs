@@ -1,0 +1,141 @@
+//! What a server decides for each connection still holds for each client.
+
+use super::always;
+use crate::client::{CLOSED, eventually};
+use crate::scene::{NEAR, Scene, ask};
+use primacy_testbed::{redis_8_server, report_missing, valkey_server};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wait_counts_shared_writes_and_no_touch_holds_on_the_newest_servers() {
+    for program in [redis_8_server(), valkey_server()] {
+        if program.is_none() {
+            return report_missing("Redis 8 or Valkey", "run scripts/setup");
+        }
+        let scene = Scene::start_with(always(NEAR), program).await;
+        wait_counts_a_shared_write(&scene).await;
+        writes_that_wait_could_not_count_are_not_shared(&scene).await;
+        no_touch_holds(&scene).await;
+    }
+}
+
+async fn wait_counts_a_shared_write(scene: &Scene) {
+    eventually("a shared write before WAIT", async || {
+        let mut client = scene.sharer("AUTH app secret").await;
+        // The standby has all that the client's own connection wrote.
+        assert_eq!(ask(&scene.primary, "SET a 0; WAIT 1 0").await, "OK; 1");
+        scene.standby.freeze().unwrap();
+        let before = scene.shared();
+        assert_eq!(client.ask("SET a 1").await, "OK");
+        let was_shared = scene.shared() > before;
+        assert_eq!(client.ask("WAIT 1 20").await, "0");
+        scene.standby.thaw().unwrap();
+        assert_eq!(client.ask("WAIT 1 0").await, "1");
+        was_shared
+    })
+    .await;
+}
+
+async fn writes_that_wait_could_not_count_are_not_shared(scene: &Scene) {
+    for (user, lack) in [("mute", "-spublish"), ("deaf", "resetchannels")] {
+        let rules = format!("ACL SETUSER {user} on >secret allkeys allchannels +@all {lack}");
+        assert_eq!(ask(&scene.primary, &rules).await, "OK");
+        let mut client = scene.client().await;
+        client.ask(&format!("AUTH {user} secret")).await;
+        for _ in 0..50 {
+            scene.share(&mut client, "GET a", "1").await;
+            let before = scene.shared();
+            assert_eq!(client.ask("SET a 1").await, "OK");
+            assert_eq!(scene.shared(), before, "{user}");
+        }
+    }
+    assert_eq!(ask(&scene.primary, "ACL LOG").await, "[]");
+}
+
+async fn no_touch_holds(scene: &Scene) {
+    let count_each_read = "CONFIG SET maxmemory-policy allkeys-lfu lfu-log-factor 0 lfu-decay-time 0";
+    assert_eq!(ask(&scene.primary, &format!("{count_each_read}; SET cold 1")).await, "OK; OK");
+    let reads = async || ask(&scene.primary, "OBJECT FREQ cold").await;
+    let (mut plain, mut careful) = (scene.sharer("PING").await, scene.sharer("CLIENT NO-TOUCH ON").await);
+    let before = reads().await;
+    scene.share(&mut careful, "GET cold", "1").await;
+    assert_eq!(reads().await, before);
+    scene.share(&mut plain, "GET cold", "1").await;
+    assert_ne!(reads().await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn paused_writes_stop_no_read() {
+    let scene = Scene::start(always(NEAR)).await;
+    eventually("a shared write that waits", async || {
+        let (mut reader, mut writer) = (scene.sharer("PING").await, scene.sharer("PING").await);
+        ask(&scene.primary, "SET a 1; CLIENT PAUSE 60000 WRITE").await;
+        let was_shared = scene.send_unanswered(&mut writer, "INCR a").await;
+        scene.share(&mut reader, "GET a", "1").await;
+        // The server pauses this read too, because it may write.
+        let mut counting = scene.client().await;
+        scene.share(&mut counting, "GET a", "1").await;
+        counting.send("PFCOUNT visitors").await;
+        assert_eq!(reader.ask("GET a").await, "1");
+        scene.share(&mut reader, "GET a", "1").await;
+        scene.lift().await;
+        assert_eq!([writer.reply().await, counting.reply().await], ["2", "0"]);
+        was_shared
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn timeout_and_kill_end_a_client_and_a_busy_one_stays() {
+    let scene = Scene::start(always(NEAR)).await;
+    let mut busy = scene.sharer("PING").await;
+    let id = busy.ask("CLIENT ID").await;
+    let mut idle = scene.sharer("PING").await;
+    ask(&scene.primary, "CONFIG SET timeout 4").await;
+    eventually("the timeout", async || {
+        scene.share(&mut busy, "GET a", "nil").await;
+        !idle.is_silent().await
+    })
+    .await;
+    assert_eq!(idle.reply().await, CLOSED);
+    ask(&scene.primary, "CONFIG SET timeout 0").await;
+    let mut other = scene.sharer("PING").await;
+    assert_eq!(other.ask(&format!("CLIENT KILL ID {id}")).await, "1");
+    eventually("the end of the killed client", async || busy.ask("GET a").await == CLOSED).await;
+    scene.share(&mut other, "GET a", "nil").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_withdrawn_right_password_or_user_acts_as_on_a_connection_of_its_own() {
+    let scene = Scene::start(always(NEAR)).await;
+    let mut deleted = scene.sharer("AUTH limited secret").await;
+    ask(&scene.primary, "ACL SETUSER limited -get").await;
+    scene.share(&mut deleted, "GET warm", "-NOPERM").await;
+    ask(&scene.primary, "ACL DELUSER limited").await;
+    assert_eq!(deleted.ask("SET a 1").await, CLOSED);
+    assert_eq!(ask(&scene.primary, "GET a").await, "nil");
+
+    // A login outlives its password, although no new connection can have it.
+    let mut logged_in = scene.sharer("AUTH app secret").await;
+    ask(&scene.primary, "ACL SETUSER app resetpass >other").await;
+    scene.kill_shared().await;
+    for _ in 0..50 {
+        assert_eq!(logged_in.ask("GET warm").await, "1");
+    }
+
+    let mut operator = scene.sharer("PING").await;
+    eventually("a stranger beside a shared connection", async || {
+        operator.ask("ACL SETUSER default nopass").await;
+        scene.share(&mut operator, "GET warm", "1").await;
+        operator.ask("ACL SETUSER default >secret").await;
+        let mut stranger = scene.client().await;
+        for (command, reply) in
+            [("GET warm", "-NOAUTH"), ("AUTH app secret", "-WRONGPASS"), ("GET warm", "-NOAUTH")]
+        {
+            assert_eq!(stranger.ask(command).await, reply);
+        }
+        let before = scene.shared();
+        assert_eq!(operator.ask("GET warm").await, "1");
+        scene.shared() > before
+    })
+    .await;
+}
