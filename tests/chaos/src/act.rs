@@ -13,9 +13,9 @@ use crate::calls::CallLog;
 use crate::check::applications::{Excuses, Findings, Observations};
 use crate::check::leaks::{self, ResourceUsage};
 use crate::check::liveness::{self, Outage};
-use crate::check::local_reads::LocalReads;
 use crate::check::loss::LossAccount;
 use crate::check::reads::{self, Allowance, Evidence, MissingWrites};
+use crate::check::routes::Routes;
 use crate::check::{self, Violation, converges, one_writer, reloads};
 use crate::clients::applications::{self, Applications};
 use crate::clients::{Clients, levels};
@@ -85,8 +85,8 @@ pub(crate) struct Act {
     pub(crate) calls: CallLog,
     /// What the checks of the applications found.
     pub(crate) findings: Findings,
-    /// The reads that standbys answered.
-    pub(crate) local_reads: LocalReads,
+    /// The reads that standbys answered, and the shared requests.
+    pub(crate) routes: Routes,
     /// The resources of the processes, before the first fault and after the last check.
     pub(crate) held: (Vec<ResourceUsage>, Vec<ResourceUsage>),
     /// How many acknowledgements of frozen servers were excluded.
@@ -127,7 +127,7 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
         missing: MissingWrites::default(),
         applications: None,
         findings: Findings::default(),
-        local_reads: LocalReads::default(),
+        routes: Routes::default(),
         rounds: Vec::new(),
         violations: Vec::new(),
         set_aside: 0,
@@ -169,7 +169,7 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
         missing: act_run.missing,
         calls,
         findings: act_run.findings,
-        local_reads: act_run.local_reads,
+        routes: act_run.routes,
         held: (act_run.before, act_run.after),
         set_aside: act_run.set_aside,
         skipped: act_run.nemesis.skipped,
@@ -210,7 +210,7 @@ struct ActRun {
     missing: MissingWrites,
     applications: Option<Applications>,
     findings: Findings,
-    local_reads: LocalReads,
+    routes: Routes,
     rounds: Vec<Round>,
     violations: Vec<Violation>,
     set_aside: u64,
@@ -280,7 +280,7 @@ impl ActRun {
                 let lost_bytes = self.check_applications(world, &member, excuses).await?;
                 allowance.lost_bytes = allowance.lost_bytes.saturating_sub(lost_bytes);
                 self.check_history(world, &member, allowance).await?;
-                self.violations.extend(self.local_reads.check(world, &member).await);
+                self.violations.extend(self.routes.check(world, &member).await);
                 self.violations.extend(reloads::check(world).await);
                 match leaks::check(world, &self.before).await {
                     Ok(held) => self.after = held,

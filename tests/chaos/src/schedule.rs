@@ -70,6 +70,8 @@ pub(crate) struct Setting {
     pub(crate) profile: &'static str,
     /// Whether the nodes require TLS of each other and of the clients of their API.
     pub(crate) tls: bool,
+    /// Whether new gates share connections at any load. The clients are too few to keep a gate busy.
+    pub(crate) shares: bool,
     /// If set, the old release founds the cluster, and the node at this site is upgraded before the first fault.
     pub(crate) upgraded_first: Option<usize>,
 }
@@ -88,7 +90,7 @@ pub(crate) fn generator(seed: u64, act: u64, round: u64) -> SmallRng {
 }
 
 /// The setting of an act. Each part has a period of its own. So four acts in a row, or the first acts of four
-/// seeds in a row, have every value, and sixty have every combination.
+/// seeds in a row, have every value, and sixty have every combination of all but `shares`.
 pub(crate) fn setting(seed: u64, act: u64) -> Setting {
     let turn = (seed.wrapping_add(act) % 60) as usize;
     let (rtt_ms, profile) = [(4, "lan"), (20, "continent"), (60, "wan")][turn % 3];
@@ -97,6 +99,7 @@ pub(crate) fn setting(seed: u64, act: u64) -> Setting {
         profile,
         durability: ["local", "local", "site", "local", "site"][turn % 5],
         tls: turn % 2 == 1,
+        shares: !matches!(turn % 15, 0 | 3 | 7 | 11),
         upgraded_first: (turn % 4 >= 2).then(|| generator(seed, act, u64::MAX).random_range(0..3)),
     }
 }

@@ -98,8 +98,8 @@ pub(crate) struct World {
     pub(crate) dialer: Dialer,
     /// The program under test.
     binary: PathBuf,
-    /// The line about subscribers in each gate of that program.
-    subscriber_line: &'static str,
+    /// The lines of each gate that only that program knows.
+    new_gate_lines: &'static str,
     /// How often each node was reloaded, by its id.
     reloads: BTreeMap<u64, usize>,
     link: WanLink,
@@ -130,7 +130,7 @@ impl World {
             Some(Credentials { username: REDIS_LOGIN[0].into(), password: REDIS_LOGIN[1].into() });
         cluster.gates = Level::ALL.map(|_| GROUP.to_owned()).into();
         cluster.gate_lines =
-            maintenance::gate_lines(maintenance::subscriber_line(old_binary.unwrap_or(act.binary))?);
+            maintenance::gate_lines(maintenance::new_gate_lines(old_binary.unwrap_or(act.binary), setting)?);
         setting.configure(cluster);
         cluster.hosts = wan.hosts().to_vec();
         cluster.env = vec![marked.clone()];
@@ -143,7 +143,7 @@ impl World {
         let mut world = Self {
             dialer: Dialer::new(&d.cluster)?,
             binary: act.binary.to_owned(),
-            subscriber_line: maintenance::subscriber_line(act.binary)?,
+            new_gate_lines: maintenance::new_gate_lines(act.binary, setting)?,
             reloads: BTreeMap::new(),
             d,
             wan,

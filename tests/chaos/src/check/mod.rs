@@ -7,12 +7,12 @@ pub(crate) mod converges;
 pub(crate) mod leaks;
 pub(crate) mod linearizable;
 pub(crate) mod liveness;
-pub(crate) mod local_reads;
 pub(crate) mod loss;
 pub(crate) mod one_writer;
 pub(crate) mod paused_group;
 pub(crate) mod reads;
 pub(crate) mod reloads;
+pub(crate) mod routes;
 pub(crate) mod watched;
 
 use std::time::Instant;

@@ -76,13 +76,14 @@ fn describe(text: &mut String, act: &Act) {
     let (direct, gated) = &act.ledgers;
     let _ = writeln!(
         text,
-        "\nact {}: {} ms between sites, profile {}, durability {}, {}, {}, {} faults skipped",
+        "\nact {}: {} ms between sites, profile {}, durability {}, {}, {}, {}, {} faults skipped",
         act.number,
         setting.rtt_ms,
         setting.profile,
         setting.durability,
         if setting.tls { "TLS" } else { "no TLS" },
         if setting.upgraded_first.is_some() { "two versions" } else { "one version" },
+        if setting.shares { "gates always share" } else { "gates share when busy" },
         act.skipped
     );
     let transitions = act.account.transitions.len();
@@ -132,11 +133,12 @@ fn describe_level(text: &mut String, act: &Act, level: Level) {
     }
     let _ = writeln!(
         text,
-        "  {level:11} {} writes, {} reads ({} or more by standbys), {} without a reply, errors {errors:?}, \
-         longest wait {longest:.1?}",
+        "  {level:11} {} writes, {} reads ({} or more by standbys), {} or more requests shared, \
+         {} without a reply, errors {errors:?}, longest wait {longest:.1?}",
         done(Access::Write),
         done(Access::Read),
-        act.local_reads.count(level),
+        act.routes.by_standbys(level),
+        act.routes.shared(level),
         all().filter(|operation| operation.reply.is_none()).count()
     );
 }

@@ -9,6 +9,7 @@ use primacy_testbed::{Node, Signal, wait_for};
 use super::World;
 use crate::check::converges::BOUND;
 use crate::history::Level;
+use crate::schedule::Setting;
 
 /// Ends each line of node.toml that the next reload removes.
 const RELOAD_MARK: &str = " # until the next reload";
@@ -16,24 +17,28 @@ const RELOAD_MARK: &str = " # until the next reload";
 const CONNECTIONS_MAX: usize = 1_000;
 
 /// The lines of each gate in node.toml.
-pub(super) fn gate_lines(subscriber_line: &str) -> Vec<String> {
-    Level::ALL.map(|level| format!("reads = \"{level}\"\n{subscriber_line}")).into()
+pub(super) fn gate_lines(new_gate_lines: &str) -> Vec<String> {
+    Level::ALL.map(|level| format!("reads = \"{level}\"\n{new_gate_lines}")).into()
 }
 
-/// The line that has a gate close subscribers that may have missed messages. It is empty for a program before 0.5.0,
-/// which refuses the key.
-pub(super) fn subscriber_line(binary: &Path) -> Result<&'static str> {
+/// The lines that have a gate close subscribers that may have missed messages, and share connections. They are empty
+/// for a program before 0.5.0, which refuses the keys.
+pub(super) fn new_gate_lines(binary: &Path, setting: Setting) -> Result<&'static str> {
     let said = String::from_utf8(Command::new(binary).arg("--version").output()?.stdout)?;
     let mut numbers = said.split([' ', '.']).filter_map(|word| word.parse::<u32>().ok());
     let version = numbers.next().zip(numbers.next());
     let version = version.with_context(|| format!("{} names no version: {said:?}", binary.display()))?;
-    Ok(if version >= (0, 5) { "on_missed_messages = \"close\"" } else { "" })
+    Ok(match (version >= (0, 5), setting.shares) {
+        (true, true) => "on_missed_messages = \"close\"\nshare_connections = \"always\"",
+        (true, false) => "on_missed_messages = \"close\"",
+        (false, _) => "",
+    })
 }
 
 impl World {
     /// Upgrades the command line, and then the node at a site.
     pub(super) async fn begin_upgrade(&mut self, site: usize) -> Result<()> {
-        self.d.cluster.set_binary(&self.binary, gate_lines(self.subscriber_line));
+        self.d.cluster.set_binary(&self.binary, gate_lines(self.new_gate_lines));
         let process = self.node(site)?.process();
         process.signal(Signal::SIGTERM)?;
         wait_for("the old node to end", BOUND, async || {
@@ -53,7 +58,7 @@ impl World {
             return Ok(false);
         }
         node.set_binary(&self.binary);
-        let line = self.subscriber_line;
+        let line = self.new_gate_lines;
         edit(node, |text| {
             if text.contains(line) {
                 text
