@@ -46,7 +46,7 @@ const ROUTES: [(Who, &str); 7] = [
         "Archive/StoreVolume Archive/FetchVolume Archive/CountMissing \
          Raft/Append Raft/AppendOnce Raft/Vote Raft/PreVote Raft/InstallSnapshot Raft/TransferLeader Raft/Identify \
          Site/Report Site/Renew Site/Rescue Site/SealTail Site/FetchTail Site/WatchTail Site/Kill Site/Ping \
-         Site/RecordRefusal Site/ListKafkaGates Site/ConfirmCopy Site/Vouch Site/ListClients \
+         Site/RecordRefusal Site/ListKafkaGates Site/ConfirmCopy Site/Vouch Site/ListClients Site/ClaimConnections \
          Site/ExchangeAddresses Site/ListSentinelGates",
     ),
 ];

@@ -52,6 +52,8 @@ impl Login for Empty {
         true
     }
 
+    fn note_server_named(&self, _: &GroupName) {}
+
     fn switch_over(&self, _: &GroupName) -> impl Future<Output = Result<(), SwitchoverRefusal>> {
         std::future::ready(Ok(()))
     }

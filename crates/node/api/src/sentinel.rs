@@ -204,6 +204,10 @@ impl Login for SentinelSession<'_> {
         self.reads_all() || self.has_role(state, Scope::Group(group))
     }
 
+    fn note_server_named(&self, group: &GroupName) {
+        self.listener.api.services.note_server_named(group, self.origin.address.ip());
+    }
+
     async fn switch_over(&self, group: &GroupName) -> Result<(), SwitchoverRefusal> {
         let started =
             timeout(STARTED_WITHIN, self.start(group)).await.unwrap_or_else(|_| Err(unknown_outcome()));

@@ -478,6 +478,13 @@ impl Site for SiteService {
         Ok(Response::new(self.0.services.clients(&group, ClientFilter::of(request.get_ref())?)))
     }
 
+    async fn claim_connections(
+        &self,
+        request: Request<v1::ConnectionQuestions>,
+    ) -> Result<Response<v1::ConnectionClaims>, Status> {
+        Ok(Response::new(self.0.services.claim_connections(request.get_ref())))
+    }
+
     async fn record_refusal(&self, request: Request<v1::Act>) -> Result<Response<v1::Nothing>, Status> {
         self.queue_act(request, ActOutcome::Refused).map(|_| Response::new(v1::Nothing {}))
     }

@@ -105,6 +105,7 @@ impl Engine {
             engine.tasks.add("canary", spawn(crate::site::canary::run(site.clone())));
             engine.tasks.add("gates", spawn(crate::site::sample_gates(site.clone(), neighbours.clone())));
             engine.tasks.add("gates without a group", spawn(site.clone().close_gates_without_group()));
+            engine.tasks.add("bypasses", spawn(site.clone().look_for_bypasses()));
             engine.tasks.add("kafka_peers", spawn(site.clone().follow_kafka_peers()));
             engine.tasks.add("hooks", spawn(hooks::run(site, neighbours)));
             engine.tasks.add("archive", spawn(engine.archivist.clone().run()));

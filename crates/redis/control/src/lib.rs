@@ -19,6 +19,7 @@ mod actions;
 pub mod adoption;
 mod boot;
 mod cgroup;
+mod client_list;
 mod conf;
 mod first_log;
 mod info;
@@ -45,6 +46,7 @@ mod witness;
 
 pub use access::{Access, Passwords};
 pub use actions::{ActionError, ActionExecutor, MemberReach};
+pub use client_list::ClientLister;
 pub use conf::{ConfError, ConfSecrets, backup_user, redis_conf};
 pub use first_log::keep_snapshot;
 pub use inspect::{InspectError, Inspection, inspect};

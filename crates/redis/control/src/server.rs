@@ -50,15 +50,26 @@ pub struct ServerPosition {
 
 /// A command of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags of a server are independent")]
 pub struct CommandInfo {
     /// In lower case. A subcommand is `object|freq`.
     pub name: String,
     /// Whether it has the flag `readonly`.
     pub is_read_only: bool,
+    /// Whether it has the flag `write`.
+    pub is_write: bool,
     /// Whether it has the flag `blocking`.
     pub may_block: bool,
     /// Whether a module has added it.
     pub is_of_module: bool,
+}
+
+impl CommandInfo {
+    /// Whether gates count it, so that further calls show a direct client. Primacy itself sends `DEL` and `FUNCTION`, and a
+    /// server may count a blocked command long after it was sent.
+    pub fn is_counted(&self) -> bool {
+        self.is_write && !self.may_block && self.name != "del" && !self.name.starts_with("function")
+    }
 }
 
 impl Server {
@@ -206,7 +217,13 @@ fn command_info(command: &Value) -> Option<CommandInfo> {
     let name = reply::text(name)?.to_ascii_lowercase();
     // Redis 6 has no such flag.
     let is_of_module = has("module") || name.contains('.');
-    Some(CommandInfo { name, is_of_module, is_read_only: has("readonly"), may_block: has("blocking") })
+    Some(CommandInfo {
+        name,
+        is_of_module,
+        is_read_only: has("readonly"),
+        is_write: has("write"),
+        may_block: has("blocking"),
+    })
 }
 
 fn all_accepted(answers: &[Value]) -> io::Result<()> {

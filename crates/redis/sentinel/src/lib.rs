@@ -64,6 +64,9 @@ pub trait Login: Send + Sync {
     /// Whether it may know of a group.
     fn sees(&self, state: &State, group: &GroupName) -> bool;
 
+    /// Notes that it is given the address of a group's primary, and not that of a gate.
+    fn note_server_named(&self, group: &GroupName);
+
     /// Starts a switchover in its name.
     fn switch_over(&self, group: &GroupName) -> impl Future<Output = Result<(), SwitchoverRefusal>> + Send;
 }

@@ -124,16 +124,16 @@ impl<'a, C: Cluster, L: Login> Queries<'a, C, L> {
         let (cluster, at) = (self.cluster, now());
         match (subcommand, words) {
             ("get-master-addr-by-name" | "get-primary-addr-by-name", [name]) => cluster.state(|state| {
-                let address = self.one(state, name).map(|served| served.address(served.primary));
+                let address = self.one(state, name).map(|served| self.named(served).address(served.primary));
                 address.map_or(Value::NilArray, |address| Value::texts([address.host.clone(), address.port.to_string()]))
             }),
             ("masters" | "primaries", []) => {
                 let nodes = cluster.nodes();
-                cluster.view(at, |state, view| Value::Array(self.all(state).map(|s| s.primary_entry(view, at, &nodes)).collect()))
+                cluster.view(at, |state, view| Value::Array(self.all(state).map(|s| self.named(s).primary_entry(view, at, &nodes)).collect()))
             }
             ("master" | "primary", [name]) => {
                 let nodes = cluster.nodes();
-                cluster.view(at, |state, view| self.about(state, name, |served| served.primary_entry(view, at, &nodes)))
+                cluster.view(at, |state, view| self.about(state, name, |served| self.named(served).primary_entry(view, at, &nodes)))
             }
             ("replicas" | "slaves", [name]) => cluster.view(at, |state, view| {
                 self.about(state, name, |s| Value::Array(s.standbys().map(|m| s.replica_entry(m, view, at)).collect()))
@@ -169,6 +169,14 @@ impl<'a, C: Cluster, L: Login> Queries<'a, C, L> {
             }),
             _ => resp::unknown_subcommand("SENTINEL", subcommand),
         }
+    }
+
+    /// For the answers by which clients find the primary.
+    fn named<'s>(&self, served: SentinelGroup<'s>) -> SentinelGroup<'s> {
+        if !self.gates.contains_key(&served.group.spec.name) {
+            self.login.note_server_named(&served.group.spec.name);
+        }
+        served
     }
 
     fn about<'s>(

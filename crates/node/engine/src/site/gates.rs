@@ -10,6 +10,7 @@
 //! switchover the new primary has everything that the old one answered. After a failover it has what lies
 //! before the offset at which its new history begins.
 
+mod bypasses;
 mod clients;
 mod copy;
 mod entrance;
@@ -27,6 +28,7 @@ use super::drain::wait;
 use super::{Intent, SiteServices, intent};
 use crate::StartError;
 use crate::open::listen;
+pub(super) use bypasses::has_only_gates;
 pub use clients::ClientFilter;
 pub(crate) use entrance::Entrance;
 use entrance::{Listeners, Relay};
@@ -47,6 +49,7 @@ use tracker::Trackers;
 pub(crate) struct Gates {
     entrances: Mutex<BTreeMap<GroupName, Vec<Arc<Entrance>>>>,
     trackers: Trackers,
+    bypasses: bypasses::Bypasses,
     kafka_holds: kafka::Holds,
 }
 

@@ -40,7 +40,7 @@ pub(crate) struct Entrance {
     /// Copies of its listeners, for a gate that replaces it at the same address. Empty once it drains.
     listeners: Mutex<Listeners>,
     is_ended: AtomicBool,
-    opened_at: Moment,
+    pub(super) opened_at: Moment,
     totals: Totals,
 }
 
