@@ -8,9 +8,9 @@ use super::section::{
 use super::{FileSettings, Problem, Problems, settings};
 use primacy_core::apply::{Unlisted, check_groups};
 use primacy_core::{
-    Address, CanaryMode, CollectOrdered, Durability, FailoverMode, FencePolicy, GroupKind, GroupName,
-    GroupSpec, LossBudget, MemberName, MemberSpec, OnNoSite, Policy, Probe, RedisSpec, Rejected, SiteName,
-    State, UserPolicy,
+    Address, CanaryMode, CollectOrdered, Durability, Entrance, FailoverMode, FencePolicy, GroupKind,
+    GroupName, GroupSpec, LossBudget, MemberName, MemberSpec, OnNoSite, Policy, Probe, RedisSpec, Rejected,
+    SiteName, State, UserPolicy,
 };
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -203,6 +203,7 @@ fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
             FencePolicy::None => Durability::Async,
         }),
         on_no_site: on_no_site(&section),
+        entrance: entrance(&section).unwrap_or(default.entrance),
         sentinel_name: section
             .optional("sentinel_name", |v| string(v, "a name", "\"shop:cache\"").map(str::to_owned)),
         users: section.optional("users", |v| word(v, &policies)).unwrap_or(default.users),
@@ -364,6 +365,10 @@ pub fn problem_of(rejected: Rejected) -> Problem {
             remedy: format!("see the rule {}", other.code()),
         },
     }
+}
+
+fn entrance(section: &Section<'_>) -> Option<Entrance> {
+    section.optional("entrance", |v| word(v, &[("gate", Entrance::Gate), ("direct", Entrance::Direct)]))
 }
 
 fn on_no_site(section: &Section<'_>) -> OnNoSite {

@@ -58,8 +58,7 @@ fn read_mirror(section: &Section<'_>, failover: FailoverMode) -> Option<MirrorSp
     let rate_max_bytes = section.optional("mirror_rate", rate);
     let topics = section.required("topics", "topics = [\"orders\", \"clicks-.*\"]", patterns);
     let groups = section.optional("groups", patterns).unwrap_or_else(|| vec![ALL.to_owned()]);
-    let entrances = [("gate", Entrance::Gate), ("direct", Entrance::Direct)];
-    let entrance = section.optional("entrance", |v| word(v, &entrances)).unwrap_or(Entrance::Gate);
+    let entrance = super::entrance(section).unwrap_or(Entrance::Gate);
     // Only a gate can hide fillers.
     let gaps = section.optional("gaps", |v| word(v, &policies)).unwrap_or(match entrance {
         Entrance::Gate => GapPolicy::Fill,

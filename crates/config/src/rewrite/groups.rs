@@ -95,6 +95,7 @@ fn redis_keys(redis: &RedisSpec) -> Keys {
         busy_max_ms,
         durability,
         on_no_site,
+        entrance,
         announced: _,
         sentinel_name,
         users,
@@ -112,6 +113,7 @@ fn redis_keys(redis: &RedisSpec) -> Keys {
         ("busy_max", Some(time(*busy_max_ms))),
         word("durability", durability.word()),
         word("on_no_site", answer(*on_no_site)),
+        word("entrance", entrance.word()),
         ("sentinel_name", sentinel_name.as_ref().map(quoted)),
         word("users", users.word()),
     ];

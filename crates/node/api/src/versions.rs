@@ -27,6 +27,7 @@ const WITHOUT_TIME_BUDGETS: [&str; 4] = ["", "0.1.0", "0.2.0", "0.3.0"];
 const WITHOUT_HIDDEN_FILLERS: [&str; 4] = WITHOUT_TIME_BUDGETS;
 const WITHOUT_USER_COPIES: [&str; 5] = ["", "0.1.0", "0.2.0", "0.3.0", "0.4.0"];
 const WITHOUT_BACKUPS: [&str; 5] = WITHOUT_USER_COPIES;
+const WITHOUT_SHORT_LEASES: [&str; 5] = WITHOUT_USER_COPIES;
 const WITHOUT_FAILBACK: [&str; 4] = WITHOUT_TIME_BUDGETS;
 
 /// Each node that runs reports to a new leader within this time.
@@ -136,6 +137,13 @@ impl Versions {
                     .await
             }
         }
+    }
+
+    /// The same for `entrance = "gate"` of a Redis group. The gates of an older node would rely on long leases.
+    pub(super) async fn check_entrance(&self, groups: &[GroupSpec]) -> Option<Problem> {
+        let has_only_gates =
+            |group: &GroupSpec| group.redis().is_some_and(|redis| redis.entrance == Entrance::Gate);
+        self.check_new_key(groups, &WITHOUT_SHORT_LEASES, "entrance", has_only_gates).await
     }
 
     /// The same for `users = "copy"`. An older node drops the key, and would copy no user while it leads.

@@ -52,6 +52,7 @@ impl Api {
         problems.extend(self.versions.check_keys(&groups, requester.within).await);
         problems.extend(self.versions.check_sentinel_name(&groups).await);
         problems.extend(self.versions.check_failback(&groups).await);
+        problems.extend(self.versions.check_entrance(&groups).await);
         problems.extend(self.versions.check_users(&groups).await);
         problems.extend(self.versions.check_backup(&groups).await);
         problems.extend(self.versions.check_canary(&groups).await);

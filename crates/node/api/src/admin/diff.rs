@@ -93,6 +93,7 @@ fn settings(spec: &GroupSpec) -> Vec<(&'static str, String)> {
             ("busy_max", time(redis.busy_max_ms)),
             durability,
             ("on_no_site", answer(redis.on_no_site).to_owned()),
+            ("entrance", redis.entrance.word().to_owned()),
             approvals,
             ("users", redis.users.word().to_owned()),
             ("backup_store", backup(|backup| Some(backup.store.clone()))),
