@@ -8,7 +8,7 @@
 use crate::view::{View, WitnessGrant, WitnessReport, of_group};
 use crate::{
     CollectOrdered, Epoch, FencePolicy, Group, MemberName, Moment, NodeId, Phase, Revision, State,
-    Transition, sync_standby,
+    Transition, short_leases, sync_standby,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -59,9 +59,15 @@ pub fn may_grant(group: &Group, epoch: Epoch) -> Result<(), NoLease> {
     }
 }
 
-/// Whether a node knows the synchronous standby, as it must for a lease. `since` is the appointment that it knows.
-pub fn knows_sync_standby(group: &Group, since: Revision) -> bool {
-    group.sync_standby().is_none_or(|standby| standby.since == since)
+/// What a request for a lease names: the revision that appointed the synchronous standby, or announced short leases.
+/// Zero without either.
+pub fn terms(group: &Group) -> Revision {
+    group.short_leases().map_or_else(|| group.sync_since(), |leases| leases.since)
+}
+
+/// Whether a node that has `named` these terms may get a lease.
+pub fn knows_terms(group: &Group, named: Revision) -> bool {
+    [Revision::default(), named].contains(&terms(group))
 }
 
 /// Whether a transition is running that makes the primary of `epoch`, unless it is rolled back. Then a lease
@@ -188,8 +194,20 @@ pub fn gates_over_at(group: &Group, t: &Transition, view: &View) -> Moment {
     last_over_at(group, view, |node| !gates_shut(group, t, view, node))
 }
 
-/// The same for witnesses, of any epoch. A node that holds a lease only for its gates is not attached to the
-/// primary.
+/// The same for the replies of gates, if short leases are in force.
+pub(crate) fn short_over_at(group: &Group, t: &Transition, view: &View) -> Moment {
+    let granted =
+        of_group(&view.granted, &t.group).filter(|((_, node), _)| !gates_shut(group, t, view, *node));
+    granted.map(|(_, at)| *at).fold(view.leading_since, Moment::max).after(short_leases::over_after())
+}
+
+/// When the leases are over that were granted before short ones were announced.
+pub(crate) fn long_over_at(group: &Group, view: &View) -> Moment {
+    last_of(view, view.long_granted.get(&group.spec.name).copied().into_iter())
+}
+
+/// When the leases of witnesses are over, of any epoch. A node that holds a lease only for its gates is not attached
+/// to the primary.
 pub fn witness_over_at(group: &Group, view: &View) -> Moment {
     let granted = of_group(&view.witness_granted, &group.spec.name);
     last_of(view, granted.map(|(_, grant)| grant.at))
@@ -278,6 +296,7 @@ mod tests {
                 copy_node: None,
                 sync_standby: None,
                 degraded: false,
+                short_leases: None,
                 new_members: std::collections::BTreeMap::new(),
             }),
             transition: None,

@@ -30,6 +30,7 @@ pub mod run;
 pub mod sentinel_gate;
 pub mod series;
 pub mod shared_clusters;
+pub mod short_leases;
 pub mod stale_replicas;
 pub mod stray_writers;
 pub mod sync_standby;

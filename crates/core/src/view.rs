@@ -5,6 +5,7 @@ mod busy;
 mod canary;
 mod condition;
 mod current;
+mod entrance;
 mod growth;
 mod home;
 mod member;
@@ -22,6 +23,7 @@ pub use busy::BusyReport;
 pub use canary::{CanaryFailure, CanaryMeasure, CanaryPath, CanaryReport};
 pub use condition::{Condition, DataMark, LocalFacts, LogAtStart, Persistence};
 pub use current::{IDLE_EVERY, PROBE_EVERY};
+pub use entrance::{Bypass, BypassKind, EntranceReport};
 pub use growth::Growth;
 pub use home::HealthyHome;
 pub use member::{AttachedReplica, BootFence, FENCED_MIN_REPLICAS, MemberRole, MemberStatus};
@@ -264,6 +266,8 @@ pub struct View {
     pub granted: BTreeMap<(GroupName, NodeId), Moment>,
     /// The last of these leases for a witness. A former witness still gets leases for its gates.
     pub witness_granted: BTreeMap<(GroupName, NodeId), WitnessGrant>,
+    /// When this leader last granted any node a lease on a group without short leases.
+    pub long_granted: BTreeMap<GroupName, Moment>,
     /// What nodes report of their witness connections.
     pub witnesses: BTreeMap<(GroupName, NodeId), WitnessReport>,
     /// What nodes report of the remote copies that they keep. No primary counts them as replicas.
@@ -349,6 +353,15 @@ impl View {
     /// Whether an operator has evacuated a site.
     pub fn is_evacuated(&self, site: &SiteName) -> bool {
         self.evacuated.contains(site.as_str())
+    }
+
+    /// Remembers a lease. Two requests may be answered at the same time, so no remembered time goes back.
+    pub fn grant(&mut self, group: &Group, node: NodeId, now: Moment) {
+        let raise = |last: &mut Moment| *last = now.max(*last);
+        raise(self.granted.entry((group.spec.name.clone(), node)).or_default());
+        if group.short_leases().is_none() {
+            raise(self.long_granted.entry(group.spec.name.clone()).or_default());
+        }
     }
 
     /// Remembers a lease for the witness. Two requests of one node may be answered at the same time, so

@@ -56,6 +56,7 @@ fn add(
         copy_node: None,
         sync_standby: None,
         degraded: false,
+        short_leases: None,
         new_members: std::collections::BTreeMap::new(),
     };
     let name = GroupName::new(name)?;

@@ -62,7 +62,14 @@ fn command(d: &Draw, state: &State, index: u64) -> Command {
         },
         1 => {
             let (node, term) = (NodeId(d.back), Term(index / 8 + d.back));
-            Command::AssumeLeadership { node, term, lease_ttl_us: index, longer_are_over: d.flag, at }
+            Command::AssumeLeadership {
+                node,
+                term,
+                lease_ttl_us: index,
+                longer_are_over: d.flag,
+                knows_short_leases: true,
+                at,
+            }
         }
         2..=4 => Command::StartTransition(Box::new(StartTransition {
             group,
@@ -343,6 +350,7 @@ fn old_events_are_compacted_and_the_watcher_is_told() {
                     term: Term(i),
                     lease_ttl_us: 0,
                     longer_are_over: false,
+                    knows_short_leases: true,
                     at: WallTime(i),
                 },
             )

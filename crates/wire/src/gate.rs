@@ -3,7 +3,7 @@
 
 use crate::convert::parsed;
 use crate::{WireError, v1};
-use primacy_core::view::{AppliedRevision, GateReport, GateRequests};
+use primacy_core::view::{AppliedRevision, Bypass, BypassKind, EntranceReport, GateReport, GateRequests};
 use primacy_core::{Epoch, GroupName, Moment, Revision};
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ pub fn to_wire(group: &GroupName, report: &GateReport, now: Moment) -> v1::GateR
         revision: report.applied.map(|applied| applied.revision.0),
         revision_age_us: report.applied.map_or(0, |applied| now.since(applied.since).as_micros() as u64),
         shut_for_us: report.shut_since.map(|since| now.since(since).as_micros() as u64),
+        entrance: (report.entrance != EntranceReport::default()).then(|| entrance_to_wire(&report.entrance)),
         stopped: match report.requests {
             GateRequests::Untracked => None,
             GateRequests::UnderWay => Some(false),
@@ -40,8 +41,46 @@ pub fn from_wire(report: &v1::GateReport, sent: Moment) -> Result<(GroupName, Ga
         Some(false) => GateRequests::UnderWay,
         Some(true) => GateRequests::Stopped,
     };
+    let entrance = report.entrance.as_ref().map(entrance_from_wire).unwrap_or_default();
     Ok((
         group,
-        GateReport { at, epoch: Epoch(report.epoch), open: report.open, applied, shut_since, requests },
+        GateReport {
+            at,
+            epoch: Epoch(report.epoch),
+            open: report.open,
+            applied,
+            shut_since,
+            requests,
+            entrance,
+        },
     ))
+}
+
+fn entrance_to_wire(report: &EntranceReport) -> v1::EntranceReport {
+    let addresses = |kind: BypassKind| -> Vec<String> {
+        report
+            .bypasses
+            .iter()
+            .filter(|bypass| bypass.kind == kind)
+            .map(|bypass| bypass.address.clone())
+            .collect()
+    };
+    v1::EntranceReport {
+        checked_epoch: report.checked.map(|epoch| epoch.0),
+        writers: addresses(BypassKind::Writer),
+        sentinel_clients: addresses(BypassKind::Sentinel),
+        relays: addresses(BypassKind::Relay),
+    }
+}
+
+fn entrance_from_wire(report: &v1::EntranceReport) -> EntranceReport {
+    let lists = [
+        (BypassKind::Writer, &report.writers),
+        (BypassKind::Sentinel, &report.sentinel_clients),
+        (BypassKind::Relay, &report.relays),
+    ];
+    let bypasses = lists
+        .into_iter()
+        .flat_map(|(kind, list)| list.iter().map(move |address| Bypass { kind, address: address.clone() }));
+    EntranceReport { checked: report.checked_epoch.map(Epoch), bypasses: bypasses.collect() }
 }

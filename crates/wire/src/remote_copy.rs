@@ -19,6 +19,7 @@ pub fn to_wire(group: &GroupName, report: &RemoteCopyReport, now: Moment) -> v1:
         end_bytes: report.end_bytes,
         sealed: report.sealed,
         covers: report.covers,
+        sealed_for_epoch: report.sealed_for.0,
         since_age_us: age_us(report.since),
     }
 }
@@ -42,6 +43,7 @@ pub fn from_wire(report: v1::HolderReport, sent: Moment) -> Result<(GroupName, R
         end_bytes: report.end_bytes,
         sealed: report.sealed,
         covers: report.covers,
+        sealed_for: Epoch(report.sealed_for_epoch),
         since: at(report.since_age_us),
     };
     Ok((group, report))
@@ -64,6 +66,7 @@ mod tests {
             start_bytes: 10,
             end_bytes: 30,
             sealed: true,
+            sealed_for: Epoch(9),
             covers: true,
             since: Moment(2_000_000),
         };

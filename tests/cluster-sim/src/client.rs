@@ -17,6 +17,7 @@ fn marked(mark: u64) -> Command {
         term: Term(1),
         lease_ttl_us: 0,
         longer_are_over: false,
+        knows_short_leases: true,
         at: WallTime(mark),
     }
 }

@@ -263,6 +263,7 @@ impl InitArgs {
             let faults = forecast::faults(
                 &group,
                 group.members.len().saturating_sub(1),
+                forecast::SilentFence::intended(&group),
                 timings,
                 self.rtt,
                 loses_leader,

@@ -42,6 +42,7 @@ pub(super) fn apply(
             let before = std::mem::replace(&mut group.spec, spec.clone());
             group.revision = revision;
             note_new_members(group, &before);
+            super::short_leases::after_change(group, &before);
             super::sync_standby::after_change(group, &before);
             events.extend(count_new_members(group, &before));
         } else {

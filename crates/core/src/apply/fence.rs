@@ -59,6 +59,8 @@ pub(super) fn appoint_copy_node(
     change(state, revision, name, epoch, |primary| {
         let same = (primary.copy_node, primary.degraded) == (node, degraded);
         (primary.copy_node, primary.degraded) = (node, degraded);
+        // A gate that does not know of this change must get no short lease.
+        primary.short_leases.take_if(|_| !same);
         (!same).then(|| Event::HolderAppointed { group: name.clone(), epoch, node, degraded })
     })
 }

@@ -1,6 +1,6 @@
 //! What holds for a group after every command. Tests and simulations check it; a release does not.
 
-use crate::{Group, Phase};
+use crate::{Group, Phase, RepliesOn};
 
 pub(super) fn check(group: &Group) {
     let (name, primary) = (&group.spec.name, group.primary.as_ref());
@@ -12,6 +12,10 @@ pub(super) fn check(group: &Group) {
     debug_assert!(
         group.history.back().is_none_or(|t| t.outcome.is_some()),
         "{name}: a transition has no outcome"
+    );
+    debug_assert!(
+        group.short_leases().is_none() || matches!(group.replies_on(), RepliesOn::RemoteCopy(_)),
+        "{name}: short leases without a remote copy"
     );
     let Some(t) = &group.transition else { return };
     debug_assert!(t.outcome.is_none(), "{name}: the running transition has ended");

@@ -11,6 +11,7 @@ mod fence;
 mod invariants;
 mod refound;
 mod rejected;
+mod short_leases;
 mod sync_standby;
 mod transition;
 
@@ -84,10 +85,21 @@ impl State {
             Command::ConfigureGroups { groups, prune, at, .. } => {
                 (configure::apply(self, revision, groups, *prune)?, *at)
             }
-            Command::AssumeLeadership { node, term, lease_ttl_us, longer_are_over, at } => {
+            Command::AssumeLeadership {
+                node,
+                term,
+                lease_ttl_us,
+                longer_are_over,
+                knows_short_leases,
+                at,
+            } => {
                 let leadership =
                     Leadership { node: *node, term: *term, revision, lease_ttl_us: *lease_ttl_us };
-                (self.assume_leadership(leadership, *longer_are_over)?, *at)
+                let events = self.assume_leadership(leadership, *longer_are_over)?;
+                if !knows_short_leases {
+                    short_leases::withdraw_all(self, revision);
+                }
+                (events, *at)
             }
             Command::StartTransition(start) => (transition::start(self, revision, start)?, start.at),
             Command::ConfirmFence {
@@ -143,6 +155,10 @@ impl State {
             }
             Command::AppointCopyNode { group, epoch, node, degraded, at } => {
                 (fence::appoint_copy_node(self, revision, group, *epoch, *node, *degraded)?, *at)
+            }
+            Command::SetShortLeases { group, revision: planned_at, stage, at } => {
+                short_leases::set(self, revision, (group, *planned_at), *stage)?;
+                (vec![], *at)
             }
             Command::SetSyncStandby { group, revision: planned_at, standby, node, at } => {
                 let events = sync_standby::set(self, revision, (group, *planned_at), standby.clone(), *node)?;

@@ -301,6 +301,7 @@ pub(super) fn confirm_promotion(
         copy_node: None,
         degraded: false,
         sync_standby: None,
+        short_leases: None,
         new_members: std::collections::BTreeMap::new(),
     });
     super::sync_standby::after_promotion(group, &transition);

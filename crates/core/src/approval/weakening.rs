@@ -59,8 +59,9 @@ fn backup_keys(present: Option<&BackupSpec>, next: Option<&BackupSpec>) -> Vec<(
 }
 
 impl RedisSpec {
-    fn weakened_by(&self, next: &RedisSpec) -> [(&'static str, bool); 8] {
+    fn weakened_by(&self, next: &RedisSpec) -> [(&'static str, bool); 9] {
         [
+            ("entrance", (self.entrance, next.entrance) == (Entrance::Direct, Entrance::Gate)),
             ("max_loss", !next.max_loss.is_within(self.max_loss)),
             ("fence", (self.fence, next.fence) == (FencePolicy::Witness, FencePolicy::None)),
             ("tail_max", next.tail_max_bytes < self.tail_max_bytes),

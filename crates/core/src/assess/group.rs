@@ -3,7 +3,7 @@
 use super::writes::{self, Service};
 use super::{
     Finding, FindingKind, GROUP_RULES, Remedy, Severity, SiteLoss, Source, Surroundings, WriteAccess, backup,
-    finding, kafka, objectives, orphans, own_view, restarts, servers, site_loss, standbys,
+    entrance, finding, kafka, objectives, orphans, own_view, restarts, servers, site_loss, standbys,
 };
 use crate::backup::{BackupStatus, GroupBackup};
 use crate::record::{Outlook, PresentOutage};
@@ -61,6 +61,7 @@ pub(super) fn assemble(
     findings.extend(GROUP_RULES.iter().flat_map(|rule| rule(facts, group)));
     findings.extend(restarts::findings(facts, around, group));
     findings.extend(servers::findings(facts, around, group));
+    findings.extend(entrance::findings(facts, around, group));
     findings.extend(kafka::findings(facts, around, group));
     findings.extend(standbys::findings(facts, group, &following, &findings));
     findings.extend(orphans::findings(facts, &around.orphan_files, group));

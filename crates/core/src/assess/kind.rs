@@ -71,6 +71,7 @@ kinds! {
     WritesSaved = "writes_saved", Warning, "A node has a file of writes that a failover has lost.";
     PowerCutLoses = "power_cut_loses", Warning, "A power cut at all sites would lose every write since the last snapshot.";
     MemoryUnbounded = "memory_unbounded", Warning, "A server has no `maxmemory` that keeps it from being killed for its memory.";
+    DirectClient = "direct_client", Warning, "A client uses no gate, although `entrance` says that all do.";
     FailoverPauses = "failover_pauses", Warning, "After repeated failovers the next one would pause.";
     MinorDifference = "minor_difference", Warning, "A standby admits more than the primary, persists less, or has an earlier module.";
     BackupGap = "backup_gap", Warning, "A gap in the backup has ended in the last day.";
@@ -95,6 +96,7 @@ kinds! {
 
     WritesNotSaved = "writes_not_saved", Note, "A former primary had more than its successor, and no node has a file of that.";
     Evacuated = "evacuated", Note, "A site of the group is evacuated.";
+    SlowFailover = "slow_failover", Note, "A silent primary would be waited out, although `entrance` says that all clients use gates.";
     WeakSetting = "weak_setting", Note, "A setting or the layout gives up a guarantee.";
     Unproven = "unproven", Note, "The nodes cannot check something about a member.";
     SentinelWatches = "sentinel_watches", Note, "Redis Sentinel watches members.";

@@ -10,6 +10,7 @@ mod backup;
 mod blocked;
 mod cluster;
 mod differences;
+mod entrance;
 mod fence;
 mod finding;
 mod group;

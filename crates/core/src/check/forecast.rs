@@ -3,8 +3,12 @@
 //! The times are sums of what a failover waits for. deploy/manual/figures.md has measured ones beside them.
 
 use crate::assess::Remedy;
-use crate::view::{PROBE_EVERY, SafetyTimes};
-use crate::{CollectOrdered, Durability, FailoverMode, FencePolicy, GroupKind, GroupSpec, SiteName, Timings};
+use crate::detect::seal;
+use crate::view::{PROBE_EVERY, SafetyTimes, View};
+use crate::{
+    CollectOrdered, Durability, FailoverMode, FencePolicy, Group, GroupKind, GroupSpec, Moment, SiteName,
+    Timings, short_leases,
+};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -28,6 +32,33 @@ pub struct Forecast {
     pub remedies: Vec<Remedy>,
 }
 
+/// What fences a silent Redis primary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SilentFence {
+    /// It notices that its replicas are gone.
+    Replicas,
+    /// The gates, if its host is lost. No node could tell a frozen process from a busy one.
+    GatesIfHostIsLost,
+    /// The gates.
+    Gates,
+}
+
+impl SilentFence {
+    /// For a group that does not exist yet, once it is healthy.
+    pub fn intended(spec: &GroupSpec) -> SilentFence {
+        let by_gates = spec.has_only_gate_clients() && spec.durability() == Durability::Site;
+        if by_gates { SilentFence::Gates } else { SilentFence::Replicas }
+    }
+
+    pub(crate) fn present(group: &Group, view: &View, now: Moment) -> SilentFence {
+        match group.primary_member().filter(|_| group.is_fenced_by_gates()) {
+            Some(primary) if seal::is_watched(group, primary, view, now) => SilentFence::Gates,
+            Some(_) => SilentFence::GatesIfHostIsLost,
+            None => SilentFence::Replicas,
+        }
+    }
+}
+
 /// The time without writes of a transition that waits for nothing.
 pub fn switchover(kind: &GroupKind, rtt: Duration) -> Duration {
     let drain = match kind {
@@ -46,6 +77,7 @@ pub fn election(timings: &Timings, loses_leader: bool) -> Duration {
 pub fn faults(
     spec: &GroupSpec,
     standbys: usize,
+    fence: SilentFence,
     timings: &Timings,
     rtt: Duration,
     loses_leader: bool,
@@ -57,7 +89,16 @@ pub fn faults(
         .map(|m| &m.site)
         .collect_ordered::<BTreeSet<&SiteName>>()
         .len();
-    let [killed, frozen, mut lost] = waits(spec, standbys, sites, timings);
+    let [killed, mut frozen, mut lost] = waits(spec, standbys, sites, timings);
+    match fence {
+        SilentFence::Gates => (frozen, lost) = (wait_for_gates(spec), wait_for_gates(spec)),
+        SilentFence::GatesIfHostIsLost => lost = wait_for_gates(spec),
+        SilentFence::Replicas if SilentFence::intended(spec) == SilentFence::Gates => {
+            frozen.1 = vec![Remedy::follow_notes(&spec.name)];
+            lost.1.clone_from(&frozen.1);
+        }
+        SilentFence::Replicas => {}
+    }
     lost.0 += election(timings, loses_leader);
     lost.1.extend(loses_leader.then(|| Remedy::repair("let a node at another site lead")));
     let by_hand =
@@ -102,7 +143,9 @@ fn waits(spec: &GroupSpec, standbys: usize, sites: usize, timings: &Timings) -> 
             if sites > 2 && standbys > 1 {
                 wait(
                     fenced,
-                    Remedy::edit_groups("only fence = \"none\" is faster, and it permits two writers"),
+                    Remedy::edit_groups(
+                        "if all clients use gates, set entrance = \"gate\" and durability = \"site\"",
+                    ),
                 )
             } else if sites > 2 {
                 wait(lease + times.passive_bound, Remedy::repair("bring a second standby back"))
@@ -113,6 +156,16 @@ fn waits(spec: &GroupSpec, standbys: usize, sites: usize, timings: &Timings) -> 
         (GroupKind::Endpoint | GroupKind::Kafka(_), _) => {
             [detected(), detected(), wait(lease, Remedy::edit_node("lower lease_ttl"))]
         }
+    }
+}
+
+/// The short leases end while the silence is found.
+fn wait_for_gates(spec: &GroupSpec) -> (Duration, Vec<Remedy>) {
+    let (down_after, lease) = (Duration::from_millis(spec.down_after_ms), short_leases::over_after());
+    if down_after > lease {
+        (down_after, vec![Remedy::edit_groups("lower down_after")])
+    } else {
+        (lease, vec![Remedy::repair("choose closer sites")])
     }
 }
 

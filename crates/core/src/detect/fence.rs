@@ -42,9 +42,14 @@ pub(super) fn shut_by(group: &Group, view: &View, now: Moment) -> Moment {
 /// When the old primary of a transition refused writes at the latest, once its passive bound has expired. The proof
 /// may come later, because it also waits for the leases of gates.
 pub(crate) fn shut_at(group: &Group, t: &Transition, view: &View, now: Moment) -> Moment {
+    shuts_at(group, t, view, now).map_or(now, |at| at.min(now))
+}
+
+/// The same before that bound has expired. None while too few of its replicas are detached.
+pub(crate) fn shuts_at(group: &Group, t: &Transition, view: &View, now: Moment) -> Option<Moment> {
     let short_at =
         short_at(group, view, now, |m| taken_away(t, m, view), lease::witness_over_at(group, view));
-    short_at.map_or(now, |at| noticed_by(group, view, at).min(now))
+    short_at.map(|at| noticed_by(group, view, at))
 }
 
 /// When a primary would refuse writes at the latest if its host, with its witness, were lost now.
@@ -214,7 +219,7 @@ fn answers(group: &Group, member: &MemberName, view: &View, now: Moment) -> bool
 }
 
 /// Since when this leader knows that the member is detached in this transition.
-fn taken_away(t: &Transition, member: &MemberName, view: &View) -> Option<Moment> {
+pub(super) fn taken_away(t: &Transition, member: &MemberName, view: &View) -> Option<Moment> {
     let of = |verb| ActionKey { group: t.group.clone(), epoch: t.epoch, member: member.clone(), verb };
     view.done.get(&of(ActionVerb::Detach)).copied()
 }

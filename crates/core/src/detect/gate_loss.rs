@@ -27,7 +27,8 @@ pub(crate) fn gates_lose_nothing(
     // Only such a member is sure to have what all standbys confirmed.
     let has_followed =
         status.replid == *replid && !status.condition.from_disk && !primary.new_members.contains_key(to);
-    let has_gates = of_group(&view.gates, name).any(|(_, report)| report.has_gates());
+    let has_gates =
+        group.is_fenced_by_gates() || of_group(&view.gates, name).any(|(_, report)| report.has_gates());
     if !(group.spec.holds_replies() && has_gates && has_followed) {
         return false;
     }
@@ -59,7 +60,8 @@ pub(crate) fn gates_lose_nothing(
         || (!copy.covers && view.is_heard(node, now) && super::witness_is_silent(group, view, now));
     // The last replies of a degraded group relied on the witness alone.
     let since = view.copy_node_since.get(name).copied().unwrap_or(now);
-    let was_degraded = group.may_have_degraded() && now < view.times.lease_over(since);
+    let was_degraded =
+        group.may_have_degraded() && !group.is_fenced_by_gates() && now < view.times.lease_over(since);
     (has_ended || tail == Tail::At(node))
         && !was_degraded
         && has_all_of(&|node| view.remote_copies.contains_key(&(name.clone(), node)))

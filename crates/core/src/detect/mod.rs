@@ -20,6 +20,7 @@ mod loss;
 mod loss_time;
 mod readiness;
 mod rescue;
+pub(crate) mod seal;
 mod silence;
 
 pub(crate) use busy::busy_since;
@@ -27,7 +28,7 @@ pub(crate) use candidate::promoted_out_of;
 pub use candidate::{Candidate, candidates, why_not};
 pub use endpoint::{candidate as endpoint, gates_shut, nothing_leads};
 pub use fence::{can_be_waited_out, expired, expires_at, to_take_away, unmanaged_replicas, window_max};
-pub(crate) use fence::{shut_at, unmanaged_in};
+pub(crate) use fence::{shut_at, shuts_at, unmanaged_in};
 pub use forecast::if_host_is_lost;
 pub(crate) use gate_loss::gates_lose_nothing;
 pub(crate) use home::{HomeFault, home_fault};

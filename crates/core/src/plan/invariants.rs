@@ -32,6 +32,13 @@ pub(super) fn check(c: &Context<'_>, Step { rule, kind }: &Step) {
                 "{rule} proves a fence while a lease holds"
             );
         }
+        StepKind::Propose(Command::ConfirmFence { proof: Proof::Sealed { .. }, .. }) => {
+            let over_at = || c.group.transition.as_ref().map(|t| lease::short_over_at(c.group, t, c.view));
+            debug_assert!(
+                c.group.is_fenced_by_gates() && over_at().is_some_and(|at| at <= c.now),
+                "{rule} takes the gates for the fence while a lease holds"
+            );
+        }
         StepKind::Propose(Command::ConfirmFence { proof: Proof::Waived, .. }) => {
             debug_assert!(
                 !c.group.spec.has_fence_quorum() || lease::over_at(c.group, c.view) <= c.now,

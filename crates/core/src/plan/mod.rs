@@ -164,7 +164,8 @@ impl Context<'_> {
         let expiry = self.group.transition.as_ref().filter(|t| t.phase == Phase::Fence && !t.planned);
         let expiry = expiry.map(|t| detect::expires_at(self.group, t, self.view));
         let waits_for_gates = self.group.transition.as_ref().is_some_and(|t| {
-            t.phase == Phase::Redirect || (t.phase == Phase::Fence && t.planned && self.group.spec.is_redis())
+            let before_fence = (t.planned && self.group.spec.is_redis()) || self.group.is_fenced_by_gates();
+            t.phase == Phase::Redirect || (t.phase == Phase::Fence && before_fence)
         });
         let gates = self.waits.borrow().as_ref().and_then(|wait| wait.until).filter(|_| waits_for_gates);
         let known = retry.into_iter().chain(expiry).chain(gates).filter(|at| *at > self.now);

@@ -13,7 +13,14 @@ use crate::{Command, Moment, State, WallTime};
 pub fn propose_barrier(state: &State, at: WallTime) -> Option<Command> {
     let leads = state.leadership?;
     let (node, term, lease_ttl_us) = (leads.node, leads.term, leads.lease_ttl_us);
-    Some(Command::AssumeLeadership { node, term, lease_ttl_us, longer_are_over: false, at })
+    Some(Command::AssumeLeadership {
+        node,
+        term,
+        lease_ttl_us,
+        longer_are_over: false,
+        knows_short_leases: true,
+        at,
+    })
 }
 
 pub(super) fn step(state: &State, view: &View, now: Moment, wall: WallTime) -> Option<Step> {
@@ -29,6 +36,13 @@ pub(super) fn step(state: &State, view: &View, now: Moment, wall: WallTime) -> O
         return None;
     }
     let (node, term) = (view.me, view.term);
-    let command = Command::AssumeLeadership { node, term, lease_ttl_us, longer_are_over: over, at: wall };
+    let command = Command::AssumeLeadership {
+        node,
+        term,
+        lease_ttl_us,
+        longer_are_over: over,
+        knows_short_leases: true,
+        at: wall,
+    };
     Some(Step { rule: "assume_leadership", kind: StepKind::Propose(command) })
 }

@@ -195,8 +195,9 @@ fn forecasts(
 ) -> (Vec<Forecast>, Option<Finding>) {
     let (spec, loses_leader) = (&group.spec, *site == times.site);
     let following = links.iter().filter(|link| link.processing.is_some());
+    let fence = forecast::SilentFence::present(group, view, now);
     let mut forecasts =
-        forecast::faults(spec, following.clone().count(), &times.timings, times.rtt(), loses_leader);
+        forecast::faults(spec, following.clone().count(), fence, &times.timings, times.rtt(), loses_leader);
     if group.blocked.is_some() {
         need_operator(&mut forecasts, &[Remedy::repair("end the present block")]);
     }

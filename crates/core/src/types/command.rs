@@ -107,6 +107,8 @@ pub enum Command {
         lease_ttl_us: u64,
         /// Set when the leader repeats this command in its term, because all longer leases are over.
         longer_are_over: bool,
+        /// False for a version before 0.5.0, which grants long leases whatever the log says.
+        knows_short_leases: bool,
         /// When it was proposed.
         at: WallTime,
     },
@@ -222,6 +224,17 @@ pub enum Command {
         node: Option<NodeId>,
         /// Whether gates go on without a remote copy.
         degraded: bool,
+        /// When it was proposed.
+        at: WallTime,
+    },
+    /// Announces the short leases of a Redis group, puts them in force, or withdraws them.
+    SetShortLeases {
+        /// The group.
+        group: GroupName,
+        /// The revision of the group when this was planned. At a later one only a withdrawal has an effect.
+        revision: super::Revision,
+        /// None withdraws them.
+        stage: Option<super::LeaseStage>,
         /// When it was proposed.
         at: WallTime,
     },

@@ -112,6 +112,8 @@ pub struct Primary {
     pub degraded: bool,
     /// The Kafka cluster that gates wait for.
     pub sync_standby: Option<super::SyncStandby>,
+    /// Set while the gates of a Redis group get short leases.
+    pub short_leases: Option<super::ShortLeases>,
     /// The members that were added under this epoch and that a gate may not know of, each with the revision that
     /// added it. They are not promoted: see [`crate::confirmation`].
     pub new_members: BTreeMap<MemberName, Revision>,

@@ -112,7 +112,7 @@ impl fmt::Display for Evidence {
     }
 }
 
-/// Proof that the old primary of a transition accepts no more writes. `apply` promotes no member without one.
+/// Proof that the old primary of a transition acknowledges no more writes. `apply` promotes no member without one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Proof {
     /// The member refused a write after the fence was set.
@@ -135,6 +135,16 @@ pub enum Proof {
         /// How many replicas may still be attached.
         undetached: u64,
     },
+    /// No gate can pass on a reply of the old primary, which may still accept writes. The short leases are over, the
+    /// candidate is detached, and the remote copy is sealed.
+    Sealed {
+        /// The end of the leases, and the detached candidate.
+        evidence: Vec<Evidence>,
+        /// The node with the remote copy.
+        copy_node: NodeId,
+        /// The offset at which that copy ends.
+        end_bytes: u64,
+    },
     /// There was no primary before.
     Vacant,
     /// The operator accepts the risk: by `fence = "none"`, or for one transition by [`Finding::HostIsOff`].
@@ -151,6 +161,7 @@ impl Proof {
             Proof::Acknowledged { .. } => "acknowledged",
             Proof::ProcessDead { .. } => "detached",
             Proof::Expired { .. } => "expired",
+            Proof::Sealed { .. } => "sealed",
             Proof::Vacant => "vacant",
             Proof::Waived => "waived",
         }

@@ -40,7 +40,7 @@ impl WitnessReport {
 impl RemoteCopyReport {
     /// Whether the difference from `before` can change a plan.
     pub fn is_news_after(&self, before: &RemoteCopyReport) -> bool {
-        let character = |r: &RemoteCopyReport| (r.epoch, r.sealed, r.covers);
+        let character = |r: &RemoteCopyReport| (r.epoch, r.sealed, r.sealed_for, r.covers);
         character(before) != character(self) || before.replid != self.replid
     }
 }
@@ -49,7 +49,7 @@ impl GateReport {
     /// Whether the difference from `before` can change a plan.
     pub fn is_news_after(&self, before: &GateReport) -> bool {
         let character = |r: &GateReport| (r.epoch, r.open, r.shut_since.is_some(), r.requests);
-        character(before) != character(self)
+        character(before) != character(self) || before.entrance != self.entrance
     }
 }
 
@@ -92,7 +92,7 @@ mod tests {
     #![allow(clippy::panic)]
     use super::super::{AttachedReplica, ConnectFailure, LinkEnd, PartitionList};
     use super::*;
-    use crate::view::GateRequests;
+    use crate::view::{EntranceReport, GateRequests};
     use crate::{Epoch, Moment};
     use std::sync::Arc;
 
@@ -259,6 +259,7 @@ mod tests {
             start_bytes: 0,
             end_bytes: 5,
             sealed: false,
+            sealed_for: Epoch(0),
             covers: true,
             since: Moment(1),
         };
@@ -281,6 +282,7 @@ mod tests {
             applied: None,
             shut_since: None,
             requests: GateRequests::UnderWay,
+            entrance: EntranceReport::default(),
         };
         let changes: &[fn(&mut GateReport)] = &[
             |r| r.epoch = Epoch(2),

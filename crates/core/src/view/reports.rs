@@ -1,7 +1,7 @@
 //! What nodes report of the things that they keep for a primary, and what a leader remembers of the leases
 //! for them.
 
-use super::{LinkEnd, View};
+use super::{EntranceReport, LinkEnd, View};
 use crate::{Epoch, GroupName, Moment, NodeId, Revision};
 
 /// What a node reports of its witness connection.
@@ -55,6 +55,8 @@ pub struct RemoteCopyReport {
     pub end_bytes: u64,
     /// Whether the copy is closed and receives nothing more.
     pub sealed: bool,
+    /// The transition for which it is sealed; zero if none, and from a version before 0.5.0.
+    pub sealed_for: Epoch,
     /// Whether it acknowledges what it receives: the witness feeds it, and it joins the data of a candidate.
     pub covers: bool,
     /// Since when `covers` has its present value.
@@ -91,6 +93,8 @@ pub struct GateReport {
     pub shut_since: Option<Moment>,
     /// Whether they wait for replies of the primary.
     pub requests: GateRequests,
+    /// Whether clients get past them.
+    pub entrance: EntranceReport,
 }
 
 /// The requests that the gates of a node have sent to a Redis primary.

@@ -30,7 +30,17 @@ fn a_leader_is_replaced_only_by_one_of_a_later_term() {
     let mut state = redis().state();
     let mut leads = |node, term| {
         let (node, term, lease_ttl_us, longer_are_over) = (NodeId(node), Term(term), 3_000_000, false);
-        apply(&mut state, &Command::AssumeLeadership { node, term, lease_ttl_us, longer_are_over, at: WALL })
+        apply(
+            &mut state,
+            &Command::AssumeLeadership {
+                node,
+                term,
+                lease_ttl_us,
+                longer_are_over,
+                knows_short_leases: true,
+                at: WALL,
+            },
+        )
     };
     assert_eq!(leads(2, 1), Ok(vec![]), "n2 leads already");
     assert_eq!(leads(3, 2), Ok(vec!["leadership_assumed"]));
@@ -44,7 +54,14 @@ fn a_new_leader_keeps_the_longest_lease() {
     let mut state = redis().state();
     let mut leads = |node, term, s: u64, longer_are_over| {
         let (node, term, lease_ttl_us) = (NodeId(node), Term(term), s * 1_000_000);
-        let command = Command::AssumeLeadership { node, term, lease_ttl_us, longer_are_over, at: WALL };
+        let command = Command::AssumeLeadership {
+            node,
+            term,
+            lease_ttl_us,
+            longer_are_over,
+            knows_short_leases: true,
+            at: WALL,
+        };
         apply(&mut state, &command).unwrap();
         state.leadership.unwrap().lease_ttl_us / 1_000_000
     };

@@ -92,6 +92,7 @@ pub(crate) fn of(kind: GroupKind) -> Scene {
         copy_node: None,
         sync_standby: None,
         degraded: false,
+        short_leases: None,
         new_members: std::collections::BTreeMap::new(),
     };
     let group = Group {

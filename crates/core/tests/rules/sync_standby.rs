@@ -96,10 +96,7 @@ fn degraded() -> Scene {
 #[test]
 fn only_a_node_that_knows_the_appointment_gets_a_lease() {
     let group = appointed().group;
-    assert_eq!(
-        [0, 50, 100].map(|since| lease::knows_sync_standby(&group, Revision(since))),
-        [false, false, true]
-    );
+    assert_eq!([0, 50, 100].map(|since| lease::knows_terms(&group, Revision(since))), [false, false, true]);
 }
 
 #[test]
@@ -274,7 +271,7 @@ fn a_released_topic_is_held_again_in_stages() {
     assert!(scene.steps().is_empty(), "a new mirror knows of no trouble yet");
     scene.sync().recovered.insert("orders".to_owned());
     scene.commits(104, "north is Appointed");
-    assert!(scene.released().is_empty() && !lease::knows_sync_standby(&scene.group, Revision(103)));
+    assert!(scene.released().is_empty() && !lease::knows_terms(&scene.group, Revision(103)));
     scene.commits(105, "north is Awaited");
 }
 

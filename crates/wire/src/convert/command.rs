@@ -1,10 +1,10 @@
 //! Converts commands, the content of log entries.
 
-use super::group::{new_members_of_wire, new_members_to_wire};
+use super::group::{lease_stage, new_members_of_wire, new_members_to_wire};
 use super::transition::{acknowledgements_of_wire, acknowledgements_to_wire, cause_of_wire, cause_to_wire};
 use super::{FORMAT, FORMAT_COMMON, check_format, each, optional, parsed, required};
 use crate::{WireError, v1};
-use primacy_core::{Command, Epoch, NodeId, StartTransition, Term, WallTime};
+use primacy_core::{Command, Epoch, LeaseStage, NodeId, StartTransition, Term, WallTime};
 use prost::Message;
 use v1::command::{self, Kind};
 
@@ -112,12 +112,13 @@ fn kind_of(command: &Command) -> Kind {
                 at_us: at.0,
             })
         }
-        Command::AssumeLeadership { node, term, lease_ttl_us, longer_are_over, at } => {
+        Command::AssumeLeadership { node, term, lease_ttl_us, longer_are_over, knows_short_leases, at } => {
             Kind::AssumeLeadership(command::AssumeLeadership {
                 node_id: node.0,
                 term: term.0,
                 lease_ttl_us: *lease_ttl_us,
                 longer_are_over: *longer_are_over,
+                knows_short_leases: *knows_short_leases,
                 at_us: at.0,
             })
         }
@@ -188,7 +189,17 @@ fn kind_of(command: &Command) -> Kind {
                 epoch: epoch.0,
                 node_id: node.map(|n| n.0),
                 degraded: *degraded,
+                short_leases: None,
                 at_us: at.0,
+            })
+        }
+        Command::SetShortLeases { group, revision, stage, at } => {
+            let in_force = stage.map(|stage| stage == LeaseStage::InForce);
+            Kind::AppointHolder(command::AppointHolder {
+                group: group.as_str().to_owned(),
+                short_leases: Some(command::ShortLeaseChange { revision: revision.0, in_force }),
+                at_us: at.0,
+                ..Default::default()
             })
         }
         Command::SetSyncStandby { group, revision, standby, node, at } => {
@@ -310,7 +321,14 @@ fn of_kind(kind: Kind) -> Result<Command, WireError> {
         Kind::AssumeLeadership(c) => {
             let (node, term, at) = (NodeId(c.node_id), Term(c.term), WallTime(c.at_us));
             let (lease_ttl_us, longer_are_over) = (c.lease_ttl_us, c.longer_are_over);
-            Command::AssumeLeadership { node, term, lease_ttl_us, longer_are_over, at }
+            Command::AssumeLeadership {
+                node,
+                term,
+                lease_ttl_us,
+                longer_are_over,
+                knows_short_leases: c.knows_short_leases,
+                at,
+            }
         }
         Kind::StartTransition(c) => Command::StartTransition(Box::new(c.try_into()?)),
         Kind::ConfirmFence(c) => Command::ConfirmFence {
@@ -356,6 +374,14 @@ fn of_kind(kind: Kind) -> Result<Command, WireError> {
             node: c.node_id.map(NodeId),
             at: WallTime(c.at_us),
         },
+        Kind::AppointHolder(command::AppointHolder { group, short_leases: Some(change), at_us, .. }) => {
+            Command::SetShortLeases {
+                group: parsed(&group, "group")?,
+                revision: primacy_core::Revision(change.revision),
+                stage: change.in_force.map(lease_stage),
+                at: WallTime(at_us),
+            }
+        }
         Kind::AppointHolder(c) => Command::AppointCopyNode {
             group: parsed(&c.group, "group")?,
             epoch: Epoch(c.epoch),

@@ -4,8 +4,8 @@ use super::hindrance;
 use super::{chosen, each, mirror, optional, parsed, required};
 use crate::{WireError, v1};
 use primacy_core::{
-    Block, BlockReason, CollectOrdered, Epoch, FenceQuorum, Group, GroupState, MemberName, NodeId, Pause,
-    Primary, Revision, StandbyLag, SyncStage, SyncStandby, WallTime,
+    Block, BlockReason, CollectOrdered, Epoch, FenceQuorum, Group, GroupState, LeaseStage, MemberName,
+    NodeId, Pause, Primary, Revision, ShortLeases, StandbyLag, SyncStage, SyncStandby, WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -79,6 +79,10 @@ impl TryFrom<v1::SyncStandby> for SyncStandby {
     }
 }
 
+pub(super) fn lease_stage(in_force: bool) -> LeaseStage {
+    if in_force { LeaseStage::InForce } else { LeaseStage::Announced }
+}
+
 impl From<&Primary> for v1::PrimaryRecord {
     fn from(primary: &Primary) -> Self {
         Self {
@@ -91,6 +95,10 @@ impl From<&Primary> for v1::PrimaryRecord {
             holder: primary.copy_node.map(|n| n.0),
             degraded: primary.degraded,
             sync_standby: primary.sync_standby.as_ref().map(Into::into),
+            short_leases: primary.short_leases.map(|leases| v1::ShortLeases {
+                since_revision: leases.since.0,
+                in_force: leases.stage == LeaseStage::InForce,
+            }),
             new_members: new_members_to_wire(&primary.new_members),
         }
     }
@@ -110,6 +118,10 @@ impl TryFrom<v1::PrimaryRecord> for Primary {
             copy_node: primary.holder.map(NodeId),
             degraded: primary.degraded,
             sync_standby: optional(primary.sync_standby, "sync_standby")?,
+            short_leases: primary.short_leases.map(|leases| ShortLeases {
+                since: Revision(leases.since_revision),
+                stage: lease_stage(leases.in_force),
+            }),
             new_members: new_members_of_wire(&primary.new_members, "new_members")?,
         })
     }

@@ -191,7 +191,7 @@ impl TryFrom<v1::Evidence> for Evidence {
 
 impl From<&Proof> for v1::Proof {
     fn from(proof: &Proof) -> Self {
-        use v1::proof::{Acknowledged, Detached, Expired, Kind};
+        use v1::proof::{Acknowledged, Detached, Expired, Kind, SealedCopy};
         let kind = match proof {
             Proof::Acknowledged { code } => Kind::Acknowledged(Acknowledged { code: code.clone() }),
             Proof::ProcessDead { evidence } => {
@@ -201,6 +201,12 @@ impl From<&Proof> for v1::Proof {
                 evidence: evidence.iter().map(Into::into).collect(),
                 min_replicas: *min_replicas,
                 undetached: *undetached,
+                sealed: None,
+            }),
+            Proof::Sealed { evidence, copy_node, end_bytes } => Kind::Expired(Expired {
+                evidence: evidence.iter().map(Into::into).collect(),
+                sealed: Some(SealedCopy { node_id: copy_node.0, end_bytes: *end_bytes }),
+                ..Expired::default()
             }),
             Proof::Vacant => Kind::Vacant(v1::Nothing {}),
             Proof::Waived => Kind::Waived(v1::Nothing {}),
@@ -219,6 +225,11 @@ impl TryFrom<v1::Proof> for Proof {
             Kind::Detached(detached) => {
                 Proof::ProcessDead { evidence: each(detached.evidence, "detached.evidence")? }
             }
+            Kind::Expired(v1::proof::Expired { evidence, sealed: Some(copy), .. }) => Proof::Sealed {
+                evidence: each(evidence, "expired.evidence")?,
+                copy_node: NodeId(copy.node_id),
+                end_bytes: copy.end_bytes,
+            },
             Kind::Expired(expired) => Proof::Expired {
                 evidence: each(expired.evidence, "expired.evidence")?,
                 min_replicas: expired.min_replicas,

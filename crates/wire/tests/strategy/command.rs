@@ -88,6 +88,8 @@ fn safety_command() -> impl Strategy<Value = Command> {
                 }
             }
         ),
+        (group_name(), number().prop_map(Revision), option::of(lease_stage()), wall())
+            .prop_map(|(group, revision, stage, at)| Command::SetShortLeases { group, revision, stage, at }),
         (group_name(), any::<u64>(), super::sync_standby(), node(), wall()).prop_map(
             |(group, revision, standby, node, at)| {
                 Command::SetSyncStandby {
@@ -118,7 +120,14 @@ pub(crate) fn command() -> impl Strategy<Value = Command> {
         (number(), number(), number(), any::<bool>(), wall()).prop_map(
             |(node, term, lease_ttl_us, longer_are_over, at)| {
                 let (node, term) = (NodeId(node), Term(term));
-                Command::AssumeLeadership { node, term, lease_ttl_us, longer_are_over, at }
+                Command::AssumeLeadership {
+                    node,
+                    term,
+                    lease_ttl_us,
+                    longer_are_over,
+                    knows_short_leases: !longer_are_over,
+                    at,
+                }
             }
         ),
         start_transition().prop_map(|start| Command::StartTransition(Box::new(start))),

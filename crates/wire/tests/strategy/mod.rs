@@ -128,6 +128,8 @@ fn proof() -> impl Strategy<Value = Proof> {
         (vec(evidence(), 0..3), number(), number()).prop_map(|(evidence, min_replicas, undetached)| {
             Proof::Expired { evidence, min_replicas, undetached }
         }),
+        (vec(evidence(), 0..3), number().prop_map(NodeId), number())
+            .prop_map(|(evidence, copy_node, end_bytes)| Proof::Sealed { evidence, copy_node, end_bytes }),
         Just(Proof::Vacant),
         Just(Proof::Waived),
     ]
@@ -302,6 +304,7 @@ prop_compose! {
                     busy_max_ms,
                     durability,
                     on_no_site: if degrade { OnNoSite::Degrade } else { OnNoSite::Refuse },
+                    entrance: if may_kill { primacy_core::Entrance::Gate } else { primacy_core::Entrance::Direct },
                     announced: members.iter().take(1).map(|m| (m.name.clone(), m.address.clone())).collect(),
                     sentinel_name: degrade.then(|| "shop:cache".to_owned()),
                     users: if automatic { primacy_core::UserPolicy::Copy } else { primacy_core::UserPolicy::Compare },
@@ -334,8 +337,12 @@ fn sync_standby() -> impl Strategy<Value = Option<primacy_core::SyncStandby>> {
     }))
 }
 
+fn lease_stage() -> impl Strategy<Value = primacy_core::LeaseStage> {
+    prop_oneof![Just(primacy_core::LeaseStage::Announced), Just(primacy_core::LeaseStage::InForce)]
+}
+
 fn primary() -> impl Strategy<Value = Primary> {
-    let nodes = (node(), node(), any::<bool>(), new_members(), sync_standby());
+    let nodes = (node(), node(), any::<bool>(), new_members(), sync_standby(), option::of(lease_stage()));
     (member_name(), epoch(), lineage(), wall(), fence_quorum(), nodes).prop_map(
         |(
             member,
@@ -343,8 +350,9 @@ fn primary() -> impl Strategy<Value = Primary> {
             lineage,
             since,
             fence,
-            (witness, copy_node, degraded, new_members, sync_standby),
+            (witness, copy_node, degraded, new_members, sync_standby, stage),
         )| Primary {
+            short_leases: stage.map(|stage| primacy_core::ShortLeases { since: Revision(epoch.0), stage }),
             sync_standby,
             member,
             epoch,

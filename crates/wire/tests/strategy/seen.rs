@@ -158,6 +158,9 @@ prop_compose! {
         requests in proptest::sample::select(vec![GateRequests::Untracked, GateRequests::UnderWay, GateRequests::Stopped]),
     ) -> GateReport {
         let applied = applied.map(|(revision, since)| AppliedRevision { revision: primacy_core::Revision(revision), since: Moment(since) });
-        GateReport { at, epoch, open, applied, shut_since: (!open).then_some(at), requests }
+        let kinds = [BypassKind::Writer, BypassKind::Sentinel, BypassKind::Relay].into_iter().filter(|_| open);
+        let bypasses = kinds.map(|kind| Bypass { kind, address: format!("{kind:?}:1") }).collect();
+        let entrance = EntranceReport { checked: applied.map(|_| epoch), bypasses };
+        GateReport { at, epoch, open, applied, shut_since: (!open).then_some(at), requests, entrance }
     }
 }

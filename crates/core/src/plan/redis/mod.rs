@@ -25,6 +25,9 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     if c.group.transition.as_ref().is_some_and(|t| t.phase.refuses_writes()) {
         return proceed::steps(c);
     }
+    if let Some(change) = crate::short_leases::change(c.group, c.view, c.now, c.wall) {
+        return Context::propose("short_leases", change);
+    }
     let steps = if c.group.paused.is_some() { steps_while_paused(c) } else { steps_unless_paused(c) };
     if steps.is_empty() { new_members::steps(c) } else { steps }
 }

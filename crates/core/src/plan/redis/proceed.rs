@@ -260,7 +260,7 @@ fn is_itself(c: &Context<'_>, status: &MemberStatus) -> bool {
 
 /// The old primary is silent. The leader detaches the replicas that keep it open, and waits until it has
 /// noticed that. Meanwhile it keeps asking the primary to refuse writes, in case that still receives
-/// requests. A node on its host kills it, if the group allows that.
+/// requests. A node on its host kills it, if the group allows that. Where gates are the fence, their proof comes sooner.
 fn wait_out(c: &Context<'_>, t: &Transition, from: &MemberSpec, verdict: &Verdict) -> Vec<Step> {
     const RULE: &str = "wait_out";
     let waived_at = host_off::counts_from(c, t);
@@ -276,11 +276,17 @@ fn wait_out(c: &Context<'_>, t: &Transition, from: &MemberSpec, verdict: &Verdic
             silent,
         );
     }
-    let reason = format!(
-        "{} does not answer, and may accept writes until it notices that its replicas are gone",
-        from.name
-    );
-    c.wait(reason, phase_since(c), Some(detect::expires_at(c.group, t, c.view)));
+    if let Some((proof, until)) = detect::seal::proof(c.group, t, c.view, c.now) {
+        return confirm_fence(c, t, RULE, proof, until, verdict.since.unwrap_or(c.now));
+    }
+    let (risk, until) = match detect::seal::due_at(c.group, t, c.view, c.now).filter(|at| *at > c.now) {
+        Some(at) => ("gates may pass on its replies until their leases are over", at),
+        None => (
+            "may accept writes until it notices that its replicas are gone",
+            detect::expires_at(c.group, t, c.view),
+        ),
+    };
+    c.wait(format!("{} does not answer, and {risk}", from.name), phase_since(c), Some(until));
     let stuck = waived_at.is_none() && c.now.since(phase_since(c)) >= WAIT_OUT_WITHIN;
     if stuck && !detect::can_be_waited_out(c.group, c.view, c.now) {
         let failure = format!("{} does not answer, and too few of its standbys do", from.name);

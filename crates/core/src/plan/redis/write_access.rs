@@ -5,6 +5,8 @@
 //! bound, a replica that is not a member may have kept the old primary open. If that reports that it accepts
 //! writes, it is fenced first, even if it falls silent again.
 //!
+//! A primary that gates have fenced may accept writes for some seconds more. No client gets its replies.
+//!
 //! Before a group's first primary accepts writes, no member has been fenced. So until then each member must
 //! be seen fenced or dead: one that does not answer may serve clients.
 //!

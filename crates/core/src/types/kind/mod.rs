@@ -10,7 +10,7 @@ mod redis;
 pub use kafka::KafkaSpec;
 pub use redis::{Durability, FencePolicy, OnNoSite, RedisSpec, UserPolicy};
 
-use super::{Address, BackupSpec, GroupSpec, MaxLoss, MemberSpec, MirrorSpec};
+use super::{Address, BackupSpec, Entrance, GroupSpec, MaxLoss, MemberSpec, MirrorSpec};
 use std::fmt;
 
 /// The kind of a group's members, and the keys of that kind.
@@ -140,6 +140,11 @@ impl GroupSpec {
     /// Whether gates hold the replies to writes until a witness or a remote copy has them.
     pub fn holds_replies(&self) -> bool {
         self.redis().is_some_and(|redis| redis.durability != Durability::Async)
+    }
+
+    /// Whether it is a Redis group of which the operator says that all clients use gates.
+    pub fn has_only_gate_clients(&self) -> bool {
+        self.redis().is_some_and(|redis| redis.entrance == Entrance::Gate)
     }
 
     /// Whether gates lead to the primary only under a lease.

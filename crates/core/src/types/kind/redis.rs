@@ -1,6 +1,6 @@
 //! The keys of a Redis group.
 
-use crate::{Address, BackupSpec, MaxLoss, MemberName};
+use crate::{Address, BackupSpec, Entrance, MaxLoss, MemberName};
 use std::collections::BTreeMap;
 
 /// The keys of `[[redis]]`.
@@ -20,6 +20,8 @@ pub struct RedisSpec {
     pub durability: Durability,
     /// What gates do while no other site can keep the stream.
     pub on_no_site: OnNoSite,
+    /// Whether all its clients use gates: see [`crate::short_leases`].
+    pub entrance: Entrance,
     /// The addresses that clients of Sentinel are told, where those differ from the members' own.
     pub announced: BTreeMap<MemberName, Address>,
     /// The name that clients of Sentinel ask for, where it is not the name of the group.
@@ -41,6 +43,7 @@ impl Default for RedisSpec {
             busy_max_ms: 10_000,
             durability: Durability::Local,
             on_no_site: OnNoSite::Refuse,
+            entrance: Entrance::Direct,
             announced: BTreeMap::new(),
             sentinel_name: None,
             users: UserPolicy::Compare,

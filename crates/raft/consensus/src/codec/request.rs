@@ -183,6 +183,7 @@ mod tests {
             term: Term(2),
             lease_ttl_us: 4,
             longer_are_over: false,
+            knows_short_leases: false,
             at: WallTime(3),
         };
         let payloads = [

@@ -40,6 +40,7 @@ pub(crate) fn mark(n: u64) -> Command {
         term: Term(n),
         lease_ttl_us: 0,
         longer_are_over: false,
+        knows_short_leases: true,
         at: WallTime(n),
     }
 }

@@ -56,6 +56,10 @@ pub(super) fn until(c: &Context<'_>, t: &Transition) -> Until {
 }
 
 fn ended_at(c: &Context<'_>, t: &Transition) -> Moment {
+    if matches!(t.proof, Some(Proof::Sealed { .. })) {
+        let latest = || c.now.after(detect::window_max(&c.group.spec, &c.view.times));
+        return detect::shuts_at(c.group, t, c.view, c.now).unwrap_or_else(latest);
+    }
     let is_waited_out = matches!(t.proof, Some(Proof::Expired { .. }));
     let shut_at = || is_waited_out.then(|| detect::shut_at(c.group, t, c.view, c.now));
     died_at(c, t).or_else(shut_at).unwrap_or(c.now)

@@ -81,6 +81,10 @@ pub(super) fn steps(c: &Context<'_>, t: &Transition) -> Vec<Step> {
         if let Some(silent) = silent_for(c, t) {
             return without_candidate(c, t, RULE, silent);
         }
+        // That proof promised the clients of gates all their writes, and the old primary still has them.
+        if let Some(why) = is_back(c, t).filter(|_| matches!(t.proof, Some(Proof::Sealed { .. }))) {
+            return give_up(c, t, RULE, why);
+        }
         let estimate = for_gates(c, t, Tail::None, without_tail(c, t, 0), until(c, t));
         let tried_at = c.view.failures.get(&key).map(|f| f.at);
         if !t.may_lose(estimate, c.group.spec.max_loss()) {
