@@ -34,6 +34,8 @@ pub struct FenceReport {
     pub sync_standby: Option<String>,
     /// Whether it is proven to have the records from before too.
     pub sync_complete: bool,
+    /// Whether the gates are the fence now, so that a silent primary is not waited out.
+    pub by_gates: bool,
 }
 
 /// What a witness reports about its connection.
@@ -85,6 +87,9 @@ impl FenceReport {
             "has the stream at another site"
         };
         lines.extend(self.copy_node.map(|node| Remark::new("remote copy", format!("n{node} {copy_node}"))));
+        lines.extend(self.by_gates.then(|| {
+            Remark::new("entrance", "gates only, with short leases: a silent primary is not waited out")
+        }));
         lines
     }
 }
@@ -128,6 +133,7 @@ impl From<v1::FenceStatus> for FenceReport {
             copy_node: fence.holder_node,
             holder_node: fence.holder_node,
             degraded: fence.degraded,
+            by_gates: fence.by_gates,
             sync_complete: fence
                 .sync_standby
                 .as_ref()

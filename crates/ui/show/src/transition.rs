@@ -273,6 +273,10 @@ fn proof_lines(proof: &Proof) -> Vec<EvidenceLine> {
             };
             evidence.iter().cloned().map(EvidenceLine::Finding).chain([EvidenceLine::Remark(short)]).collect()
         }
+        Proof::Sealed { evidence, copy_node, .. } => {
+            let why = format!("no gate acknowledges its writes: n{copy_node} has sealed the remote copy");
+            evidence.iter().cloned().map(EvidenceLine::Finding).chain([EvidenceLine::Remark(why)]).collect()
+        }
         Proof::Vacant | Proof::Waived => vec![],
     }
 }

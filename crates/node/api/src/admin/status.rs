@@ -149,6 +149,7 @@ impl GroupView<'_> {
             lease_left_ms: granted.max().map(lease_left),
             holder_node: primary.copy_node.map(|node| node.0),
             degraded: primary.degraded,
+            by_gates: group.is_fenced_by_gates(),
             sync_standby: primary.sync_standby.as_ref().map(Into::into),
         }
     }
