@@ -62,7 +62,7 @@ cases:
         labels: {a: b}
         annotations: {a: b}
       monitoring: {serviceMonitor: true, rules: true}
-      check: {enabled: false}
+      check: {enabled: false, references: false}
       resources: *resources
       initResources: *resources
       hooks: {resources: *resources, podLabels: {a: b}, podAnnotations: {a: b}}

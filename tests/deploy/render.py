@@ -90,11 +90,13 @@ class Rendering:
         gate, sentinel = self.node["gate"][0], self.node["sentinel"]
         return self.group.get("users"), gate.get("on_missed_messages"), sentinel.get("primary")
 
-    def demands(self, files):
-        """The values that the hook asks for, if the release has these files."""
+    def demands(self, files, secrets=None):
+        """The values that the hook asks for, if the release has these files and these Secrets."""
         hook = self.get("Pod", "primacy-in-force")["spec"]["containers"][0]
         command = hook["command"] + hook["args"]
-        done = subprocess.run(command, cwd=directory(files), capture_output=True, text=True)
+        needed = hook["env"][0]["value"].replace("/secrets", str(directory(secrets))) if secrets else ""
+        env = {"NEEDED": needed}
+        done = subprocess.run(command, cwd=directory(files), env=env, capture_output=True, text=True)
         assert (done.returncode, done.stderr) == (bool(done.stdout), ""), done
         return [line.split()[-1] for line in done.stdout.splitlines()]
 
@@ -188,8 +190,27 @@ class Defaults(unittest.TestCase):
         secured = Rendering({"tls": {"servers": "require", "existingSecret": "own"}})
         self.assertEqual(secured.demands(new.files), ["tls.servers=allow"])
 
+    def test_a_hook_refuses_a_secret_that_is_missing_or_lacks_a_key(self):
+        new = Rendering({"tls": {"source": "none"}, "extraSecret": "extra"})
+        keys = {"own/redis.password", "own/app.password", "extra/any"}
+        self.assertEqual(new.demands(new.files, dict.fromkeys(keys, "")), [])
+        for missing in keys:
+            secrets = dict.fromkeys(keys - {missing}, "")
+            self.assertEqual(new.demands(new.files, secrets), ["check.references=false"])
+            self.assertEqual(new.demands({}, secrets), [], "a first sync")
+
 
 class Clusters(unittest.TestCase):
+    def test_a_hook_takes_only_the_claims_that_it_mounts_and_goes_to_their_node(self):
+        claims = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in ("lib", "logs")]
+        values = {"extraVolumes": claims, "extraVolumeMounts": [{"name": "lib", "mountPath": "/modules"}]}
+        rendering = Rendering(values)
+        spec = rendering.get("Pod", "primacy-check-redis")["spec"]
+        self.assertEqual([one for one in spec["volumes"] if "persistentVolumeClaim" in one], claims[:1])
+        [[near]] = spec["affinity"]["podAffinity"].values()
+        sites = rendering.get("StatefulSet")["spec"]["selector"]
+        self.assertEqual(near["podAffinityTerm"]["labelSelector"], sites)
+
     def test_every_pod_follows_the_rules_of_the_cluster(self):
         company = parse((HERE / "values/company.yaml").read_text())[0]
         ids = {"runAsUser": None, "runAsGroup": None, "fsGroup": ""}

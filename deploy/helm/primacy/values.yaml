@@ -205,6 +205,8 @@ monitoring:
 # The hooks that try the new configuration before an upgrade.
 check:
   enabled: true
+  # The Secrets, claims and ConfigMaps that these values name must exist before an upgrade.
+  references: true
 
 # Of the node. Also of init containers and hooks, unless those have their own.
 resources:

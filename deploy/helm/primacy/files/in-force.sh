@@ -1,7 +1,7 @@
 #!/bin/sh
 # Fails if a rendering without a cluster would change what the release has, although no value asks for that.
 # Runs in the directory of the release's ConfigMap. The arguments are its new entries `fixed` and `tls.servers`, and
-# KEY=WORD for each assumption. WORD may be several, such as auto,none.
+# KEY=WORD for each assumption. WORD may be several, such as auto,none. NEEDED has patterns for the files of Secrets.
 set -fu
 [ -f groups.toml ] || exit 0
 
@@ -51,5 +51,11 @@ for assumed in "$@"; do
     case ,$new, in *",$has,"*) continue ;; esac
     echo "This rendering would change redis.$key to ${new%%,*}. Set that value, or keep what the release has: redis.$key=$has"
     status=1
+done
+set +f
+for file in ${NEEDED:-}; do
+    [ ! -e "$file" ] || continue
+    echo "A Secret or its key is missing: ${file#/secrets/}. Correct the name, or create it first. If this sync creates it, set check.references=false"
+    exit 1
 done
 exit "$status"

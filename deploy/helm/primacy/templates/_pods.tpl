@@ -96,9 +96,15 @@ imagePullSecrets: {{ uniq $secrets | toJson }}
 {{ include "primacy.pod" . }}
 restartPolicy: Never
 automountServiceAccountToken: false
-{{- with (.Values.affinity).nodeAffinity }}
-affinity: {nodeAffinity: {{ toJson . }}}
+{{- $affinity := pick (.Values.affinity | default dict) "nodeAffinity" }}
+{{- /* A claim may be attached to the node of a site's pod. That is no requirement, because no such pod may run. */}}
+{{- range .Values.extraVolumes }}
+{{- if .persistentVolumeClaim }}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "primacy.selector" $ | fromYaml)) }}
+{{- $_ := set $affinity "podAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $term))) }}
 {{- end }}
+{{- end }}
+{{- include "primacy.given" (dict "affinity" $affinity) }}
 {{- with include "primacy.serviceAccount" . }}
 {{- if or (not $.Values.serviceAccount.create) (lookup "v1" "ServiceAccount" $.Release.Namespace .) }}
 serviceAccountName: {{ quote . }}

@@ -21,18 +21,31 @@ The upgrade may be about to create the Secrets, so these pods make passwords and
 {{- $env := list (dict "name" "PRIMACY_SITE" "value" $node.site) }}
 {{- $env = append $env (dict "name" "POD_IP" "valueFrom" (dict "fieldRef" (dict "fieldPath" "status.podIP"))) }}
 {{- $env = concat $env (include "primacy.env" . | fromJsonArray) }}
-{{- $extraVolumes := and .Values.extraVolumeMounts .Values.extraVolumes | default list | deepCopy }}
+{{- $extraVolumes := include "primacy.hookVolumes" . | fromJsonArray }}
 {{- $mounts := .Values.extraVolumeMounts | default list }}
 {{- range $name, $path := dict "config" "/etc/primacy/config" "run" "/run/primacy" "data" "/data" }}
 {{- $mounts = append $mounts (dict "name" $name "mountPath" $path) }}
 {{- end }}
 {{- $shared := printf "resources: %s\nenv: %s" (include "primacy.hookResources" .) (toJson $env) }}
 {{- $extra := compact (list (and .Values.extraSecret (dict "name" "extra" "mountPath" "/etc/primacy/extra"))) }}
+{{- $extra = append $extra (dict "name" "primacy-login" "mountPath" "/etc/primacy/login") }}
 {{- $primacy := printf "%s\n%s\nvolumeMounts: %s" (include "primacy.nodeImage" .) $shared (concat $mounts $extra | toJson) }}
 {{- $config := "--config=/etc/primacy/config/node.toml" }}
 {{- $groups := "--file=/etc/primacy/config/groups.toml" }}
 {{- /* A server that has only TLS gets a plain port besides. */}}
 {{- $port := ternary (list "--port" "6378") list (eq (include "primacy.serverTls" .) "require") }}
+
+{{- /* The running group tells the size of its data. A certificate may have either name of the Service. */}}
+{{- $name := include "primacy.name" . }}
+{{- $service := printf "%s.%s.svc.%s" $name .Release.Namespace .Values.clusterDomain }}
+{{- $running := list "--login-dir=/etc/primacy/login" }}
+{{- if include "primacy.hasPlainGate" . }}
+{{- $running = append $running (printf "--gates=%s:%d" $service (int .Values.service.port)) }}
+{{- end }}
+{{- range and .Values.tls.enabled (list $service $name) | default list }}
+{{- $running = append $running (printf "--gates=rediss://%s:%d" . ($.Values.service.tlsPort | default $.Values.service.port | int)) }}
+{{- end }}
+{{- with include "primacy.limitMiB" . }}{{ $running = append $running (print "--limit-mib=" .) }}{{ end }}
 
 {{- range $weight, $pod := $pods }}
 ---
@@ -67,6 +80,14 @@ spec:
           {{- range append (keys $files | sortAlpha) "names.toml" }}
           - {path: {{ . }}, fieldRef: {fieldPath: "metadata.annotations['primacy/{{ . }}']"}}
           {{- end }}
+    - name: primacy-login
+      projected:
+        defaultMode: 0440
+        sources:
+          - secret: {name: {{ include "primacy.secret" $ | quote }}, optional: true, items: [{key: app.password, path: app.password}]}
+          {{- range include "primacy.tlsVolume" $ | fromYamlArray }}
+          - secret: {name: {{ quote .secret.secretName }}, optional: true, items: {{ toJson .secret.items }}}
+          {{- end }}
     {{- /* extraInitContainers may name any volume of a site's pod. */}}
     {{- range list "run" "data" "secret" "tls" "users" }}
     {{- if not (contains (printf "\"name\":%q" .) (toJson $extraVolumes)) }}
@@ -77,7 +98,6 @@ spec:
     - {name: extra, secret: {secretName: {{ quote . }}, defaultMode: 0440, optional: true}}
     {{- end }}
     {{- range $extraVolumes }}
-    {{- with .secret | default .configMap }}{{ $_ := set . "optional" true }}{{ end }}
     - {{ toJson . }}
     {{- end }}
   initContainers:
@@ -108,13 +128,13 @@ spec:
       {{- $primacy | nindent 6 }}
   containers:
     - name: redis
-      command: {{ concat (list "redis-server" "/etc/primacy/config/redis.conf" "--pidfile" "/data/trial.pid") $port | toJson }}
+      command: {{ concat (list "redis-server" "/etc/primacy/config/redis.conf" "--dir" "/data" "--pidfile" "/data/trial.pid") $port | toJson }}
       terminationMessagePolicy: FallbackToLogsOnError
       {{- include "primacy.redisImage" $ | nindent 6 }}
       {{- $shared | nindent 6 }}
       volumeMounts: {{ toJson $mounts }}
     - name: check
-      args: {{ concat (list "redis-try" $.Values.redis.group $config "--host=$(POD_IP)" "--pid-file=/data/trial.pid" "--timeout=20s") $port | toJson }}
+      args: {{ concat (list "redis-try" $.Values.redis.group $config "--host=$(POD_IP)" "--pid-file=/data/trial.pid" "--timeout=20s") $port $running | toJson }}
       terminationMessagePolicy: FallbackToLogsOnError
       {{- $primacy | nindent 6 }}
   {{- end }}

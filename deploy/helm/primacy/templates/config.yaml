@@ -15,6 +15,8 @@
 {{- end }}
 {{- end }}
 
+{{- if and .found (include "primacy.checksReferences" .) }}{{ include "primacy.checkReferences" . }}{{ end }}
+
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $isRolling := ne (dig "status" "currentRevision" "" $set) (dig "status" "updateRevision" "" $set) }}
 {{- $tls := include "primacy.serverTls" . }}

@@ -4,6 +4,13 @@
 {{- if and (has $assumed.maxmemory (list "auto" "none")) (not ((.Values.redis.resources).limits).memory) }}
 {{- $_ := set $assumed "maxmemory" "auto,none" }}
 {{- end }}
+{{- $secrets := and (include "primacy.checksReferences" .) (include "primacy.namedSecrets" . | fromJsonArray) | default list }}
+{{- $names := list }}
+{{- $needed := list }}
+{{- range $secret := $secrets }}
+{{- $names = append $names .name | uniq }}
+{{- range .keys | default (list "*") }}{{ $needed = append $needed (printf "/secrets/%s/%s" $secret.name .) }}{{ end }}
+{{- end }}
 # Rendered without a cluster, as by Argo CD, the chart cannot see what the release has. This hook can.
 apiVersion: v1
 kind: Pod
@@ -16,7 +23,11 @@ metadata:
     {{- include "primacy.hookAnnotations" . | nindent 4 }}
 spec:
   {{- include "primacy.hookPod" . | nindent 2 }}
-  volumes: [{name: release, configMap: {name: {{ include "primacy.name" . }}, optional: true}}]
+  volumes:
+    - {name: release, configMap: {name: {{ include "primacy.name" . }}, optional: true}}
+    {{- range $n, $name := $names }}
+    - {name: secret-{{ $n }}, secret: {secretName: {{ quote $name }}, defaultMode: 0400, optional: true}}
+    {{- end }}
   containers:
     - name: compare
       {{- include "primacy.redisImage" . | nindent 6 }}
@@ -29,8 +40,13 @@ spec:
         - {{ $key }}={{ $word }}
         {{- end }}
         {{- end }}
+      env: [{name: NEEDED, value: {{ join " " $needed | quote }}}]
       workingDir: /release
       terminationMessagePolicy: FallbackToLogsOnError
       resources: {{ include "primacy.hookResources" . }}
-      volumeMounts: [{name: release, mountPath: /release}]
+      volumeMounts:
+        - {name: release, mountPath: /release}
+        {{- range $n, $name := $names }}
+        - {name: secret-{{ $n }}, mountPath: /secrets/{{ $name }}}
+        {{- end }}
 {{- end }}
