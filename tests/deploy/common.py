@@ -121,7 +121,7 @@ class Writer(threading.Thread):
         lost = [number for number, _ in self.acknowledged if str(number).encode() not in found]
         pause = max(after - before for (_, before), (_, after) in itertools.pairwise(self.acknowledged))
         print(
-            f"\n  {event}: {len(self.acknowledged)} acknowledged, {len(lost)} lost, paused {pause:.2f} s",
+            f"  {event}: {len(self.acknowledged)} acknowledged, {len(lost)} lost, paused {pause:.2f} s",
             flush=True,
         )
         assert not lost, lost

@@ -130,6 +130,11 @@ class Company(OwnRelease):
         self.assertEqual(settings, {"port": "0", "tls-port": "6379", "appendonly": "yes"})
         wait_for("a copy at another site", lambda: self.durability() == "site")
         self.release.helm("test primacy")
+        # With these ports the hook must ask over TLS.
+        wait_for("a write", lambda: self.client().setrange("large", 30 << 20, "x"))
+        smaller = "--set service.port=6380,service.tlsPort=0,redis.resources.limits.memory=32Mi"
+        self.assertIn("limit of 32 MiB would be killed", self.release.refusal(self.upgrade, smaller))
+        wait_for("a deletion", lambda: self.client().delete("large") >= 0)
 
     def renew_the_certificate(self):
         """Only the new certificate has the addresses that these clients verify."""

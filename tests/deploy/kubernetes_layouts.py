@@ -1,6 +1,7 @@
 """Releases with one site each, one without servers, and one as Argo CD deploys it."""
 
 import http.server
+import json
 import re
 import tempfile
 import threading
@@ -8,7 +9,7 @@ import unittest
 import urllib.request
 
 from common import Writer, manual_commands, package, sh, wait_for
-from release import CHART, UNPLANNED_PAUSE_MAX_S, VALKEY, Release
+from release import CHART, UNPLANNED_PAUSE_MAX_S, VALKEY, Release, add_volumes
 
 
 class ThreeClusters(unittest.TestCase):
@@ -20,17 +21,24 @@ class ThreeClusters(unittest.TestCase):
             f"tar -xf {package('primacy-*-linux-*.tar.gz')} bin && bin/primacy init --sites {hosts}",
             cwd=files,
         )
+        # No hook can have this claim beside the pod of its site.
+        add_volumes(3, mode="ReadWriteOncePod")
+        spec = {"accessModes": ["ReadWriteOncePod"], "resources": {"requests": {"storage": "1Gi"}}}
+        claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "logs"}}
+        values = "-f tests/deploy/values/three-clusters.yaml"
         for site, release in sites.items():
             sh(f"kubectl create namespace {site}")
             secrets = (f"{site}/certs", f"{site}/redis.password", "app.password")
             release.kubectl(
                 "create secret generic sites " + " ".join(f"--from-file={files}/{f}" for f in secrets)
             )
-            release.install(f"-f tests/deploy/values/three-clusters.yaml --set localSite={site}")
+            sh(f"kubectl -n {site} create -f -", input=json.dumps(claim | {"spec": spec}))
+            release.install(f"{values} --set localSite={site}")
             self.addCleanup(release.remove)
         west = sites["west"]
         west.rolled_out()
         wait_for("a status without a remark", lambda: not west.whole()["notes"])
+        west.install(f"{values} --set localSite=west")
         writer = Writer([(west.address(), 6379)], west.password("sites"))
         self.addCleanup(writer.stops.set)
         sites["east"].kubectl("delete pod primacy-0 --force --grace-period 0")
@@ -77,3 +85,7 @@ class Rendered(unittest.TestCase):
         release.rolled_out()
         release.whole()
         release.helm(f"{render} | kubectl -n rendered diff -f -")
+        for secret, phase in (("primcy", "Failed"), ("primacy", "Succeeded")):
+            hook = f"{CHART} {VALKEY},existingSecret={secret} -s templates/in-force.yaml"
+            release.helm(f"template primacy {hook} | kubectl -n rendered replace --force -f -")
+            release.kubectl(f"wait --for jsonpath=.status.phase={phase} pod/primacy-in-force --timeout 2m")

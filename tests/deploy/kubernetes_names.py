@@ -9,10 +9,11 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from common import sh, wait_for
-from release import UNPLANNED_PAUSE_MAX_S, SharedRelease
+from release import UNPLANNED_PAUSE_MAX_S, SharedRelease, alone
 
 
 class Names(SharedRelease):
+    @alone
     def test_a_failover_and_a_new_pod_need_no_dns(self):
         # The sandbox shows only its own processes.
         dns = int(sh("pgrep -x coredns").stdout)
@@ -30,6 +31,7 @@ class Names(SharedRelease):
         wait_for("the switchover", lambda: self.release.primacy(f"switchover features --to {site}"))
         self.assertLess(self.finish(writer, "new pod without DNS"), UNPLANNED_PAUSE_MAX_S)
 
+    @alone
     def test_a_client_of_sentinel_loses_nothing_with_the_primary_nor_with_its_gate(self):
         pods = {f"primacy-{n}": self.release.get("pod", f"primacy-{n}")["status"]["podIP"] for n in range(3)}
 

@@ -1,21 +1,19 @@
 """Passwords that change in the Secret."""
 
-import base64
 import json
 import os
 import signal
 import time
 
 from common import manual_commands, sh, wait_for, wait_for_logins
-from release import PLANNED_PAUSE_MAX_S, SharedRelease
+from release import PLANNED_PAUSE_MAX_S, SharedRelease, alone
 
 PODS = ("primacy-0", "primacy-1", "primacy-2")
 
 
 class Passwords(SharedRelease):
     def login_of_nodes(self):
-        data = self.release.get("secret", "primacy")["data"]
-        return "primacy", base64.b64decode(data["redis.password"]).decode()
+        return "primacy", self.release.password(key="redis.password")
 
     def edit(self, keys):
         self.release.kubectl(f"patch secret primacy -p '{json.dumps({'stringData': keys})}'")
@@ -29,6 +27,7 @@ class Passwords(SharedRelease):
     def addresses(self, *ports):
         return [(self.release.get("pod", pod)["status"]["podIP"], port) for pod in PODS for port in ports]
 
+    @alone
     def test_old_passwords_are_valid_until_their_keys_are_removed(self):
         writer, everywhere = self.writer(), self.addresses(6379, 6400, 26379)
         app, nodes = ("default", self.release.password()), self.login_of_nodes()
@@ -57,6 +56,7 @@ class Passwords(SharedRelease):
     def server_file(self):
         return self.release.kubectl(f"exec {self.primary} -c redis -- cat /run/primacy/primacy.conf").stdout
 
+    @alone
     def test_rolling_restart_with_a_new_password_and_without_the_old_key(self):
         writer, old = self.writer(), self.login_of_nodes()
         self.edit({"redis.password": "without-the-old-key"})

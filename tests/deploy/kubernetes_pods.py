@@ -8,7 +8,7 @@ import signal
 import redis
 
 from common import wait_for
-from release import PLANNED_PAUSE_MAX_S, UNPLANNED_PAUSE_MAX_S, SharedRelease, add_volumes
+from release import PLANNED_PAUSE_MAX_S, UNPLANNED_PAUSE_MAX_S, SharedRelease, add_volumes, alone
 
 
 class Pods(SharedRelease):
@@ -19,16 +19,7 @@ class Pods(SharedRelease):
         named = sentinel.sentinel_masters()["features"]
         self.assertRegex(f"{named['ip']}:{named['port']}", r"^primacy-\d\.primacy-nodes\.one\..*:6400$")
 
-    def test_an_upgrade_with_a_mistake_is_refused(self):
-        for options, says in (
-            ("redis.settings=durabilty=1", "pre-upgrade"),
-            ("clusterName=x", "cannot change"),
-        ):
-            with self.assertRaisesRegex(AssertionError, says):
-                self.release.install(f"--set {options}")
-        self.assertIn("did you mean durability", self.release.kubectl("logs primacy-check").stdout)
-        self.release.install()
-
+    @alone
     def test_deleted_pod_of_the_primary(self):
         writer, before = self.writer(), self.release.get("pod", self.primary)["status"]["podIP"]
         self.release.kubectl(f"delete pod {self.primary}")
@@ -36,6 +27,7 @@ class Pods(SharedRelease):
         self.assertNotEqual(self.release.get("pod", self.primary)["status"]["podIP"], before)
         self.assertLessEqual(pause, PLANNED_PAUSE_MAX_S)
 
+    @alone
     def test_helm_upgrade_rolls_the_pods_and_applies_the_groups(self):
         writer = self.writer()
         settings = 'durability = "site"\nrto = "17s"'
@@ -46,6 +38,7 @@ class Pods(SharedRelease):
         wait_for("the new setting", lambda: "17" in self.release.primacy("audit").stdout.partition("rto")[2])
         self.assertLessEqual(pause, PLANNED_PAUSE_MAX_S)
 
+    @alone
     def test_forced_deletion(self):
         writer = self.writer()
         self.release.kubectl(f"delete pod {self.primary} --force --grace-period 0")
@@ -53,6 +46,7 @@ class Pods(SharedRelease):
             self.finish(writer, "the primary's pod is deleted by force"), UNPLANNED_PAUSE_MAX_S
         )
 
+    @alone
     def test_frozen_pod(self):
         def has_leader_moved_away():
             status = json.loads(self.release.primacy("status -o json").stdout)
@@ -86,6 +80,7 @@ class Pods(SharedRelease):
         self.finish(writer, "the primary's volume is lost")
         self.assertIn("n100000", self.release.primacy("cluster status").stdout)
 
+    @alone
     def test_with_a_gigabyte_a_rolling_restart(self):
         client = redis.Redis(self.release.address(), 6379, password=self.release.password())
         self.addCleanup(wait_for, "an empty server", client.flushall)

@@ -27,15 +27,24 @@ class Mistakes(SharedRelease):
             objects = (("statefulset", "spec"), ("configmap", "data"))
             return [self.release.get(kind, "primacy")[part] for kind, part in objects]
 
-        before = state()
+        release, before = self.release, state()
+        release.kubectl("create secret generic partial --from-literal redis.password=other")
+        for value, says in (
+            ("clusterName=x", "cannot change"),
+            ("existingSecret=primcy", "existingSecret: there is no Secret primcy"),
+            ("existingSecret=partial", "has no key app.password"),
+            ("tls.enabled=true,tls.existingSecret=partial", "has no key ca.crt"),
+            ("extraVolumes[0].name=a,extraVolumes[0].configMap.name=b", "there is no ConfigMap b"),
+        ):
+            self.assertRaisesRegex(AssertionError, says, release.install, f"--set '{value}'")
+        release.install("--dry-run=server --set existingSecret=later,check.references=false")
         for value, pod, says in (
+            ("redis.settings=durabilty=1", "check", "did you mean durability"),
             ("nodeToml=[[webhok]]", "check", "did you mean webhook"),
             ("redis.config=maxmemory-polcy allkeys-lru", "check-redis", "Bad directive"),
             ("redis.config=bind 127.0.0.1", "check-redis", "refused"),
         ):
-            with self.assertRaisesRegex(AssertionError, "pre-upgrade"):
-                self.release.install(f"--set-literal '{value}'")
-            self.assertIn(says, self.release.kubectl(f"logs primacy-{pod} --all-containers").stdout)
+            self.assertIn(says, release.refusal(release.install, f"--set-literal '{value}'", pod))
             self.assertEqual(state(), before)
 
     def test_servers_restart_after_a_mistake_that_was_not_checked(self):
@@ -80,6 +89,18 @@ class Limits(unittest.TestCase):
         wait_for("the warnings to go", lambda: not codes & findings(release).keys())
         self.assertEqual(wait_for("the key", lambda: client.get("before")), b"kept")
 
+        # The same for append-only files that have missed a write.
+        login = {"username": "primacy", "password": release.password(key="redis.password")}
+        for pod in PODS:
+            with redis.Redis(release.get("pod", pod)["status"]["podIP"], **login) as server:
+                server.config_set("appendonly", "no")
+        wait_for("a write", lambda: client.set("before", "changed"))
+        wait_for("the warning", lambda: "wrong_restart" in release.primacy("status -o json").stdout)
+        release.kubectl(f"delete pod {' '.join(PODS)}")
+        release.rolled_out()
+        release.whole()
+        self.assertEqual(wait_for("the key", lambda: client.get("before")), b"changed")
+
         def write(key):
             try:
                 return client.set(key, os.urandom(1_000_000)) and "written"
@@ -90,3 +111,5 @@ class Limits(unittest.TestCase):
         self.assertIn(len(keys), range(25, 51))
         self.assertEqual(wait_for("the keys", lambda: client.exists(*keys)), len(keys))
         self.assertEqual([restarts(release, pod) for pod in PODS], [0] * 3)
+        smaller = "--set redis.resources.limits.memory=64Mi"
+        self.assertIn("maxmemory of 16 MiB would refuse", release.refusal(release.install, smaller))

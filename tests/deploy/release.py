@@ -12,8 +12,16 @@ from common import IMAGES, Writer, package, sh, whole
 
 CHART = package("primacy-*.tgz")
 VALKEY = "--set redis.image.repository=localhost/valkey,redis.image.tag=test"
+# Four releases and their hooks must fit into two cores.
+VALKEY += ",resources.requests.cpu=50m,redis.resources.requests.cpu=50m"
 PLANNED_PAUSE_MAX_S = 0.3
 UNPLANNED_PAUSE_MAX_S = 5
+
+
+def alone(test):
+    """For a test with a tight bound, or one that would disturb other releases."""
+    test.is_alone = True
+    return test
 
 
 @functools.cache
@@ -25,7 +33,7 @@ def start_kubernetes():
             sh(f"ctr -n k8s.io images import {image}")
 
 
-def add_volumes(count, storage_class=""):
+def add_volumes(count, storage_class="", mode="ReadWriteOnce"):
     """There is no provisioner."""
     for _ in range(count):
         path = Path(tempfile.mkdtemp(prefix="volume-", dir="/var/lib/k8s"))
@@ -33,7 +41,7 @@ def add_volumes(count, storage_class=""):
         anywhere = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]}
         spec = {
             "capacity": {"storage": "8Gi"},
-            "accessModes": ["ReadWriteOnce"],
+            "accessModes": [mode],
             "storageClassName": storage_class,
             "local": {"path": str(path)},
             "nodeAffinity": {"required": {"nodeSelectorTerms": [anywhere]}},
@@ -76,8 +84,14 @@ class Release:
     def address(self):
         return self.get("service", "primacy")["spec"]["clusterIP"]
 
-    def password(self, secret="primacy"):
-        return base64.b64decode(self.get("secret", secret)["data"]["app.password"]).decode().strip()
+    def password(self, secret="primacy", key="app.password"):
+        return base64.b64decode(self.get("secret", secret)["data"][key]).decode().strip()
+
+    def refusal(self, upgrade, options, hook="check-redis"):
+        """The log of the hook that fails this upgrade."""
+        with unittest.TestCase().assertRaisesRegex(AssertionError, "pre-upgrade"):
+            upgrade(options)
+        return self.kubectl(f"logs primacy-{hook} --all-containers").stdout
 
     def pids(self, pod):
         uid = self.get("pod", pod)["metadata"]["uid"]
@@ -105,11 +119,8 @@ def shared_release():
 class SharedRelease(unittest.TestCase):
     """Tests that take turns with one release. Each leaves it serving."""
 
-    @classmethod
-    def setUpClass(cls):
-        cls.release = shared_release()
-
     def setUp(self):
+        self.release = shared_release()
         self.primary = f"primacy-{'abc'.index(self.release.whole()['primary']['site'])}"
 
     def writer(self):

@@ -53,12 +53,22 @@ class Compose(unittest.TestCase):
         gates = [("127.0.0.1", port) for port in (6401, 6402, 6403)]
         writer = Writer(gates, password)
         serves_after = writer.acknowledged[0][1] - began
-        print(f"\n  the first write passed {serves_after:.1f} s after `up`")
+        print(f"  the first write passed {serves_after:.1f} s after `up`")
         self.assertLess(serves_after, 30)
         wait_for("a status without a remark", lambda: not whole(primacy)["notes"])
 
+        def gate_of_sentinel():
+            """Another container asks for the primary, and writes there."""
+            client = f"exec -T -e REDISCLI_AUTH={password} load timeout 10 redis-cli -e"
+            named = compose(f"{client} -h west -p 26379 SENTINEL GET-MASTER-ADDR-BY-NAME features")
+            host, port = named.stdout.split()
+            compose(f"{client} -h {host} -p {port} SET by-sentinel 1")
+            return f"{host}:{port}"
+
+        wait_for("the gate of east", lambda: gate_of_sentinel() == "east:6400")
         compose("kill east")
         writer.goes_on()
+        wait_for("another gate", lambda: gate_of_sentinel() in ("north:6400", "west:6400"))
         self.assertRegex(compose("exec -T north-redis cat /etc/hosts").stdout, r"(?m)\seast$")
         compose("up -d --no-recreate")
         self.assertNotEqual(whole(primacy)["primary"]["site"], "east")
@@ -107,7 +117,7 @@ class Image(unittest.TestCase):
         size, user = sh(
             "podman image inspect --format '{{.Size}} {{.User}}' $(podman images -q primacy)"
         ).stdout.split()
-        print(f"\n  the image has {int(size) / 1e6:.1f} MB")
+        print(f"  the image has {int(size) / 1e6:.1f} MB")
         self.assertEqual(user, "10001:10001")
         self.assertEqual(os.listdir(IMAGE.parent / "image/root/usr/bin"), ["primacy"])
         self.assertLessEqual(int(size), 50e6)

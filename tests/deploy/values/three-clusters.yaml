@@ -5,3 +5,5 @@ sites:
 localSite: east
 existingSecret: sites
 siteService: {type: ClusterIP}
+extraVolumes: [{name: logs, persistentVolumeClaim: {claimName: logs}}]
+extraVolumeMounts: [{name: logs, mountPath: /logs}]
