@@ -21,6 +21,7 @@ pub fn command_word(command: &Command) -> &'static str {
         Command::AppointWitness { .. } => "appoint_witness",
         Command::RecordOrphaned { .. } => "record_orphaned",
         Command::AppointCopyNode { .. } => "appoint_holder",
+        Command::SetShortLeases { .. } => "set_short_leases",
         Command::SetSyncStandby { .. } => "set_sync_standby",
         Command::ConfirmPromotion { .. } => "confirm_promotion",
         Command::ConfirmOpen { .. } => "confirm_open",

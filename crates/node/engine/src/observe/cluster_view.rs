@@ -39,7 +39,7 @@ pub struct LeaseAsk {
     pub witness: bool,
     /// Whether the node's gates rely on the witness alone, by the state that the node knows.
     pub on_witness: bool,
-    /// The appointment of the synchronous standby that the node knows.
+    /// The [terms](lease::terms) that the node knows.
     pub sync_since: primacy_core::Revision,
     /// When the node last closed its witness, by its own clock.
     pub closed_before: Moment,
@@ -233,15 +233,12 @@ impl ClusterView {
                 // A node that asks through another one may not know yet that replies must wait for another
                 // site.
                 let promises_less = (ask.on_witness && group.replies_on() != RepliesOn::Witness)
-                    || !lease::knows_sync_standby(group, ask.sync_since);
+                    || !lease::knows_terms(group, ask.sync_since);
                 if promises_less || lease::may_grant(group, ask.epoch).is_err() {
                     continue;
                 }
                 let witness = ask.witness && lease::may_witness(group, to, &leader_state.view, now).is_ok();
-                // Two requests of one node may be answered at the same time, so the time must not go back.
-                let key = (ask.group.clone(), to);
-                let last = leader_state.view.granted.entry(key).or_insert(now);
-                *last = now.max(*last);
+                leader_state.view.grant(group, to, now);
                 debug_assert!(
                     group.transition.as_ref().is_none_or(|t| t.epoch == ask.epoch),
                     "a lease is granted after an intent"

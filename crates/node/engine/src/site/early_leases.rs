@@ -15,7 +15,7 @@ use futures::stream::FuturesUnordered;
 use primacy_core::{Epoch, GroupName, Moment};
 use primacy_runtime::timeout;
 use primacy_wire::v1::site_client::SiteClient;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tonic::Request;
 
@@ -101,6 +101,11 @@ impl EarlyLeaseRequests {
         if early.granted.leases.is_empty() {
             self.again_at = at.after(AGAIN_AFTER);
         }
-        services.leases.take_in(early.asked_at, early.granted).into_iter().map(|grant| grant.group).collect()
+        services
+            .leases
+            .take_in(early.asked_at, early.granted, &BTreeSet::new())
+            .into_iter()
+            .map(|grant| grant.group)
+            .collect()
     }
 }

@@ -6,6 +6,9 @@
 //! A node that cannot reach the leader may reach another node that can, and that node passes the request on.
 //! So a cut between the leader and the primary's site alone does not stop the primary. The path that worked
 //! last is tried first, and the next one as soon as one fails or is slow.
+//!
+//! Under [short leases](short_leases), replies rely only on the first part of a lease. The witness and the connections of
+//! the gates keep all of it, so a late renewal closes nothing.
 
 use super::SiteServices;
 use crate::observe::{LeaseAsk, LeaseGrants};
@@ -14,7 +17,9 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use primacy_core::{CollectOrdered, Epoch, GroupName, MemberName, Moment, NodeId, Revision, WallTime};
+use primacy_core::{
+    CollectOrdered, Epoch, GroupName, MemberName, Moment, NodeId, Revision, WallTime, short_leases,
+};
 use primacy_runtime::{now, sleep, timeout};
 use primacy_wire::v1;
 use primacy_wire::v1::site_client::SiteClient;
@@ -44,9 +49,17 @@ pub(super) struct Leases {
 struct Lease {
     epoch: Epoch,
     until: Moment,
+    replies_until: Moment,
     witness_until: Moment,
     /// Until when this node may run the mirror into each member.
     mirrors_until: BTreeMap<MemberName, Moment>,
+}
+
+/// For how long replies may rely on a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LeaseLength {
+    Long,
+    Short,
 }
 
 /// The leases that a node needs for a group.
@@ -56,8 +69,9 @@ pub(super) struct LeaseNeed {
     pub(super) witness: bool,
     /// Whether the node's gates release replies once the witness at the primary's site has their writes.
     pub(super) on_witness: bool,
-    /// The appointment of the synchronous standby that this node knows.
+    /// The [terms](primacy_core::lease::terms) that this node knows.
     pub(super) sync_since: Revision,
+    pub(super) length: LeaseLength,
     /// The members into which this node could run the mirror.
     pub(super) mirrors: Vec<MemberName>,
 }
@@ -87,9 +101,14 @@ impl Leases {
         Moment(self.began_wall.0).after(at.since(self.began))
     }
 
-    /// Until when the primary of `epoch` stays the primary; `None` without a lease.
+    /// Until when requests may go to the primary of `epoch`; `None` without a lease.
     pub(super) fn until(&self, group: &GroupName, epoch: Epoch, at: Moment) -> Option<Moment> {
         self.held(group, epoch).map(|lease| lease.until).filter(|until| *until > at)
+    }
+
+    /// Until when the primary of `epoch` stays the primary, so that its replies may pass. That time may be past.
+    pub(super) fn replies(&self, group: &GroupName, epoch: Epoch) -> Option<Moment> {
+        self.held(group, epoch).map(|lease| lease.replies_until)
     }
 
     /// Until when this node may be the witness.
@@ -139,21 +158,30 @@ impl Leases {
     }
 
     /// Takes in leases that were requested at `asked_at` and hold from then on. Returns them without the right
-    /// to be the witness where this node has closed its witness since the request.
-    pub(super) fn take_in(&self, asked_at: Moment, granted: LeaseGrants) -> Vec<LeaseAsk> {
+    /// to be the witness where this node has closed its witness since the request. `short` are the groups that were
+    /// requested under short leases, whatever this node has applied since.
+    pub(super) fn take_in(
+        &self,
+        asked_at: Moment,
+        granted: LeaseGrants,
+        short: &BTreeSet<GroupName>,
+    ) -> Vec<LeaseAsk> {
         let (until, mut leases) = (asked_at.after(granted.ttl), granted.leases);
         for grant in &mut leases {
             grant.witness &= asked_at > self.closed_before(&grant.group);
-            self.granted(grant, until);
+            let ttl =
+                if short.contains(&grant.group) { granted.ttl.min(short_leases::TTL) } else { granted.ttl };
+            self.granted(grant, until, asked_at.after(ttl));
         }
         leases
     }
 
-    fn granted(&self, grant: &LeaseAsk, until: Moment) {
+    fn granted(&self, grant: &LeaseAsk, until: Moment, replies_until: Moment) {
         let mut leases = self.held.lock();
         let fresh = Lease {
             epoch: grant.epoch,
             until,
+            replies_until,
             witness_until: Moment::default(),
             mirrors_until: BTreeMap::new(),
         };
@@ -165,6 +193,7 @@ impl Leases {
             Ordering::Greater => return,
         }
         lease.until = lease.until.max(until);
+        lease.replies_until = lease.replies_until.max(replies_until);
         if grant.witness {
             lease.witness_until = lease.witness_until.max(until);
         }
@@ -194,7 +223,8 @@ struct RequestRoute {
     leader: Option<NodeId>,
 }
 
-/// The requests for leases, one at a time: for all groups each `lease_renew`, and in between for those that lack one.
+/// The requests for leases, one at a time: for all groups each `lease_renew`, and in between for those that lack one
+/// or have a short one.
 #[derive(Default)]
 pub(super) struct LeaseRequests {
     wanted: BTreeMap<GroupName, LeaseNeed>,
@@ -202,6 +232,11 @@ pub(super) struct LeaseRequests {
     new: BTreeSet<GroupName>,
     /// The groups of the last request that have no lease from it: all of them while it is under way.
     lacking: BTreeSet<GroupName>,
+    /// The groups that the last request has named under short leases.
+    asked_short: BTreeSet<GroupName>,
+    /// The groups that need short leases now, and when those are due again.
+    short: BTreeSet<GroupName>,
+    renew_short_at: Moment,
     last_at: Moment,
     /// When all leases are due again.
     renew_at: Moment,
@@ -213,12 +248,16 @@ pub(super) struct LeaseRequests {
 impl LeaseRequests {
     /// Sets the leases that this node needs for a group.
     pub(super) fn want(&mut self, group: &GroupName, want: Option<LeaseNeed>) {
+        self.short.remove(group);
         let Some(want) = want else {
             self.wanted.remove(group);
             self.new.remove(group);
             self.lacking.remove(group);
             return;
         };
+        if want.length == LeaseLength::Short {
+            self.short.insert(group.clone());
+        }
         if self.wanted.insert(group.clone(), want.clone()) != Some(want) {
             self.new.insert(group.clone());
         }
@@ -230,7 +269,8 @@ impl LeaseRequests {
             return None;
         }
         let again_at = if self.lacking.is_empty() { self.renew_at } else { self.last_at.after(AGAIN_AFTER) };
-        let due = again_at.min(self.renew_at);
+        let short_at = if self.short.is_empty() { self.renew_at } else { self.renew_short_at };
+        let due = again_at.min(self.renew_at).min(short_at);
         if at < due && self.new.is_empty() {
             return Some(due);
         }
@@ -238,6 +278,11 @@ impl LeaseRequests {
         if at >= self.renew_at {
             self.lacking = self.wanted.keys().cloned().collect_ordered();
         }
+        if at >= short_at.min(self.renew_at) {
+            self.lacking.extend(self.short.iter().cloned());
+            self.renew_short_at = at.after(short_leases::RENEW_EVERY);
+        }
+        self.asked_short = &self.lacking & &self.short;
         if self.lacking.len() == self.wanted.len() {
             self.renew_at = at.after(services.config.cluster.timings.lease_renew);
         }
@@ -246,7 +291,9 @@ impl LeaseRequests {
             .iter()
             .filter_map(|group| Some(self.wanted.get(group)?.ask(group, &services.leases)));
         self.last_at = at;
-        self.under_way = Some(ask(services, asks.collect(), self.way, at));
+        let asking = ask(services, asks.collect(), self.way, at);
+        self.under_way =
+            Some(if self.short.is_empty() { asking } else { until_another_leads(services, asking, at) });
         None
     }
 
@@ -263,7 +310,9 @@ impl LeaseRequests {
         self.under_way = None;
         self.way = answer.way;
         let asked = self.lacking.clone();
-        for grant in services.leases.take_in(answer.asked_at, answer.granted.unwrap_or_default()) {
+        for grant in
+            services.leases.take_in(answer.asked_at, answer.granted.unwrap_or_default(), &self.asked_short)
+        {
             // A refused mirror lease is no reason to hurry: another node runs that mirror.
             let is_enough = |want: &LeaseNeed| grant.epoch == want.epoch && (grant.witness || !want.witness);
             if self.wanted.get(&grant.group).is_some_and(is_enough) {
@@ -311,6 +360,25 @@ fn ask(
         let (way, granted) =
             answered.map(|(by, response)| (RequestRoute { by, leader }, read(response))).unzip();
         Answer { asked_at, granted, way }
+    })
+}
+
+/// Gives a request up when another node leads. Replies wait for a short lease, and the former leader may be silent.
+fn until_another_leads(
+    services: &SiteServices,
+    asking: BoxFuture<'static, Answer>,
+    asked_at: Moment,
+) -> BoxFuture<'static, Answer> {
+    let mut leadership = services.consensus.leadership();
+    let asked = leadership.borrow().leader.as_ref().map(|leader| leader.id);
+    Box::pin(async move {
+        let another =
+            leadership.wait_for(|view| view.leader.as_ref().is_some_and(|leader| Some(leader.id) != asked));
+        tokio::select! {
+            biased;
+            answer = asking => answer,
+            Ok(()) = another => Answer { asked_at, granted: None, way: None },
+        }
     })
 }
 
@@ -376,4 +444,31 @@ pub(super) fn read(response: v1::RenewResponse) -> LeaseGrants {
         })
     });
     LeaseGrants { leases: leases.collect(), ttl: Duration::from_micros(ttl_us) }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_short_lease_is_short_only_for_replies() {
+        let (leases, at, ttl) = (Leases::new(Moment(0), WallTime(0)), Moment(1), Duration::from_secs(4));
+        let [short, long] = ["short", "long"].map(|name| GroupName::new(name).unwrap());
+        let grants = [&short, &long].map(|group| v1::LeaseGrant {
+            group: group.to_string(),
+            epoch: 7,
+            witness: true,
+            ttl_us: ttl.as_micros() as u64,
+            mirrors: vec![],
+        });
+        leases.take_in(at, read(v1::RenewResponse { grants: grants.into() }), &[short.clone()].into());
+        assert_eq!(leases.replies(&short, Epoch(7)), Some(at.after(short_leases::TTL)));
+        let others = [
+            leases.replies(&long, Epoch(7)),
+            leases.until(&short, Epoch(7), at),
+            leases.witness(&short, Some(Epoch(7)), at),
+        ];
+        assert_eq!(others, [Some(at.after(ttl)); 3]);
+    }
 }

@@ -48,13 +48,13 @@ use crate::peers::Peers;
 use crate::reload::LatestConfig;
 use crate::telemetry::Gauges;
 use crate::timers::Timers;
-use leases::{LeaseNeed, Leases};
+use leases::{LeaseLength, LeaseNeed, Leases};
 use mirrors::Mirrors;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_config::NodeConfig;
 use primacy_consensus::Consensus;
 use primacy_core::lease;
-use primacy_core::view::{AppliedRevision, GateReport, GateRequests};
+use primacy_core::view::{AppliedRevision, EntranceReport, GateReport, GateRequests};
 use primacy_core::{Durability, Epoch, FencePolicy, Group, GroupName, Moment, NodeId, RepliesOn, Revision};
 use primacy_redis::{Links, Tail, TailServer, WitnessOptions};
 use primacy_runtime::{now, wall, watch};
@@ -225,7 +225,8 @@ impl SiteServices {
         let mirrors = mirrors::mirrored_to(group);
         (witness || !mirrors.is_empty() || has_gate).then_some(LeaseNeed {
             epoch: primary.epoch,
-            sync_since: group.sync_since(),
+            sync_since: lease::terms(group),
+            length: if group.short_leases().is_some() { LeaseLength::Short } else { LeaseLength::Long },
             witness,
             on_witness,
             mirrors,
@@ -245,6 +246,7 @@ impl SiteServices {
         (witness || !mirrors.is_empty() || has_gate).then_some(LeaseNeed {
             epoch: t.epoch,
             sync_since: Revision(t.epoch.0),
+            length: LeaseLength::Long,
             witness,
             on_witness,
             mirrors,
@@ -270,7 +272,12 @@ impl SiteServices {
                 has_mirrors |= group.spec.is_kafka();
                 self.gates.set_kafka_scope(state, group);
                 let copy = self.reconcile_remote_copy(&mut remote_copies, name, group, at);
-                let known = (group.epoch_last(), group.revision, intent(group));
+                let known = (
+                    group.epoch_last(),
+                    group.revision,
+                    intent(group),
+                    self.gates.entrance_report(group, at),
+                );
                 Some((copy, known, self.gates.follow(self, name, group, at)))
             });
             if found.is_none() {
@@ -318,7 +325,7 @@ impl SiteServices {
     fn notify_gates(
         &self,
         name: &GroupName,
-        (epoch, revision, intent): (Epoch, Revision, Intent),
+        (epoch, revision, intent, entrance): (Epoch, Revision, Intent, EntranceReport),
         leads: bool,
         at: Moment,
     ) -> bool {
@@ -327,8 +334,8 @@ impl SiteServices {
         let open = leads || self.gates.are_open(name);
         let applied = Some(AppliedRevision { revision, since: now() });
         let shut_since = (!leads && self.gates.has(name)).then_some(at);
-        if self.cluster_view.note_gates(name, &GateReport { at, epoch, open, applied, shut_since, requests })
-        {
+        let report = GateReport { at, epoch, open, applied, shut_since, requests, entrance };
+        if self.cluster_view.note_gates(name, &report) {
             self.news.notify();
         }
         !leads && (open || requests == GateRequests::UnderWay)

@@ -36,14 +36,15 @@ const CHUNK_BYTES: usize = 1024 * 1024;
 /// The copy of one primary's stream under one epoch. Dropping it ends the copying.
 pub(super) struct RemoteCopy {
     pub(super) epoch: Epoch,
-    /// The transition for which the copy was sealed.
-    sealed_for: Option<Epoch>,
     copy: Arc<Copy>,
     /// `Some` while this node is `copy_node`.
     following: Option<Task<()>>,
 }
 
 struct Copy {
+    /// The transition for which the copy was sealed. It is locked while the tail is replaced and while it is acknowledged, because
+    /// a task that is dropped may still be running.
+    sealed_for: Mutex<Option<Epoch>>,
     tail: Mutex<Option<Tail>>,
     /// When the witness last sent something.
     fed_at: Mutex<Moment>,
@@ -56,6 +57,7 @@ impl Copy {
     fn new(at: Moment) -> Copy {
         let (acknowledged, _) = watch::channel(0);
         Copy {
+            sealed_for: Mutex::default(),
             tail: Mutex::default(),
             fed_at: Mutex::default(),
             covers: Mutex::new((false, at)),
@@ -65,6 +67,18 @@ impl Copy {
 
     fn tail(&self) -> Option<Tail> {
         self.tail.lock().clone()
+    }
+
+    fn sealed_for(&self) -> Option<Epoch> {
+        *self.sealed_for.lock()
+    }
+
+    /// Makes a change, unless the copy is sealed.
+    fn unless_sealed(&self, change: impl FnOnce()) {
+        let sealed_for = self.sealed_for.lock();
+        if sealed_for.is_none() {
+            change();
+        }
     }
 
     /// Changes whether the copy is acknowledged. Returns whether that is news.
@@ -78,6 +92,8 @@ impl Copy {
     }
 
     fn report(&self, epoch: Epoch, at: Moment) -> RemoteCopyReport {
+        // Read first: the end of a sealed copy is final.
+        let sealed_for = self.sealed_for().unwrap_or(Epoch(0));
         let tail = self.tail();
         let (covers, since) = *self.covers.lock();
         RemoteCopyReport {
@@ -86,6 +102,7 @@ impl Copy {
             start_bytes: tail.as_ref().map_or(0, Tail::start),
             end_bytes: tail.as_ref().map_or(0, Tail::end),
             sealed: tail.as_ref().is_some_and(Tail::sealed),
+            sealed_for,
             replid: tail.map(|tail| tail.replid()),
             covers,
             since,
@@ -95,7 +112,7 @@ impl Copy {
 
 impl RemoteCopy {
     fn new(epoch: Epoch, at: Moment) -> RemoteCopy {
-        RemoteCopy { epoch, sealed_for: None, copy: Arc::new(Copy::new(at)), following: None }
+        RemoteCopy { epoch, copy: Arc::new(Copy::new(at)), following: None }
     }
 
     pub(super) fn tail(&self) -> Option<Tail> {
@@ -108,8 +125,9 @@ impl RemoteCopy {
 
     /// Stops copying and acknowledging, for the transition of `epoch`.
     fn seal(&mut self, epoch: Epoch) -> Option<Tail> {
-        self.sealed_for = self.sealed_for.max(Some(epoch));
         self.following = None;
+        let mut sealed_for = self.copy.sealed_for.lock();
+        *sealed_for = Some(epoch).max(*sealed_for);
         self.copy.set_covers(false, now());
         let tail = self.copy.tail();
         if let Some(tail) = &tail {
@@ -119,8 +137,8 @@ impl RemoteCopy {
     }
 
     /// The transition for which the copy was sealed was rolled back: continues from the same offset.
-    fn reopen(&mut self, bytes_max: u64) {
-        self.sealed_for = None;
+    fn reopen(&self, bytes_max: u64) {
+        *self.copy.sealed_for.lock() = None;
         let mut tail = self.copy.tail.lock();
         if let Some(sealed) = tail.as_ref().filter(|tail| tail.sealed()) {
             *tail = Some(again(sealed, bytes_max));
@@ -161,8 +179,8 @@ impl SiteServices {
         }
         let remote_copy = remote_copies.get_mut(name)?;
         let intent = intent(group);
-        let before = (remote_copy.following.is_some(), remote_copy.sealed_for);
-        match remote_copy.sealed_for {
+        let before = (remote_copy.following.is_some(), remote_copy.copy.sealed_for());
+        match remote_copy.copy.sealed_for() {
             // The leader asked to seal the copy for a transition that this node has not applied yet. It stays
             // sealed.
             Some(epoch) if epoch > group.epoch_last() => {}
@@ -172,7 +190,7 @@ impl SiteServices {
                 remote_copy.copy.set_covers(false, at);
             }
             _ => {
-                if remote_copy.sealed_for.is_some() {
+                if remote_copy.copy.sealed_for().is_some() {
                     remote_copy.reopen(group.spec.tail_max_bytes());
                 }
                 if remote_copy.following.is_none() {
@@ -180,7 +198,7 @@ impl SiteServices {
                 }
             }
         }
-        let news = before != (remote_copy.following.is_some(), remote_copy.sealed_for);
+        let news = before != (remote_copy.following.is_some(), remote_copy.copy.sealed_for());
         news.then(|| remote_copy.report(at))
     }
 
@@ -193,8 +211,9 @@ impl SiteServices {
     ) -> Option<(SealedTail, Tail)> {
         let mut remote_copies = self.remote_copies();
         let remote_copy = remote_copies.get_mut(group).filter(|h| h.epoch == of)?;
-        let tail = remote_copy.seal(epoch)?;
+        let tail = remote_copy.seal(epoch);
         self.report_remote_copy(group, &remote_copy.report(now()));
+        let tail = tail?;
         let sealed = SealedTail {
             replid: tail.replid(),
             start_bytes: tail.start(),
@@ -344,7 +363,8 @@ impl Follower {
             let Some(chunk) = chunk.map_err(said)? else { return Ok(()) };
             // The old copy is dropped only when the first bytes of the new one have arrived.
             if let Some((replid, bytes_max)) = anew.take() {
-                *self.copy.tail.lock() = Some(Tail::new(replid, from.at, bytes_max));
+                self.copy
+                    .unless_sealed(|| *self.copy.tail.lock() = Some(Tail::new(replid, from.at, bytes_max)));
             }
             let Some(tail) = self.copy.tail() else { return Ok(()) };
             tail.append(chunk.at_bytes, &chunk.data).map_err(|gap| gap.to_string())?;
@@ -375,7 +395,7 @@ impl Follower {
             }
             let covers = tail.as_ref().is_some_and(|tail| judged.covers(tail));
             if let Some(tail) = tail.as_ref().filter(|_| covers) {
-                raise(&self.copy.acknowledged, tail.end());
+                self.copy.unless_sealed(|| raise(&self.copy.acknowledged, tail.end()));
             }
             let fed = at.since(*self.copy.fed_at.lock()) < SILENT_AFTER;
             if self.copy.set_covers(covers && fed, at) || at.since(told_at) >= TOLD_EVERY {

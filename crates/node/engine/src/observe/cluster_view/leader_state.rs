@@ -197,6 +197,7 @@ impl LeaderState {
         let times = self.view.times;
         let kept = |g: &GroupName, at: Moment| known(g) || now < times.lease_over(at);
         self.view.granted.retain(|(g, _), at| kept(g, *at));
+        self.view.long_granted.retain(|g, at| kept(g, *at));
         self.view.witness_granted.retain(|(g, _), grant| kept(g, grant.at));
         self.view.witnesses.retain(|(g, _), _| known(g));
         self.view.gates.retain(|(g, _), _| known(g));

@@ -122,6 +122,7 @@ mod tests {
             start_bytes: 0,
             end_bytes,
             sealed: false,
+            sealed_for: Epoch(0),
             covers,
             since: Moment(1),
         };

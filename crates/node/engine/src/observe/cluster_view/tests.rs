@@ -125,6 +125,7 @@ fn gates_that_close_make_a_group_due() {
         applied: None,
         shut_since: None,
         requests: GateRequests::Untracked,
+        entrance: primacy_core::view::EntranceReport::default(),
     };
     let due = |at, open| {
         cluster_view.report_gates(NodeId(2), vec![(group(), report(at, open))]);

@@ -93,8 +93,10 @@ impl Gates {
             followed.insert(name.clone(), follow(services, group, at)?);
         }
         let tracker = followed.get(name)?.tracker.clone();
-        if let Some(until) = services.leases.until(name, epoch, at) {
-            tracker.leased_until_us.fetch_max(until.0, Ordering::SeqCst);
+        if let Some(until) = services.leases.replies(name, epoch)
+            && tracker.leased_until_us.fetch_max(until.0, Ordering::SeqCst) < until.0
+        {
+            tracker.renewals.send(until);
         }
         Some(tracker)
     }
@@ -171,6 +173,7 @@ fn follow(services: &Arc<SiteServices>, group: &Group, at: Moment) -> Option<Rep
         covered: Arc::new(DurableOffset::new()),
         standbys: Arc::new(Standbys::new(services, group)?),
         leased_until_us: AtomicU64::new(0),
+        renewals: watch::channel(Moment::default()).0,
     });
     let source = Source { services: Arc::downgrade(services), group: name.clone(), epoch, on };
     let (covered, standbys, is_held) =
@@ -212,6 +215,8 @@ struct ReplyTracker {
     standbys: Arc<Standbys>,
     /// The end of this node's lease on the epoch.
     leased_until_us: AtomicU64,
+    /// The same, for replies that wait.
+    renewals: watch::Sender<Moment>,
 }
 
 impl DurabilityTracker for ReplyTracker {
@@ -235,8 +240,20 @@ impl DurabilityTracker for ReplyTracker {
     }
 
     fn confirm(&self, offset: u64) -> BoxFuture<'static, io::Result<()>> {
-        let standbys = self.standbys.clone();
-        Box::pin(async move { standbys.confirm(offset).await.map(drop) })
+        let (standbys, mut covered, mut renewals) =
+            (self.standbys.clone(), self.covered(), self.renewals.subscribe());
+        // A silent standby must not hold replies once the lease is back.
+        let leased = async move {
+            covered.wait_for(|to| *to >= offset).await?;
+            renewals.wait_for(|until| now() < *until).await
+        };
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                confirmed = standbys.confirm(offset) => confirmed.map(drop),
+                Ok(()) = leased => Ok(()),
+            }
+        })
     }
 
     fn needs_none(&self, said: &[u8]) -> bool {
