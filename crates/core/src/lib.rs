@@ -19,6 +19,7 @@ pub mod check;
 pub mod compare;
 pub mod confirmation;
 pub mod detect;
+pub mod direct_clients;
 pub mod hindered;
 pub mod lease;
 pub mod lost_sites;

@@ -366,6 +366,7 @@ fn fence_json(f: &v1::FenceStatus) -> Value {
         "witness_node": f.witness_node, "witness": witness, "lease_left_ms": f.lease_left_ms,
         "copy_node": f.holder_node, "holder_node": f.holder_node, "degraded": f.degraded,
         "sync_standby": f.sync_standby.as_ref().map(|standby| &standby.member),
+        "by_gates": f.by_gates,
         "sync_complete": f.sync_standby.as_ref().is_some_and(|standby| standby.stage() == v1::SyncStage::Complete),
     })
 }

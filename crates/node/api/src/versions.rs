@@ -141,9 +141,7 @@ impl Versions {
 
     /// The same for `entrance = "gate"` of a Redis group. The gates of an older node would rely on long leases.
     pub(super) async fn check_entrance(&self, groups: &[GroupSpec]) -> Option<Problem> {
-        let has_only_gates =
-            |group: &GroupSpec| group.redis().is_some_and(|redis| redis.entrance == Entrance::Gate);
-        self.check_new_key(groups, &WITHOUT_SHORT_LEASES, "entrance", has_only_gates).await
+        self.check_new_key(groups, &WITHOUT_SHORT_LEASES, "entrance", GroupSpec::has_only_gate_clients).await
     }
 
     /// The same for `users = "copy"`. An older node drops the key, and would copy no user while it leads.

@@ -28,7 +28,6 @@ use super::drain::wait;
 use super::{Intent, SiteServices, intent};
 use crate::StartError;
 use crate::open::listen;
-pub(super) use bypasses::has_only_gates;
 pub use clients::ClientFilter;
 pub(crate) use entrance::Entrance;
 use entrance::{Listeners, Relay};

@@ -1,6 +1,5 @@
 //! The ways by which clients reach a group through this node.
 
-use crate::site::gates::has_only_gates;
 use primacy_canary_protocol::{Login, Route, Service, TlsPaths};
 use primacy_config::{CanaryLogin, GateConfig, NodeConfig, SentinelPrimary, SentinelSection};
 use primacy_core::{Address, GroupKind, GroupSpec, canary_topic};
@@ -12,8 +11,8 @@ pub(super) fn of(config: &NodeConfig, spec: &GroupSpec) -> Vec<(String, Route)> 
     let gates = gates.filter_map(|gate| of_gate(config, spec, gate));
     let sentinel = config.sentinel.as_ref().zip(config.node.sentinel).filter(|_| spec.is_redis());
     // The canary must not be the one client that writes without a gate.
-    let sentinel =
-        sentinel.filter(|(section, _)| section.primary == SentinelPrimary::Gate || !has_only_gates(spec));
+    let sentinel = sentinel
+        .filter(|(section, _)| section.primary == SentinelPrimary::Gate || !spec.has_only_gate_clients());
     gates.chain(sentinel.map(|(section, listen)| of_sentinel(config, spec, section, listen))).collect()
 }
 

@@ -10,9 +10,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use primacy_core::direct_clients::{COUNTS_FOR, ClientList, DirectClients, GateClaims};
 use primacy_core::view::{Bypass, BypassKind, EntranceReport};
-use primacy_core::{
-    Address, CollectOrdered, Entrance, Epoch, Group, GroupName, GroupSpec, Moment, NodeId, State,
-};
+use primacy_core::{Address, CollectOrdered, Epoch, Group, GroupName, Moment, NodeId, State};
 use primacy_redis::ClientLister;
 use primacy_redis_gate::Traffic;
 use primacy_runtime::{interval, now, timeout};
@@ -54,16 +52,11 @@ struct WatchedPrimary {
     due: Moment,
 }
 
-/// Whether a Redis group says that all its clients use gates.
-pub(in crate::site) fn has_only_gates(spec: &GroupSpec) -> bool {
-    spec.redis().is_some_and(|redis| redis.entrance == Entrance::Gate)
-}
-
 impl Gates {
     /// What the leader is told.
     pub(in crate::site) fn entrance_report(&self, group: &Group, at: Moment) -> EntranceReport {
         let (name, mut report) = (&group.spec.name, EntranceReport::default());
-        if !has_only_gates(&group.spec) {
+        if !group.spec.has_only_gate_clients() {
             return report;
         }
         if let Some(found) = self.bypasses.lock().get(name) {
@@ -144,7 +137,7 @@ impl SiteServices {
         state: &State,
         watched: &mut BTreeMap<GroupName, WatchedPrimary>,
     ) -> Vec<GroupName> {
-        let groups = || state.groups.iter().filter(|(_, group)| has_only_gates(&group.spec));
+        let groups = || state.groups.iter().filter(|(_, group)| group.spec.has_only_gate_clients());
         let mut before = std::mem::take(watched);
         watched.extend(groups().filter_map(|(name, group)| {
             let epoch = group.primary.as_ref().filter(|primary| primary.witness == Some(self.me))?.epoch;
