@@ -5,7 +5,8 @@
 //! overrides what the operator chose. The idea: the leader sets these values at run time, from what each server
 //! reports, and takes them back when the data grows (ADR 0054).
 
-pub(crate) const MIB: u64 = 1 << 20;
+/// Bytes.
+pub const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
 
 /// The backlog where memory is no concern. Version 0.3.0 printed this size for redis.conf.
