@@ -26,11 +26,11 @@ pub(super) fn findings(facts: &Facts<'_>, around: &Surroundings, group: &Group) 
 fn direct_client(node: NodeId, Bypass { kind, address }: &Bypass) -> Option<Finding> {
     let (fact, remedy) = match kind {
         BypassKind::Writer => {
-            (format!("the client at {address} writes without a gate"), Remedy::repair("connect it to a gate"))
+            (format!("a client at {address} writes without a gate"), Remedy::repair("connect it to a gate"))
         }
         BypassKind::Sentinel => (
             format!("the Sentinel port of n{node} has told the client at {address} the address of a server"),
-            Remedy::edit_node(format!("let the Sentinel port of n{node} name a gate")),
+            Remedy::edit_node(format!("on n{node}, set primary = \"gate\" in [sentinel]")),
         ),
         BypassKind::Relay => return None,
     };
@@ -42,7 +42,9 @@ fn slow_failover(obstacle: Option<&Obstacle>) -> Finding {
     let remedy = obstacle.and_then(|obstacle| match obstacle {
         Obstacle::Durability => Some(Remedy::edit_groups("set durability = \"site\"")),
         Obstacle::OldNode(node) => Some(Remedy::repair(format!("upgrade n{node}"))),
-        Obstacle::Relay(..) => Some(Remedy::edit_node("let that gate read commands")),
+        Obstacle::Relay(..) => Some(Remedy::edit_node(
+            "set relay = \"commands\" for that gate, and cert_file if the members use TLS",
+        )),
         Obstacle::NodeSilent(node) => Some(Remedy::repair(format!("bring n{node} back"))),
         // These have findings of their own, or pass.
         Obstacle::DirectClient

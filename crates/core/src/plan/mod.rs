@@ -32,7 +32,7 @@ use crate::detect::{self, Tail};
 use crate::view::{Facts, View, of_group};
 use crate::{
     Action, ActionKey, ActionKind, Command, Durability, Group, GroupKind, GroupName, MemberName, MemberSpec,
-    Moment, Phase, State, WallTime,
+    Moment, NodeId, Phase, Proof, State, WallTime,
 };
 use std::cell::RefCell;
 use std::time::Duration;
@@ -187,6 +187,13 @@ impl Context<'_> {
             || detect::witness_is_silent(group, view, now) || detect::copy_node_is_missing(group, view, now);
         let relied = group.spec.durability() != Durability::Async;
         relied && self.has_just_woken() && unheard() && detect::tail(group, view, to, now) == Tail::None
+    }
+
+    /// Whether a node may be lost together with a primary that gates have fenced. Such a failover is over before a
+    /// silent node counts as away, and must give it no task.
+    fn may_be_lost_too(&self, node: NodeId) -> bool {
+        let proof = self.group.transition.as_ref().and_then(|t| t.proof.as_ref());
+        matches!(proof, Some(Proof::Sealed { .. })) && !self.view.is_heard(node, self.now)
     }
 
     /// Whether there is evidence against the primary. Then silence becomes a verdict by time alone.

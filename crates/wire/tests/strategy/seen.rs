@@ -4,9 +4,9 @@ use super::{access, epoch, number, obstacle, text};
 use primacy_core::Moment;
 use primacy_core::tuning::{Resources, Tuning};
 use primacy_core::view::{
-    AppliedRevision, AttachedReplica, BootFence, Condition, ConnectFailure, DataMark, GateReport,
-    GateRequests, LinkEnd, LocalFacts, LogAtStart, MemberRole, MemberStatus, Observation, Persistence, Reach,
-    WitnessReport,
+    AppliedRevision, AttachedReplica, BootFence, Bypass, BypassKind, Condition, ConnectFailure, DataMark,
+    EntranceReport, GateReport, GateRequests, LinkEnd, LocalFacts, LogAtStart, MemberRole, MemberStatus,
+    Observation, Persistence, Reach, WitnessReport,
 };
 use proptest::collection::vec;
 use proptest::option;

@@ -106,7 +106,13 @@ pub(super) fn witness_for(
         c.view.leaving.contains(&id) || c.now.since(c.view.heard_at(id)) > WITNESS_AWAY || is_cut_off(id)
     };
     let is_beside = |id: NodeId| c.view.nodes.get(&id) == Some(&member.site);
-    let heard = || c.view.heard.keys().copied().filter(|id| c.view.nodes.contains_key(id) && !is_away(*id));
+    let heard = || {
+        c.view
+            .heard
+            .keys()
+            .copied()
+            .filter(|id| c.view.nodes.contains_key(id) && !is_away(*id) && !c.may_be_lost_too(*id))
+    };
 
     let stays = present.filter(|id| is_beside(*id) && !is_away(*id));
     let stands_in = || {

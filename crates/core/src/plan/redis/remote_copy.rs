@@ -129,7 +129,7 @@ fn keeps_failing(c: &Context<'_>, node: NodeId) -> bool {
 }
 
 fn heard(c: &Context<'_>, node: NodeId) -> bool {
-    c.view.heard.contains_key(&node) && !is_away(c, node)
+    c.view.heard.contains_key(&node) && !is_away(c, node) && !c.may_be_lost_too(node)
 }
 
 /// Whether a node has been silent for so long that it is replaced.
