@@ -31,4 +31,4 @@ pub use gate::{Gate, GateOptions};
 pub use port::Port;
 pub use scanner::{Findings, NewScanner, ReplyScanner};
 pub use stats::{ConnectionSlot, Counters, GateStats, add};
-pub use upstream::{DurabilityTracker, EVERYTHING, RelayMode, StreamEnd, Upstream};
+pub use upstream::{DurabilityTracker, EVERYTHING, EXPECT_EVERY, RelayMode, StreamEnd, Upstream};

@@ -66,6 +66,9 @@ pub enum StreamEnd {
 /// is durable.
 pub const EVERYTHING: u64 = u64::MAX;
 
+/// How often a gate with requests under way calls [`DurabilityTracker::expect_replies`].
+pub const EXPECT_EVERY: Duration = Duration::from_secs(1);
+
 /// Tells up to which offset of the primary's replication stream the writes are safe. Held replies wait for
 /// that.
 ///
@@ -96,6 +99,10 @@ pub trait DurabilityTracker: Send + Sync {
     /// Says that replies wait until the stream is durable up to `offset`. The node that copies the stream may
     /// otherwise delay its reads.
     fn want(&self, offset: u64);
+
+    /// Says that replies will wait one round trip from now, as a barrier does too. Otherwise [`Self::covered`] may
+    /// stand still until [`Self::want`] is called.
+    fn expect_replies(&self) {}
 
     /// How long replies wait while the durable offset does not advance. After that the gate cuts every
     /// connection, so that clients learn that their writes cannot be acknowledged.

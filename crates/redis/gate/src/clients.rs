@@ -33,6 +33,8 @@ pub struct GateClient {
     pub refused_logins: u64,
     /// The last eight connections that the gate has opened for it, the newest first.
     pub links: Vec<ClientLink>,
+    /// The last eight that it has shared with other clients.
+    pub shared_links: Vec<ClientLink>,
 }
 
 /// A connection of a gate to a member.
@@ -63,7 +65,16 @@ pub(crate) struct Clients {
 impl Clients {
     pub(crate) fn open(&mut self, id: u64, address: SocketAddr, waker: Waker, opened_at: Moment) {
         let (user, name, links) = ("default".to_owned(), String::new(), Vec::new());
-        let client = GateClient { address, user, name, opened_at, closed_at: None, refused_logins: 0, links };
+        let client = GateClient {
+            address,
+            user,
+            name,
+            opened_at,
+            closed_at: None,
+            refused_logins: 0,
+            links,
+            shared_links: Vec::new(),
+        };
         self.open.insert(id, (client, waker));
     }
 
@@ -86,6 +97,13 @@ impl Clients {
         if let Some((client, _)) = self.open.get_mut(&id) {
             client.links.truncate(LINKS_MAX - 1);
             client.links.insert(0, link);
+        }
+    }
+
+    pub(crate) fn note_shared_link(&mut self, id: u64, link: ClientLink) {
+        if let Some((client, _)) = self.open.get_mut(&id).filter(|(it, _)| !it.shared_links.contains(&link)) {
+            client.shared_links.truncate(LINKS_MAX - 1);
+            client.shared_links.insert(0, link);
         }
     }
 

@@ -7,6 +7,7 @@ use crate::blocking;
 use crate::defect::Defect;
 use crate::handles::Handle;
 use crate::request::words;
+use crate::sharing::plain;
 use crate::standby_commands::STANDBY_COMMANDS;
 use fnv::FnvHashMap;
 use primacy_redis::CommandInfo;
@@ -92,6 +93,7 @@ pub(crate) enum Setting {
     LibraryVersion,
     NoEvict,
     NoTouch,
+    ImportSource,
 }
 
 /// The three sorts of subscriptions.
@@ -110,12 +112,24 @@ pub(crate) struct Class {
     pub(crate) blocks: bool,
     /// Whether the application chooses the words of its reply. The gate never interprets them.
     pub(crate) is_opaque: bool,
+    /// Whether it may share a link with the requests of other clients.
+    pub(crate) is_plain: bool,
+    /// Whether [`crate::Traffic`] counts it.
+    pub(crate) is_counted: bool,
     pub(crate) handle: Option<Handle>,
 }
 
 impl Class {
     pub(crate) const fn of(kind: Kind) -> Class {
-        Class { kind, verb: None, blocks: false, is_opaque: matches!(kind, Kind::Script), handle: None }
+        Class {
+            kind,
+            verb: None,
+            blocks: false,
+            is_opaque: matches!(kind, Kind::Script),
+            is_plain: false,
+            is_counted: matches!(kind, Kind::Write | Kind::Script | Kind::Raw),
+            handle: None,
+        }
     }
 
     /// Whether it may change the user of its connection.
@@ -135,13 +149,14 @@ impl Class {
     }
 }
 
-const VERBS: [(&str, Kind, Verb); 32] = [
+const VERBS: [(&str, Kind, Verb); 33] = [
     ("auth", Kind::Session, Verb::Auth),
     ("hello", Kind::Session, Verb::Hello),
     ("select", Kind::Session, Verb::Set(Setting::Database)),
     ("client|setname", Kind::Session, Verb::Set(Setting::Name)),
     ("client|no-evict", Kind::Session, Verb::Set(Setting::NoEvict)),
     ("client|no-touch", Kind::Session, Verb::Set(Setting::NoTouch)),
+    ("client|import-source", Kind::Session, Verb::Set(Setting::ImportSource)),
     ("client|setinfo", Kind::Session, Verb::SetInfo),
     ("client|id", Kind::Session, Verb::ClientId),
     ("client|tracking", Kind::Session, Verb::Tracking),
@@ -180,7 +195,7 @@ const KINDS: [(Kind, &str); 6] = [
     (
         Kind::Query,
         "scan sscan hscan zscan touch object memory|usage fcall_ro info role time lastsave pubsub \
-         config|get client|info client|list client|trackinginfo acl|whoami script|exists function|list module|list \
+         config|get client|info client|list client|trackinginfo client|unpause acl|whoami script|exists function|list module|list \
          slowlog|get slowlog|len cluster|slots cluster|shards cluster|info cluster|nodes",
     ),
     (Kind::Publish, "publish spublish"),
@@ -255,6 +270,16 @@ impl Commands {
                 *class = if info.is_of_module { Class::of(kind) } else { Class { kind, ..*class } };
             }
         }
+        for info in of_server {
+            if let Some(entry) = table.0.get_mut(info.name.as_bytes()) {
+                entry.class.is_counted = info.is_counted();
+            }
+        }
+        let plain: HashSet<&str> = plain::names().collect();
+        for info in of_server.iter().filter(|info| !info.is_of_module && plain.contains(&*info.name)) {
+            let class = &mut table.entry(&info.name).class;
+            class.is_plain = !class.blocks && matches!(class.kind, Kind::Read | Kind::Write);
+        }
         table
     }
 
@@ -275,6 +300,7 @@ impl Commands {
         }
         let mut class = entry.class;
         class.blocks = class.blocks && !blocking::lacks_block_option(request);
+        class.is_plain &= !(command.eq_ignore_ascii_case(b"set") && plain::has_get_option(request));
         let leaves_cursor = entry.is_search && words.any(|word| word.eq_ignore_ascii_case(b"withcursor"));
         if (class.blocks || leaves_cursor) && class.kind == Kind::Read {
             class.kind = Kind::Query;
@@ -312,11 +338,12 @@ mod tests {
         let info = |name: &str, is_read_only| CommandInfo {
             name: name.to_owned(),
             is_read_only,
+            is_write: !is_read_only,
             may_block: false,
             is_of_module: name.contains('.'),
         };
         let reads = "get json.get xinfo|stream xinfo|groups object|freq scan xread eval_ro ft.aggregate ft.dictadd my.get";
-        let writes = ["blpop", "client|kill", "json.set"].map(|name| info(name, false));
+        let writes = ["blpop", "client|kill", "json.set", "lpop", "set"].map(|name| info(name, false));
         let of_server: Vec<_> = reads.split(' ').map(|name| info(name, true)).chain(writes).collect();
         let commands =
             Commands::new(&of_server, &["my.get", "xinfo|groups", "scan", "json.set"].map(str::to_owned));
@@ -337,6 +364,9 @@ mod tests {
             ("SCAN 0", Kind::Query, false),
             ("XREAD STREAMS block 0", Kind::Read, false),
             ("XREAD BLOCK 0 STREAMS a $", Kind::Query, true),
+            ("LPOP a", Kind::Write, false),
+            ("SET get get EX 1", Kind::Write, false),
+            ("SET a 1 NX get", Kind::Write, false),
             ("BLPOP a 0", Kind::Write, true),
             ("UNKNOWN a", Kind::Script, false),
             ("CLIENT REPLY OFF", Kind::Raw, false),
@@ -344,6 +374,7 @@ mod tests {
         ] {
             let class = commands.classify(&primacy_resp::command(&request.split(' ').collect::<Vec<_>>()));
             assert_eq!((class.kind, class.blocks), (kind, blocks), "{request}");
+            assert_eq!(class.is_plain, ["GeT a", "SET get get EX 1"].contains(&request), "{request}");
         }
     }
 }

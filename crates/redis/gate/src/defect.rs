@@ -20,6 +20,18 @@ pub(crate) enum Defect {
     RepeatsDollar,
     /// The gate reports that it has stopped while requests are under way.
     StopsEarly,
+    /// Clients with different logins, databases or protocols share a link.
+    SharesAcrossSessions,
+    /// Reads and writes share one link.
+    SharesReadsWithWrites,
+    /// The replies of a shared link pass before they are durable.
+    HoldsNoSharedReply,
+    /// The writes on a shared link that is lost are sent again.
+    RepeatsSharedWrites,
+    /// Later writes do not wait for the shared write of a client that has left.
+    OvertakesSharedWrites,
+    /// `WAIT` counts only the writes on the client's own link.
+    WaitMissesSharedWrites,
 }
 
 #[cfg(test)]

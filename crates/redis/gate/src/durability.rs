@@ -9,7 +9,7 @@ use crate::route::Route;
 use futures::future::{BoxFuture, OptionFuture};
 use parking_lot::{Mutex, RwLock};
 use primacy_core::{Epoch, Moment};
-use primacy_relay::{Counters, DurabilityTracker, StreamEnd, add};
+use primacy_relay::{Counters, DurabilityTracker, EXPECT_EVERY, StreamEnd, add};
 use primacy_runtime::{now, sleep, watch};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -37,6 +37,10 @@ pub(crate) struct Durability {
     unused: AtomicU64,
     /// The last generation that may pass.
     released: AtomicU64,
+    /// The highest offset that a connection has asked the tracker for.
+    fetched_bytes: AtomicU64,
+    /// When the tracker must hear again that replies are expected.
+    expected_until_us: AtomicU64,
     /// Since when barriers fail; 0 while they do not.
     failing_since_us: AtomicU64,
     handover: OnceLock<Handover>,
@@ -108,6 +112,8 @@ impl Durability {
             start_bytes,
             unused: AtomicU64::new(0),
             released: AtomicU64::new(0),
+            fetched_bytes: AtomicU64::new(0),
+            expected_until_us: AtomicU64::new(0),
             failing_since_us: AtomicU64::new(0),
             handover: OnceLock::new(),
         }
@@ -178,13 +184,35 @@ impl Durability {
         }
     }
 
+    /// Notes that a request is under way. Returns when to call this again, if it still is.
+    pub(crate) fn expect_reply(&self, at: Moment) -> Moment {
+        let until = Moment(self.expected_until_us.load(Ordering::Relaxed));
+        if at < until {
+            return until;
+        }
+        self.expected_until_us.store(at.after(EXPECT_EVERY).0, Ordering::Relaxed);
+        self.source.read().tracker.expect_replies();
+        at.after(EXPECT_EVERY)
+    }
+
+    /// Has the stream copied up to `offset`. A witness of this node does that within the call, so that no thread is woken.
+    pub(crate) fn fetch(&self, offset: u64) {
+        if offset > self.fetched_bytes.load(Ordering::Relaxed) && self.holds_replies() {
+            self.fetched_bytes.store(offset, Ordering::Relaxed);
+            self.source.read().tracker.want(offset);
+        }
+    }
+
     /// Wakes a connection when `wait` may have passed.
     pub(crate) fn wake_at(&self, wait: Wait, connection: u64, waker: &Waker) {
         let mut state = self.state.lock();
         state.waiting.entry((wait, connection)).or_insert_with(|| waker.clone());
         if let Wait::Covered(offset) = wait {
-            state.wanted_bytes = state.wanted_bytes.max(offset);
-            self.work.notify_one();
+            // Between these the task waits for the copy already, and it runs on another thread.
+            if offset > state.wanted_bytes || offset <= *self.source.read().covered.borrow() {
+                state.wanted_bytes = state.wanted_bytes.max(offset);
+                self.work.notify_one();
+            }
         } else if self.has_passed(wait) {
             waker.wake_by_ref();
         }

@@ -5,6 +5,9 @@ use crate::commands::Commands;
 use crate::primary::Primary;
 use crate::route::{GateTls, RedisGateOptions, Route, Stage};
 use crate::shared::{Job, ReadReason, Shared};
+use crate::sharing::SharedCount;
+use crate::threads::Threads;
+use crate::traffic::Traffic;
 use crate::{scripts, sockets};
 use parking_lot::Mutex;
 use primacy_core::Address;
@@ -52,7 +55,7 @@ impl RedisGate {
     /// Accepts connections on `listener`. Their requests wait until there is a route.
     pub fn spawn(listener: TcpListener, options: RedisGateOptions, tls: GateTls) -> RedisGate {
         let (sender, jobs) = unbounded_channel();
-        let shared = Arc::new(Shared::new(options, tls, sender, now()));
+        let shared = Arc::new(Shared::new(options, tls, sender, Threads::take_next(), now()));
         let (gate, ids) = (shared.clone(), AtomicU64::new(0));
         let port = Port::open(listener, shared.options.name.clone(), move |client| {
             let is_serving = gate.may_serve(&gate.view(), now());
@@ -60,7 +63,8 @@ impl RedisGate {
                 return add(&gate.counters.refused, 1);
             };
             add(&gate.counters.accepted, 1);
-            spawn(sockets::serve(client, gate.clone(), ids.fetch_add(1, Ordering::Relaxed), slot)).detach();
+            let (Ok(client), id) = (client.into_std(), ids.fetch_add(1, Ordering::Relaxed)) else { return };
+            gate.threads.of_connection(id).spawn(Box::pin(sockets::serve(client, gate.clone(), id, slot)));
         });
         RedisGate { _jobs: spawn(do_jobs(shared.clone(), jobs)), shared, leading: Mutex::default(), port }
     }
@@ -162,6 +166,21 @@ impl RedisGate {
         self.shared.reads[reason as usize].load(Ordering::Relaxed)
     }
 
+    /// What servers have seen of it.
+    pub fn traffic(&self) -> Arc<Traffic> {
+        self.shared.traffic.clone()
+    }
+
+    /// What its shared connections have done so far.
+    pub fn shared_total(&self, what: SharedCount) -> u64 {
+        self.shared.links.totals[what as usize].load(Ordering::Relaxed)
+    }
+
+    /// The shared connections that are open, or being opened.
+    pub fn shared_connections(&self) -> usize {
+        self.shared.links.open.load(Ordering::Relaxed)
+    }
+
     /// The connections that have outlived a primary.
     pub fn moved_total(&self) -> u64 {
         self.shared.moved.load(Ordering::Relaxed)
@@ -193,12 +212,15 @@ impl Leading {
 
 async fn do_jobs(shared: Arc<Shared>, mut jobs: UnboundedReceiver<Job>) {
     while let Some(job) = jobs.recv().await {
-        let primary = shared.view().primary.clone();
+        let (primary, shared) = (shared.view().primary.clone(), shared.clone());
         let work = async move {
             match (job, primary) {
                 (Job::LookUp(rights), Some(primary)) => rights.look_up(&primary.server).await,
                 (Job::LookUp(_), None) => {}
                 (Job::LoadScript(member, body), _) => scripts::load(&member, &[body]).await,
+                (Job::Multiplex(link), _) => {
+                    link.thread.spawn(Box::pin(sockets::multiplex(shared, link.clone())))
+                }
             }
         };
         spawn(work).detach();

@@ -1,4 +1,4 @@
-//! A gate that reads the commands of Redis (ADR 0066, ADR 0084).
+//! A gate that reads the commands of Redis (ADR 0066, ADR 0084, ADR 0106).
 //!
 //! The problem: a relay of bytes cannot tell a read from a write, nor which request a reply belongs to. So it must
 //! send everything to the primary, ask for the offset after the reply, and close each connection in a switch. The idea:
@@ -20,6 +20,7 @@ mod departures;
 mod durability;
 mod gate;
 mod handles;
+mod link;
 mod primary;
 mod reader;
 mod reply;
@@ -30,15 +31,20 @@ mod scripts;
 mod session;
 mod settings;
 mod shared;
+mod sharing;
 #[cfg(test)]
 mod sim;
 mod sockets;
 mod standby;
 mod standby_commands;
+mod threads;
+mod traffic;
 mod view;
 
 pub use clients::{ClientLink, GateClient};
 pub use gate::RedisGate;
 pub use reader::frame_requests;
-pub use route::{GateTls, LocalReads, MissedMessages, RedisGateOptions, Route, Stage};
+pub use route::{GateTls, LocalReads, MissedMessages, RedisGateOptions, Route, Sharing, Stage};
 pub use shared::ReadReason;
+pub use sharing::SharedCount;
+pub use traffic::Traffic;

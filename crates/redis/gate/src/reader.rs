@@ -188,6 +188,14 @@ impl Array {
         let mut at = 0;
         while let Some(&byte) = input.get(at) {
             let (available, is_first_line) = (input.len() - at, self.words_left == 0);
+            if let Expected::Bytes(count) = self.expects {
+                // Valkey closes a connection for another end of a word, and others may share that connection.
+                let is_wrong =
+                    |back, end| count >= back && input.get(at + count - back).is_some_and(|it| *it != end);
+                if is_wrong(2, b'\r') || is_wrong(1, b'\n') {
+                    return Err(Malformed);
+                }
+            }
             at += 1;
             self.expects = match (self.expects, byte) {
                 (Expected::Type, _) if is_first_line || byte == b'$' => Expected::FirstDigit,

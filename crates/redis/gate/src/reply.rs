@@ -1,6 +1,7 @@
 //! What the first bytes of a reply say.
 
 use crate::request::words;
+use primacy_redis::offset_in_role;
 
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +23,31 @@ pub(crate) enum Refusal {
     Demoted,
     /// It is a replica, and names its primary. A client that follows would never come back to the gate.
     Redirect,
+}
+
+/// What the reply to the gate's `ROLE` or `HELLO` says.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ProbeAnswer {
+    /// The stream of a primary ends here.
+    Offset(u64),
+    Replica,
+    /// The user may not ask.
+    Forbidden,
+    Other,
+}
+
+impl ProbeAnswer {
+    pub(crate) fn of(reply: &[u8]) -> ProbeAnswer {
+        if let Some(offset) = offset_in_role(reply) {
+            ProbeAnswer::Offset(offset)
+        } else if reply.starts_with(b"-NOPERM") || reply.starts_with(b"-ERR") {
+            ProbeAnswer::Forbidden
+        } else if reply.starts_with(b"*5\r\n") || find(reply, b"\r\nrole\r\n$7\r\nreplica\r\n").is_some() {
+            ProbeAnswer::Replica
+        } else {
+            ProbeAnswer::Other
+        }
+    }
 }
 
 pub(crate) fn outcome(reply: &[u8], is_in_transaction: bool) -> Outcome {
@@ -62,11 +88,6 @@ pub(crate) fn is_early_error(reply: &[u8]) -> bool {
 
 pub(crate) fn integer(reply: &[u8]) -> Option<u64> {
     crate::handles::number(reply.strip_prefix(b":")?.trim_ascii_end())
-}
-
-/// Whether this is a replica's answer to `ROLE` or `HELLO`.
-pub(crate) fn shows_replica(reply: &[u8]) -> bool {
-    reply.starts_with(b"*5\r\n") || find(reply, b"\r\nrole\r\n$7\r\nreplica\r\n").is_some()
 }
 
 /// Whether no request asked for this frame.

@@ -28,6 +28,7 @@ const COMMANDS: [(&str, &[&str]); 3] = [
 pub(crate) struct Rights {
     pub(crate) user: Box<[u8]>,
     allowed: [AtomicBool; COMMANDS.len()],
+    are_known: AtomicBool,
     due_us: AtomicU64,
 }
 
@@ -37,12 +38,18 @@ impl Rights {
         Rights {
             user: user.into(),
             allowed: [false, true, true].map(AtomicBool::new),
+            are_known: AtomicBool::new(false),
             due_us: AtomicU64::new(0),
         }
     }
 
     pub(crate) fn allow(&self, right: Right) -> bool {
         self.allowed[right as usize].load(Ordering::Relaxed)
+    }
+
+    /// Whether the server has told them.
+    pub(crate) fn are_known(&self) -> bool {
+        self.are_known.load(Ordering::Acquire)
     }
 
     pub(crate) fn withdraw(&self, right: Right) {
@@ -55,16 +62,18 @@ impl Rights {
         self.due_us.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok()
     }
 
-    pub(crate) fn take_in(&self, allowed: [bool; COMMANDS.len()]) {
+    /// If the server does not tell, the gate tries.
+    pub(crate) fn take_in(&self, told: Option<[bool; COMMANDS.len()]>) {
+        let allowed = told.unwrap_or([true; COMMANDS.len()]);
         self.allowed.iter().zip(allowed).for_each(|(known, found)| known.store(found, Ordering::Relaxed));
+        self.are_known.store(told.is_some(), Ordering::Release);
     }
 
     pub(crate) async fn look_up(&self, primary: &Server) {
         // A leader closes the control connections of other nodes before it acts.
         for _ in 0..2 {
             if let Ok(allowed) = primary.rights(&self.user, COMMANDS).await {
-                // If the server does not tell, the gate tries.
-                return self.take_in(allowed.unwrap_or([true; COMMANDS.len()]));
+                return self.take_in(allowed);
             }
         }
     }

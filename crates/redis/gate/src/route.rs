@@ -21,6 +21,19 @@ pub struct RedisGateOptions {
     pub on_missed_messages: MissedMessages,
     /// Further commands that a standby may answer, in lower case.
     pub standby_commands: Vec<String>,
+    /// When the plain commands of its clients share connections to a member.
+    pub sharing: Sharing,
+}
+
+/// When plain commands share connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sharing {
+    /// While requests of different clients follow each other closely.
+    WhenBusy,
+    /// Each client uses only its own.
+    Never,
+    /// At any load.
+    Always,
 }
 
 /// What becomes of a subscriber that may have missed messages in a failover.

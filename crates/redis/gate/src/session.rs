@@ -302,7 +302,11 @@ impl Session {
         if let Some(open) = &self.transaction {
             requests.push_back(restore(command(&["MULTI"]).into(), Verb::Multi));
             requests.extend(open.requests.iter().map(|queued| {
-                let class = Class { handle: queued.class.handle, ..Class::of(Kind::Session) };
+                let class = Class {
+                    handle: queued.class.handle,
+                    is_counted: queued.class.is_counted,
+                    ..Class::of(Kind::Session)
+                };
                 Request::new(queued.bytes.clone(), class, Part::Whole, Origin::Silent)
             }));
         }

@@ -2,11 +2,15 @@
 
 use crate::commands::Setting;
 use crate::request::words;
+use primacy_resp::command;
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
+/// The name of a shared link in `CLIENT LIST` and `SLOWLOG`.
+const SHARED_NAME: &[u8] = b"primacy-shared";
+
 /// The last command for each setting.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Settings(BTreeMap<Setting, Zeroizing<Vec<u8>>>);
 
 impl Settings {
@@ -23,6 +27,17 @@ impl Settings {
         let all = self.0.iter().map(|(setting, command)| (*setting, command.as_slice()));
         let changes = all.filter(|(setting, command)| !before.has(*setting, command));
         before.0.keys().all(|setting| self.0.contains_key(setting)).then_some(changes)
+    }
+
+    /// Those that bear on a plain command. `HELLO` needs no right to set a name, and fails without a login.
+    pub(crate) fn of_shared_link(&self) -> Settings {
+        let mut shared = self.clone();
+        shared.0.retain(|setting, _| {
+            !matches!(setting, Setting::Name | Setting::Library | Setting::LibraryVersion)
+        });
+        let protocol = self.word(Setting::Protocol, 1).unwrap_or(b"2");
+        shared.set(Setting::Protocol, command(&[b"HELLO", protocol, b"SETNAME", SHARED_NAME]));
+        shared
     }
 
     pub(crate) fn user(&self) -> &[u8] {

@@ -6,6 +6,9 @@ use crate::handles::Aliases;
 use crate::rights::Rights;
 use crate::route::{GateTls, RedisGateOptions};
 use crate::scripts::Scripts;
+use crate::sharing::{Load, SharedLink, SharedLinks};
+use crate::threads::Threads;
+use crate::traffic::Traffic;
 use crate::view::View;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -17,6 +20,9 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc::UnboundedSender;
 
+/// Above this for all connections, each may keep [`QUOTA_BYTES`] of requests, and of replies.
+const GATE_BYTES_MAX: usize = 256 << 20;
+pub(crate) const QUOTA_BYTES: usize = 64 << 10;
 /// Each time that it knows so many more users, the gate forgets those without a connection.
 const USERS_BATCH: usize = 1_024;
 
@@ -55,10 +61,11 @@ impl ReadReason {
     ];
 }
 
-/// What a connection needs of the control user.
+/// What a connection has its gate do.
 pub(crate) enum Job {
     LookUp(Arc<Rights>),
     LoadScript(Server, Bytes),
+    Multiplex(Arc<SharedLink>),
 }
 
 pub(crate) struct Shared {
@@ -77,6 +84,10 @@ pub(crate) struct Shared {
     /// Locked after the view.
     pub(crate) clients: Mutex<Clients>,
     pub(crate) departures: Departures,
+    pub(crate) threads: Threads,
+    pub(crate) traffic: Arc<Traffic>,
+    pub(crate) load: Load,
+    pub(crate) links: SharedLinks,
     pub(crate) aliases: Mutex<Aliases>,
     pub(crate) on_change: OnceLock<Box<dyn Fn() + Send + Sync>>,
     rights: Mutex<HashMap<Box<[u8]>, Arc<Rights>>>,
@@ -90,6 +101,7 @@ impl Shared {
         options: RedisGateOptions,
         tls: GateTls,
         jobs: UnboundedSender<Job>,
+        threads: Threads,
         at: Moment,
     ) -> Shared {
         Shared {
@@ -104,6 +116,10 @@ impl Shared {
             memory_bytes: AtomicUsize::new(0),
             clients: Mutex::default(),
             departures: Departures::default(),
+            threads,
+            traffic: Arc::default(),
+            load: Load::default(),
+            links: SharedLinks::default(),
             aliases: Mutex::default(),
             on_change: OnceLock::new(),
             rights: Mutex::default(),
@@ -131,6 +147,12 @@ impl Shared {
 
     pub(crate) fn wake_all(&self) {
         self.clients.lock().wake_all();
+        self.links.wake_all();
+    }
+
+    /// What a connection may keep now, of something with this limit.
+    pub(crate) fn quota(&self, bytes_max: usize) -> usize {
+        if self.memory_bytes.load(Ordering::Relaxed) < GATE_BYTES_MAX { bytes_max } else { QUOTA_BYTES }
     }
 
     /// Whether a request could get an answer, now or after a short wait.

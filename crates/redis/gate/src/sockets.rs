@@ -1,13 +1,15 @@
-//! Drives one [`Connection`] with real sockets and the clock.
+//! Drives a [`Connection`] or a [`Multiplexer`] with real sockets and the clock.
 
-use crate::connection::{Connection, Link, LinkId, Next};
+use crate::connection::{Connection, Next};
+use crate::link::{Link, LinkId};
 use crate::shared::Shared;
+use crate::sharing::{Multiplexer, SharedLink};
+use crate::traffic::OpenSource;
 use futures::future::BoxFuture;
 use primacy_core::{Address, Moment};
 use primacy_relay::ConnectionSlot;
-use primacy_runtime::{Sleep, Stream, connect_tcp, keep_alive, now, sleep_until, timeout};
+use primacy_runtime::{Sleep, Stream, connect_tcp, keep_alive, now, sleep_until, timeout, yield_now};
 use primacy_tls::explained;
-use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -22,6 +24,9 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 const READ_BYTES_MAX: usize = 64 << 10;
+/// A connection with long values lets the others on its thread go on after so many turns, each with so much for its client.
+const TURNS_MAX: usize = 4;
+const WRITE_BYTES_MAX: usize = 128 << 10;
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 /// How long the gate reads on after its last reply. Unread bytes would cause a reset, which may overtake that reply.
 const LINGER: Duration = Duration::from_millis(200);
@@ -31,7 +36,8 @@ thread_local! {
 }
 
 /// Serves a client until either side ends the connection.
-pub(crate) async fn serve(socket: TcpStream, shared: Arc<Shared>, id: u64, _slot: ConnectionSlot) {
+pub(crate) async fn serve(socket: std::net::TcpStream, shared: Arc<Shared>, id: u64, _slot: ConnectionSlot) {
+    let Ok(socket) = TcpStream::from_std(socket) else { return };
     let Ok(from) = keep_alive(&socket).and_then(|()| socket.peer_addr()) else { return };
     let tls = shared.tls.lock().clients.clone();
     let mut client = Socket::new(match tls {
@@ -48,8 +54,10 @@ pub(crate) async fn serve(socket: TcpStream, shared: Arc<Shared>, id: u64, _slot
     });
     let waker = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
     let connection = Connection::new(shared.clone(), id, from, waker, now());
-    let mut driver = Driver { connection, shared, members: Vec::new(), alarm: None };
-    poll_fn(|cx| driver.poll(cx, &mut client)).await;
+    let mut driver = Driver { connection, shared, members: Vec::new(), alarm: Alarm::default() };
+    while poll_fn(|cx| driver.poll(cx, &mut client)).await == Next::Turn {
+        yield_now().await;
+    }
     drop(driver);
     let linger = async {
         if client.stream.shutdown().await.is_ok() {
@@ -60,11 +68,41 @@ pub(crate) async fn serve(socket: TcpStream, shared: Arc<Shared>, id: u64, _slot
     let _ = timeout(LINGER, linger).await;
 }
 
+/// Serves a shared link until its connection ends.
+pub(crate) async fn multiplex(shared: Arc<Shared>, link: Arc<SharedLink>) {
+    let connecting = connect(link.target.address().clone(), shared.clone());
+    let waker = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
+    let mut multiplexer = Multiplexer::new(shared, link, waker, now());
+    let (mut member, mut alarm) = (MemberSocket::Connecting(Box::pin(connecting)), Alarm::default());
+    poll_fn(|cx| {
+        loop {
+            match member.poll_connected(cx) {
+                Poll::Ready(Ok(source)) => multiplexer.note_connected(source, now()),
+                Poll::Ready(Err(_)) => multiplexer.take_replies(&[]),
+                Poll::Pending => {}
+            }
+            while let MemberSocket::Open(socket) = &mut member
+                && multiplexer.wants_replies()
+                && socket.poll_read(cx, |read| multiplexer.take_replies(read)).is_ready()
+            {}
+            let Next::Wait(until) = multiplexer.advance(now()) else { return Poll::Ready(()) };
+            if let MemberSocket::Open(socket) = &mut member
+                && let written @ 1.. = socket.write(cx, &multiplexer.link.unsent)
+            {
+                multiplexer.note_sent(written);
+            }
+            ready!(alarm.poll(cx, until));
+        }
+    })
+    .await;
+    drop(member);
+}
+
 struct Driver {
     connection: Connection,
     shared: Arc<Shared>,
     members: Vec<(LinkId, MemberSocket)>,
-    alarm: Option<(Moment, Sleep)>,
+    alarm: Alarm,
 }
 
 enum MemberSocket {
@@ -72,9 +110,19 @@ enum MemberSocket {
     Open(Socket),
 }
 
+impl MemberSocket {
+    /// Ready once, with the address of the gate's end.
+    fn poll_connected(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<SocketAddr>> {
+        let MemberSocket::Connecting(connecting) = self else { return Poll::Pending };
+        let (socket, source) = ready!(connecting.as_mut().poll(cx))?;
+        *self = MemberSocket::Open(socket);
+        Poll::Ready(Ok(source))
+    }
+}
+
 impl Driver {
-    fn poll(&mut self, cx: &mut Context<'_>, client: &mut Socket) -> Poll<()> {
-        loop {
+    fn poll(&mut self, cx: &mut Context<'_>, client: &mut Socket) -> Poll<Next> {
+        for _ in 0..TURNS_MAX {
             // To its end, so that the connection knows of a client that has left before it sends a waiting request.
             while self.connection.wants_requests()
                 && client.poll_read(cx, |read| self.connection.take_requests(read)).is_ready()
@@ -84,7 +132,9 @@ impl Driver {
             self.read_members(cx);
             self.connection.advance();
             let has_new_socket = self.write_members(cx);
-            if let written @ 1.. = client.write(cx, self.connection.released()) {
+            let released = self.connection.released();
+            let written = client.write(cx, &released[..released.len().min(WRITE_BYTES_MAX)]);
+            if written > 0 {
                 self.connection.note_delivered(written);
             }
             match self.connection.end_turn() {
@@ -92,28 +142,26 @@ impl Driver {
                     self.members.clear();
                     return Poll::Pending;
                 }
-                Next::Close => return Poll::Ready(()),
-                Next::Wait(until) if !has_new_socket => ready!(self.poll_alarm(cx, until)),
+                Next::Close => return Poll::Ready(Next::Close),
+                Next::Wait(until) if !has_new_socket && written < WRITE_BYTES_MAX => {
+                    ready!(self.alarm.poll(cx, until));
+                }
                 Next::Wait(_) | Next::Turn => {}
             }
         }
+        Poll::Ready(Next::Turn)
     }
 
     fn read_members(&mut self, cx: &mut Context<'_>) {
         let connection = &mut self.connection;
         for (id, member) in &mut self.members {
-            if let MemberSocket::Connecting(connecting) = member {
-                match connecting.as_mut().poll(cx) {
-                    Poll::Ready(Ok((socket, source))) => {
-                        *member = MemberSocket::Open(socket);
-                        connection.note_connected(*id, source);
-                    }
-                    Poll::Ready(Err(error)) => {
-                        tracing::debug!(gate = self.shared.options.name, %error, "the gate cannot reach a member");
-                        connection.take_replies(*id, &[]);
-                    }
-                    Poll::Pending => {}
+            match member.poll_connected(cx) {
+                Poll::Ready(Ok(source)) => connection.note_connected(*id, source),
+                Poll::Ready(Err(error)) => {
+                    tracing::debug!(gate = self.shared.options.name, %error, "the gate cannot reach a member");
+                    connection.take_replies(*id, &[]);
                 }
+                Poll::Pending => {}
             }
             if let MemberSocket::Open(socket) = member
                 && connection.wants_replies(*id)
@@ -142,25 +190,32 @@ impl Driver {
         let known = self.members.len();
         for Link { id, address, .. } in connection.links() {
             if self.members.iter().all(|(open, _)| open != id) {
-                let connecting = connect(address.clone(), self.shared.tls.lock().members.clone());
+                let connecting = connect(address.clone(), self.shared.clone());
                 self.members.push((*id, MemberSocket::Connecting(Box::pin(connecting))));
             }
         }
         self.members.len() > known
     }
+}
 
+#[derive(Default)]
+struct Alarm(Option<(Moment, Sleep)>);
+
+impl Alarm {
     /// A timer that is too early only causes a turn. So most requests set none.
-    fn poll_alarm(&mut self, cx: &mut Context<'_>, until: Option<Moment>) -> Poll<()> {
+    fn poll(&mut self, cx: &mut Context<'_>, until: Option<Moment>) -> Poll<()> {
         let Some(at) = until else { return Poll::Pending };
-        self.alarm.take_if(|(set, _)| *set > at);
-        let (_, timer) = self.alarm.get_or_insert_with(|| (at, sleep_until(at)));
-        Pin::new(timer).poll(cx).map(|()| self.alarm = None)
+        self.0.take_if(|(set, _)| *set > at);
+        let (_, timer) = self.0.get_or_insert_with(|| (at, sleep_until(at)));
+        Pin::new(timer).poll(cx).map(|()| self.0 = None)
     }
 }
 
 struct Socket {
     stream: Box<dyn Stream>,
     sending: Sending,
+    /// None for a client.
+    _source: Option<OpenSource>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -174,7 +229,7 @@ enum Sending {
 
 impl Socket {
     fn new(stream: Box<dyn Stream>) -> Socket {
-        Socket { stream, sending: Sending::Flushed }
+        Socket { stream, sending: Sending::Flushed, _source: None }
     }
 
     /// Reads into this thread's buffer. `take` gets no bytes at the end of the stream, and after an error.
@@ -212,15 +267,19 @@ impl Socket {
 }
 
 /// Returns the address of the gate's end too.
-async fn connect(address: Address, tls: Option<Arc<ClientConfig>>) -> io::Result<(Socket, SocketAddr)> {
+async fn connect(address: Address, shared: Arc<Shared>) -> io::Result<(Socket, SocketAddr)> {
     let socket = connect_tcp(&address.authority()).await?;
     // Requests that the kernel has not sent must not arrive after the gate has given the connection up.
     socket.set_zero_linger()?;
     let source = socket.local_addr()?;
-    if !address.tls {
-        return Ok((Socket::new(Box::new(socket)), source));
-    }
-    let tls = tls.ok_or_else(|| io::Error::other("node.toml has no ca_file for the group"))?;
-    let name = ServerName::try_from(address.host).map_err(io::Error::other)?;
-    Ok((Socket::new(Box::new(explained(TlsConnector::from(tls).connect(name, socket)).await?)), source))
+    let open = shared.traffic.open(&address, source);
+    let stream: Box<dyn Stream> = if address.tls {
+        let tls = shared.tls.lock().members.clone();
+        let tls = tls.ok_or_else(|| io::Error::other("node.toml has no ca_file for the group"))?;
+        let name = ServerName::try_from(address.host).map_err(io::Error::other)?;
+        Box::new(explained(TlsConnector::from(tls).connect(name, socket)).await?)
+    } else {
+        Box::new(socket)
+    };
+    Ok((Socket { _source: Some(open), ..Socket::new(stream) }, source))
 }

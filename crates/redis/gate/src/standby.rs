@@ -102,6 +102,11 @@ impl Standby {
         self.state.lock().asked + 1
     }
 
+    pub(crate) fn has_answered(&self, question: u64) -> bool {
+        let state = self.state.lock();
+        question <= state.answered && state.is_answering
+    }
+
     /// Ready when it has answered `question` and applied `mark`, or when the read should not wait for that.
     pub(crate) fn poll_applied(
         &self,

@@ -5,10 +5,16 @@
 //! for, and the module passes that on to the tail that it follows. If the copy stalls, the standbys raise the offset.
 
 use parking_lot::{Mutex, MutexGuard};
+use primacy_core::Moment;
 use primacy_redis::Tail;
-use primacy_runtime::watch;
+use primacy_relay::EXPECT_EVERY;
+use primacy_runtime::{now, timeout, watch};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::sync::Notify;
+
+/// How often a tail is looked at while each reply finds its offset there at once.
+const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// The durable offset, which never falls.
 pub(super) struct DurableOffset {
@@ -18,12 +24,16 @@ pub(super) struct DurableOffset {
     counts_copy: AtomicBool,
     waiting: Mutex<Waiters>,
     wanted_more: Notify,
+    /// Wakes the task that follows the copy.
+    needs_copy: Notify,
 }
 
 #[derive(Default)]
 struct Waiters {
     /// The highest offset that a reply waited for.
     wanted: u64,
+    /// When a gate last had a request under way.
+    expected_at: Moment,
     /// The followed tail, while that is a tail of this node.
     tail: Option<Tail>,
 }
@@ -34,7 +44,8 @@ impl DurableOffset {
             to: watch::channel(0).0,
             copied: AtomicU64::new(0),
             counts_copy: AtomicBool::new(true),
-            waiting: Mutex::default(),
+            waiting: Mutex::new(Waiters { expected_at: now(), ..Waiters::default() }),
+            needs_copy: Notify::new(),
             wanted_more: Notify::new(),
         }
     }
@@ -90,7 +101,33 @@ impl DurableOffset {
             tail.want(offset);
             self.raise(tail.end());
         }
-        self.wanted_more.notify_one();
+        if offset > *self.to.borrow() {
+            self.wanted_more.notify_one();
+        }
+        if !self.is_copied(offset) {
+            self.needs_copy.notify_one();
+        }
+    }
+
+    /// Notes that a gate has a request under way.
+    pub(super) fn expect_replies(&self) {
+        let at = now();
+        if at.since(std::mem::replace(&mut self.waiting().expected_at, at)) >= EXPECT_EVERY {
+            self.needs_copy.notify_one();
+        }
+    }
+
+    /// Whether a reply waits for the copy, or soon will.
+    pub(super) fn is_needed(&self) -> bool {
+        let waiting = self.waiting();
+        !self.is_copied(waiting.wanted) || now().since(waiting.expected_at) < 3 * EXPECT_EVERY
+    }
+
+    /// For the task that follows the copy.
+    pub(super) async fn until_needed(&self) {
+        while !self.is_needed() {
+            self.needs_copy.notified().await;
+        }
     }
 
     /// Follows a tail of this node until it is sealed. Another tail may go on from there.
@@ -100,6 +137,11 @@ impl DurableOffset {
         loop {
             let ended = tail.sealed();
             self.raise(*progress.borrow_and_update());
+            let wanted = self.waiting().wanted;
+            if !ended && self.is_copied(wanted) {
+                // Otherwise each batch of a gate would wake this task, on another thread.
+                let _ = timeout(LOOK_EVERY, self.needs_copy.notified()).await;
+            }
             if ended || progress.changed().await.is_err() {
                 return;
             }
@@ -145,6 +187,18 @@ mod tests {
         assert_eq!(*covered.subscribe().borrow(), 4);
         covered.count_copy(true);
         assert_eq!(*covered.subscribe().borrow(), 9);
+    }
+
+    #[tokio::test]
+    async fn the_copy_is_needed_only_while_a_reply_waits_or_is_expected() {
+        let covered = DurableOffset::new();
+        for need in [DurableOffset::expect_replies, |covered: &DurableOffset| covered.want(1)] {
+            covered.waiting().expected_at = Moment::default();
+            assert!(!covered.is_needed());
+            futures::join!(covered.until_needed(), async { need(&covered) });
+        }
+        covered.raise(1);
+        assert!(!covered.is_needed());
     }
 
     #[tokio::test]

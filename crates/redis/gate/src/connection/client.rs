@@ -3,7 +3,7 @@
 //! A client that has given up must not have its writes run later. One that sends and then closes its side must be served.
 //! Both look the same, except for how long they have waited.
 
-use super::{Connection, Life, Mode, REQUEST_BYTES_MAX, SHARE_BYTES};
+use super::{Connection, Life, Mode, QUOTA_BYTES, REQUEST_BYTES_MAX};
 use crate::commands::Verb;
 use crate::defect::Defect;
 use crate::departures::{Progress, Ticket};
@@ -89,7 +89,7 @@ impl Connection {
     pub(crate) fn wants_requests(&self) -> bool {
         self.life == Life::Open
             && !self.client.has_left()
-            && self.client.unread.len() < SHARE_BYTES
+            && self.client.unread.len() < QUOTA_BYTES
             && self.has_request_room()
     }
 
@@ -103,12 +103,12 @@ impl Connection {
         self.turn.repeat();
         if read.is_empty() {
             (self.client.presence, self.client.unread) = (Presence::Leaving, Vec::new());
-            return;
+            return self.keep_share_ahead();
         }
         if self.is_drained() || !self.client.unread.is_empty() {
             return self.client.unread.extend_from_slice(read);
         }
-        let kept_bytes_max = self.share_of(REQUEST_BYTES_MAX) / 2;
+        let kept_bytes_max = self.shared.quota(REQUEST_BYTES_MAX) / 2;
         self.client.read(|reader, to| reader.take(read, &self.view.commands, kept_bytes_max, to));
         (self.client.presence, self.client.silent_since) = (Presence::Present, None);
     }

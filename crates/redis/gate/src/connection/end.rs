@@ -31,6 +31,7 @@ impl Connection {
         // A message behind a gap must not pass.
         self.life = self.life.max(if self.subscriber.is_moving() { Life::Flushing } else { life });
         self.links = Links::default();
+        self.give_up_share();
         self.sent.clear();
         self.replies.abandon_frame();
         self.replies.show_refusals();

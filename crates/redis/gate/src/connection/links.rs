@@ -1,9 +1,9 @@
 //! The links of one client: to the primary, to the standby, and to the next primary. It has one to each member at most.
 
-use super::link::{Failure, Fit, Link, LinkId};
 use super::{Connection, Life, Member};
 use crate::clients::ClientLink;
 use crate::commands::Kind;
+use crate::link::{CONNECT_WITHIN, Failure, Fit, Link, LinkId};
 use crate::request::{Origin, Request};
 use crate::shared::ReadReason;
 use crate::standby::Standby;
@@ -16,15 +16,13 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-/// How long connecting may take: two lost packets, which TCP sends again after one second and three.
-const CONNECT_WITHIN: Duration = Duration::from_secs(4);
 /// The pause after the primary could not be reached, and after another member failed.
 const PRIMARY_PAUSE: Duration = Duration::from_millis(50);
 const STANDBY_PAUSE: Duration = Duration::from_secs(1);
 /// How long a read waits for a connection to the standby.
 const STANDBY_WITHIN: Duration = Duration::from_millis(500);
 const RUNS_WITHIN: Duration = Duration::from_millis(20);
-/// How often the primary hears of a client that reads from the standby. The shortest `timeout` is a second.
+/// How often a member hears of a client whose requests take other links. The shortest `timeout` is a second.
 const SHOW_ACTIVITY_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
@@ -60,12 +58,19 @@ pub(super) struct PrimaryLink {
     pub(super) last_sent: LastSent,
     /// What `$` stands for in the next request, for each of its streams.
     pub(super) last_entries: Vec<Option<Vec<u8>>>,
-    /// Whether `WAIT` would not count the writes of the client, because they went over another link.
-    pub(super) lacks_writes: bool,
+    pub(super) writes: Writes,
     /// No request is sent before this, after a refusal.
     pub(super) resumes_at: Moment,
     /// Since when the gate reads the last replies of a primary that was replaced.
     pub(super) left_at: Option<Moment>,
+}
+
+/// Where the writes of a client went. `WAIT` counts only those of its own link.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Writes {
+    Counted,
+    OnFormerLink,
+    Shared,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -176,7 +181,9 @@ impl Connection {
         if !self.has_request_room() {
             self.turn.repeat();
         }
+        let now = self.turn.now;
         if let Some(link) = self.link(id) {
+            link.sent_at = now;
             link.unsent.drop_first(count);
         }
         add(&self.shared.counters.sent_bytes, count);
@@ -252,7 +259,11 @@ impl Connection {
                     restoration: identify.into_iter().chain(seen.restoration()).collect(),
                     last_sent: LastSent::Request,
                     last_entries: Vec::new(),
-                    lacks_writes: seen.greatest.is_some_and(Kind::has_effect),
+                    writes: if seen.greatest.is_some_and(Kind::has_effect) {
+                        Writes::OnFormerLink
+                    } else {
+                        Writes::Counted
+                    },
                     resumes_at: now,
                     left_at: None,
                 });
@@ -320,15 +331,18 @@ impl Connection {
         Poll::Pending
     }
 
-    /// Lets the primary's `timeout` count the reads at the standby. An empty line needs no right, and gets no reply.
+    /// Lets a member's `timeout` count the requests on shared links, and the primary's also the reads at the standby. An
+    /// empty line needs no right, and gets no reply.
     pub(super) fn show_activity(&mut self) {
-        if let (Upstream::Open(open), SideLink::Open(standby, _)) =
-            (&mut self.links.primary, &self.links.standby)
-            && self.sent_to == Member::Standby
-            && standby.written_at > open.link.written_at
-            && self.turn.has_come(open.link.written_at.after(SHOW_ACTIVITY_EVERY))
-        {
-            open.link.send(b"\r\n", self.turn.now);
+        let Some(active_at) = self.links.to(self.sent_to).map(|link| link.written_at) else { return };
+        for member in [Member::Primary, self.sent_to] {
+            if let Some(link) = self.links.to(member)
+                && active_at > link.sent_at
+                && link.unsent.is_empty()
+                && self.turn.has_come(link.sent_at.after(SHOW_ACTIVITY_EVERY))
+            {
+                link.unsent.append(b"\r\n");
+            }
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A request passes three queues. It is `waiting` until a member can take it, `sent` until its reply is read, and `held`
 //! until that reply may pass. `send.rs`, `receive.rs` and `release.rs` move it forward, and `recover.rs` back. All sent
-//! requests are at one member, so replies come in the order of the requests.
+//! requests are on one link, the client's own or a shared one (`share.rs`), so replies come in the order of the requests.
 //!
 //! A driver repeats this turn, as `sockets.rs` does, until nothing more happens:
 //!
@@ -14,28 +14,29 @@ mod client;
 mod end;
 mod held;
 mod identity;
-mod link;
 mod links;
 mod receive;
 mod recover;
 mod release;
 mod replies;
 mod send;
+mod share;
 mod stop;
 mod subscriber;
 
 use crate::primary::Primary;
 use crate::request::Request;
 use crate::session::{Outlook, Session};
-use crate::shared::Shared;
+use crate::shared::{QUOTA_BYTES, Shared};
 use crate::view::View;
 use client::Client;
 use identity::Identity;
-pub(crate) use link::{Link, LinkId};
 use links::Links;
 use primacy_core::Moment;
 use primacy_relay::add;
 use replies::Replies;
+pub(crate) use send::ROLE;
+use share::Sharer;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -50,11 +51,8 @@ const REPLY_BYTES_MAX: usize = 4 << 20;
 /// The same where less could cost the connection: in a switch, and for a reply that is translated. Redis itself keeps
 /// 32 MiB for a slow subscriber.
 const RARE_BYTES_MAX: usize = 64 << 20;
-/// Above this for all connections, each may keep [`SHARE_BYTES`] of either.
-const GATE_BYTES_MAX: usize = 256 << 20;
-const SHARE_BYTES: usize = 64 << 10;
 /// How often a connection looks whether the member that it waits for still answers.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// An idle connection keeps room for so many entries in each queue.
 const IDLE_ENTRIES_MAX: usize = 32;
 
@@ -83,6 +81,7 @@ pub(crate) struct Connection {
     /// The primary that the link and the held replies belong to. It may be replaced already.
     primary: Option<Arc<Primary>>,
     links: Links,
+    sharer: Sharer,
     subscriber: Subscriber,
     /// What the gate's counters have of this connection: all its memory, and its replies.
     counted_bytes: (usize, usize),
@@ -126,6 +125,8 @@ struct Turn {
     /// That of the view.
     version: u64,
     next: Next,
+    /// The counted commands that it has sent.
+    writes: usize,
     waker: Waker,
 }
 
@@ -157,7 +158,7 @@ impl Connection {
     ) -> Connection {
         shared.clients.lock().open(id, from, waker.clone(), now);
         Connection {
-            turn: Turn { now, version: shared.version(), next: Next::Wait(None), waker },
+            turn: Turn { now, version: shared.version(), next: Next::Wait(None), writes: 0, waker },
             view: shared.view(),
             identity: Identity::new(id, &shared),
             shared,
@@ -170,6 +171,7 @@ impl Connection {
             session: Sessions::default(),
             primary: None,
             links: Links::default(),
+            sharer: Sharer::default(),
             subscriber: Subscriber::None,
             counted_bytes: (0, 0),
         }
@@ -186,6 +188,7 @@ impl Connection {
     /// Takes every step that is possible now.
     pub(crate) fn advance(&mut self) {
         self.note_silence();
+        self.take_share();
         self.limit_replies();
         self.release();
         self.recover();
@@ -196,6 +199,9 @@ impl Connection {
             self.take_unread();
             self.note_waiting();
             self.follow_subscriber();
+        }
+        if self.turn.writes > 0 {
+            self.shared.traffic.note_writes(std::mem::take(&mut self.turn.writes) as u64);
         }
     }
 
@@ -233,42 +239,34 @@ impl Connection {
     fn has_request_room(&self) -> bool {
         let (client, unsent_bytes) = (&self.client, self.links.unsent_bytes());
         if client.reader.is_streaming() && client.waiting.is_empty() {
-            return unsent_bytes < SHARE_BYTES;
+            return unsent_bytes < QUOTA_BYTES;
         }
         // Nothing else would make room for a request that is alone.
         let others_bytes = client.request_bytes + unsent_bytes;
         let bytes_max = if self.view.closed_since.is_some() { RARE_BYTES_MAX } else { REQUEST_BYTES_MAX };
-        others_bytes == 0 || others_bytes + client.reader.begun_bytes() < self.share_of(bytes_max)
+        others_bytes == 0 || others_bytes + client.reader.begun_bytes() < self.shared.quota(bytes_max)
     }
 
     fn has_reply_room(&self) -> bool {
         let is_moving = self.view.left.is_some() || !self.is_current();
         let is_last = is_moving && self.mode == Mode::Paired;
-        self.replies.len() < if is_last { self.share_of(RARE_BYTES_MAX) } else { self.reply_bytes_max() }
+        self.replies.len() < if is_last { self.shared.quota(RARE_BYTES_MAX) } else { self.reply_bytes_max() }
     }
 
     /// A longer reply passes on before its end is read.
     fn reply_bytes_max(&self) -> usize {
-        self.share_of(if self.session.seen.queued_handles().is_empty() {
+        self.shared.quota(if self.session.seen.queued_handles().is_empty() {
             REPLY_BYTES_MAX
         } else {
             RARE_BYTES_MAX
         })
     }
 
-    fn share_of(&self, bytes_max: usize) -> usize {
-        if self.shared.memory_bytes.load(Ordering::Relaxed) < GATE_BYTES_MAX {
-            bytes_max
-        } else {
-            SHARE_BYTES
-        }
-    }
-
     fn count_memory(&mut self) {
         let requests =
             self.client.request_bytes + self.client.reader.begun_bytes() + self.links.unsent_bytes();
         let all = requests + self.session.seen.weight_bytes() + self.replies.len();
-        self.count((all & !(SHARE_BYTES / 16 - 1), self.replies.len()));
+        self.count((all & !(QUOTA_BYTES / 16 - 1), self.replies.len()));
         if self.client.request_bytes == 0 && self.replies.held.is_empty() {
             self.client.waiting.shrink_to(IDLE_ENTRIES_MAX);
             self.sent.shrink_to(IDLE_ENTRIES_MAX);
@@ -290,6 +288,7 @@ impl Connection {
 impl Drop for Connection {
     fn drop(&mut self) {
         self.count((0, 0));
+        self.give_up_share();
         self.return_ticket();
         self.identity.end(&self.shared, self.turn.now);
         self.shared.note_stopped(&self.shared.view(), self.identity.id);

@@ -1,19 +1,19 @@
 //! Reads replies, and pairs them with their requests.
 
 use super::held::{Cover, Hold, ProbedOffset};
-use super::link::{Failure, LinkId};
 use super::replies::Course;
 use super::{Connection, Life, Member, Mode};
 use crate::blocking;
-use crate::commands::{Kind, Verb};
+use crate::commands::{Kind, Setting, Verb};
 use crate::defect::Defect;
 use crate::handles::Handle;
-use crate::reply::{self, Outcome, Refusal};
+use crate::link::{Failure, LinkId};
+use crate::reply::{self, Outcome, ProbeAnswer, Refusal};
 use crate::request::{Origin, Part, Request};
 use crate::rights::Right;
 use crate::scripts::ScriptUse;
 use crate::shared::Job;
-use primacy_redis::offset_in_role;
+use primacy_core::Moment;
 use std::sync::Arc;
 
 const BROKEN_REDIRECT: &[u8] = b">2\r\n$21\r\ntracking-redir-broken\r\n";
@@ -27,10 +27,13 @@ impl Connection {
     /// No bytes: the link has ended, or could not be opened.
     pub(crate) fn take_replies(&mut self, id: LinkId, read: &[u8]) {
         self.turn.repeat();
+        self.sharer.note_replies(read.len(), self.turn.now);
         let taken = match self.replying_member(id) {
             _ if read.is_empty() => Err(Failure::Ended),
             Some(from) => self.take_frames(read, from),
-            None => self.link(id).map_or(Ok(()), |link| link.take_answers(read)),
+            None => self
+                .link(id)
+                .map_or(Ok(()), |link| link.take_answers(read, |setting| setting < Setting::Name)),
         };
         if let Err(failure) = taken {
             self.note_failure(id, failure);
@@ -41,7 +44,8 @@ impl Connection {
     fn replying_member(&mut self, id: LinkId) -> Option<Member> {
         let is_expected = !self.sent.is_empty() || self.replies.is_inside_reply();
         let from = if is_expected { self.sent_to } else { Member::Primary };
-        self.links.to(from).is_some_and(|link| link.id == id && link.is_ready()).then_some(from)
+        let own = self.links.to(from).filter(|_| self.sharer.share.is_none());
+        own.is_some_and(|link| link.id == id && link.is_ready()).then_some(from)
     }
 
     /// Lets replies pass without what would have to be read behind them, once they fill their room.
@@ -101,12 +105,15 @@ impl Connection {
     }
 
     /// Gives the collected bytes to their request.
-    fn pair(&mut self, from: Member) {
+    pub(super) fn pair(&mut self, from: Member) {
         let request = if self.is_push() { None } else { self.sent.pop_front() };
         let Some(request) = request else { return self.take_push() };
         match request.origin {
             Origin::Client | Origin::Conflict => return self.take_reply(request, from),
-            Origin::Probe => self.take_probe(),
+            Origin::Probe => {
+                let proven_by = self.links.open().map(|open| open.proven_by);
+                self.take_probe(ProbeAnswer::of(self.replies.collected()), proven_by);
+            }
             Origin::LastEntry => self.take_last_entry(),
             Origin::LastMessage => self.note_last_message(),
             Origin::Identify => {
@@ -152,6 +159,9 @@ impl Connection {
             self.note_script(&request);
         } else if request.class.is_login() && self.replies.collected().starts_with(b"-WRONGPASS") {
             self.note_refused_login();
+        } else if request.class.verb == Some(Verb::Hello) && self.replies.collected().starts_with(b"-ERR") {
+            // Redis 7.0 keeps the login of a `HELLO` whose later option it refuses, so the user is unknown.
+            self.sharer.pause_until(Moment(u64::MAX));
         }
         // The last reply of a turn's requests is the slowest.
         if self
@@ -166,6 +176,9 @@ impl Connection {
         if let Some(link) = self.links.to(from).filter(|link| !Arc::ptr_eq(&link.settings, settings)) {
             link.settings = settings.clone();
             self.note_settings();
+        }
+        if request.class.is_plain && outcome != Outcome::Failed {
+            self.note_admitted(from);
         }
         self.replies.hold(Some(request), outcome, hold, self.turn.now);
     }
@@ -257,14 +270,13 @@ impl Connection {
         }
     }
 
-    fn take_probe(&mut self) {
-        let reply = self.replies.collected();
-        let offset = offset_in_role(reply).zip(self.links.open());
-        let offset = offset.map(|(bytes, open)| ProbedOffset { bytes, proven_by: open.proven_by });
-        if reply.starts_with(b"-NOPERM") || reply.starts_with(b"-ERR") {
+    pub(super) fn take_probe(&mut self, answer: ProbeAnswer, proven_by: Option<u64>) {
+        let offset = if let ProbeAnswer::Offset(bytes) = answer { Some(bytes) } else { None };
+        let offset = offset.zip(proven_by).map(|(bytes, proven_by)| ProbedOffset { bytes, proven_by });
+        if answer == ProbeAnswer::Forbidden {
             self.identity.rights.withdraw(Right::Role);
         }
-        if offset.is_none() && reply::shows_replica(reply) && !Defect::TrustsScriptAtReplica.is_on() {
+        if answer == ProbeAnswer::Replica && !Defect::TrustsScriptAtReplica.is_on() {
             for held in self.replies.held.iter_mut().filter(|held| held.hold == Hold::Probed) {
                 if held.is_repeatable() {
                     held.hold = Hold::Refused(Refusal::Redirect);

@@ -283,7 +283,8 @@ impl Connection {
     }
 
     /// Puts all held and sent requests back. Pushes stay if `keeps` says so.
-    fn take_back(&mut self, keeps: impl Fn(&Held) -> bool) {
+    pub(super) fn take_back(&mut self, keeps: impl Fn(&Held) -> bool) {
+        self.give_up_share();
         let requests = self.replies.take_back(keeps).into_iter().chain(self.sent.drain(..));
         for request in requests.rev().filter(Request::is_of_client) {
             self.client.waiting.push_front(request);

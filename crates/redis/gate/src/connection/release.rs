@@ -64,10 +64,11 @@ impl Connection {
 }
 
 /// An offset that covers a reply which may pass, or what the reply waits for.
-fn judge(cover: Cover, durability: &Durability) -> Result<u64, Wait> {
+pub(super) fn judge(cover: Cover, durability: &Durability) -> Result<u64, Wait> {
     let passed = |wait| if durability.has_passed(wait) { Ok(()) } else { Err(wait) };
     let by_offset = cover.offset.map(|offset| {
         passed(cover.proof())?;
+        durability.fetch(offset.bytes);
         passed(Wait::Covered(offset.bytes)).map(|()| offset.bytes)
     });
     match (by_offset, cover.generation) {

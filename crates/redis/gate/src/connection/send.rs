@@ -1,7 +1,7 @@
 //! Chooses the member for each waiting request, and sends it.
 
-use super::links::LastSent;
-use super::{Connection, Life, Member, Mode};
+use super::links::{LastSent, Writes};
+use super::{Connection, Life, Member, Mode, share};
 use crate::blocking;
 use crate::commands::{Class, Kind, Verb};
 use crate::defect::Defect;
@@ -18,11 +18,13 @@ use std::sync::atomic::Ordering;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
-const ROLE: &[u8] = b"*1\r\n$4\r\nROLE\r\n";
+pub(crate) const ROLE: &[u8] = b"*1\r\n$4\r\nROLE\r\n";
 const HELLO: &[u8] = b"*1\r\n$5\r\nHELLO\r\n";
 const DISCARD: &[u8] = b"*1\r\n$7\r\nDISCARD\r\n";
-/// Beside the primary, one barrier for all connections is cheaper than a probe for fewer requests than these.
+/// At a busy gate beside the primary, one barrier for all connections is cheaper than a probe for fewer requests than these.
 const PROBED_PIPELINE_LEAST: usize = 4;
+/// Bytes that the gate does not follow may hold a write in so many.
+const WRITE_BYTES_LEAST: usize = "INCR a\n".len();
 /// How often a request looks whether the client that it names has reached the new primary.
 const MOVED_PAUSE: Duration = Duration::from_millis(2);
 
@@ -48,10 +50,19 @@ impl Connection {
                 self.send_waiting();
             }
         }
+        if let Some(primary) =
+            self.primary.as_ref().filter(|_| self.sent_to == Member::Primary && !self.sent.is_empty())
+        {
+            let again_at = primary.durability.expect_reply(self.turn.now);
+            if self.is_blocked() {
+                self.turn.has_come(again_at);
+            }
+        }
         if !self.client.has_left() {
             self.show_activity();
         } else if self.client.waiting.is_empty()
             && self.sent_to == Member::Primary
+            && self.sharer.share.is_none()
             && let Some(link) = self.links.to(Member::Primary)
         {
             // A server drops a blocked or delayed command when its client is gone.
@@ -89,6 +100,10 @@ impl Connection {
     }
 
     fn send_waiting(&mut self) {
+        let may_share = self.may_share();
+        if self.sharer.share.is_some() {
+            return;
+        }
         let (has_primary, probe, mut before_write) = (self.has_primary(), self.choose_probe(), None);
         let is_restored = self.is_link_free()
             && !self.subscriber.is_moving()
@@ -130,6 +145,9 @@ impl Connection {
             } else {
                 self.send_to_primary(request, probe);
             }
+        }
+        if may_share {
+            self.share_sent();
         }
         self.send_probe(probe);
     }
@@ -215,12 +233,16 @@ impl Connection {
         let Some(primary) = self.primary.as_ref().filter(|_| self.needs_offsets()) else {
             return Probe::Role;
         };
-        let is_cheaper = primary.is_far || self.client.waiting.len() >= PROBED_PIPELINE_LEAST;
-        if is_cheaper && primary.durability.releases_offsets() && self.may_add(Right::Role) {
-            Probe::Offset
-        } else {
-            Probe::None
-        }
+        let is_cheaper = primary.is_far
+            || self.client.waiting.len() >= PROBED_PIPELINE_LEAST
+            || !self.shared.load.is_busy(self.turn.now);
+        if is_cheaper && self.may_ask_offset() { Probe::Offset } else { Probe::None }
+    }
+
+    /// Whether the answer to `ROLE` could release replies.
+    pub(super) fn may_ask_offset(&self) -> bool {
+        self.primary.as_ref().is_some_and(|primary| primary.durability.releases_offsets())
+            && self.may_add(Right::Role)
     }
 
     /// Whether replies that show data wait for their offset.
@@ -236,6 +258,9 @@ impl Connection {
         let ends_probes = !after.allows_probe() || after.skips_own_changes || request.part == Part::Piece;
         if ends_probes || class.blocks || class.is_login() || class.verb == Some(Verb::Quit) {
             self.send_probe(probe);
+        }
+        if self.may_ask_for_replicas(class) && !self.count_writes(class) {
+            return self.cut(Life::Closing);
         }
         if class.blocks {
             self.prepare_blocking(&mut request);
@@ -290,16 +315,38 @@ impl Connection {
                 request.part = Part::Final;
             }
         }
-        if allows_own
-            && request.class.verb == Some(Verb::Wait)
-            && self.links.open_mut().is_some_and(|open| std::mem::take(&mut open.lacks_writes))
-        {
-            // `WAIT` counts from the last command; from Redis 7.2 on, from the last one that was replicated.
-            self.send_own(Request::own(command(&["PING"]), Origin::Silent));
-            if self.may_add(Right::Publish) {
-                self.send_own(Request::own(command(&["SPUBLISH", "primacy:wait", ""]), Origin::Silent));
-            }
+    }
+
+    /// Whether this is `WAIT`, or the last request before one that the gate could not prepare.
+    fn may_ask_for_replicas(&self, class: Class) -> bool {
+        let is_wait = |class: Class| class.verb == Some(Verb::Wait);
+        let has_shared = || self.links.open().is_some_and(|open| open.writes == Writes::Shared);
+        let queued =
+            || self.client.waiting.iter().map(|next| next.class).take_while(|it| it.verb != Some(Verb::Exec));
+        is_wait(class)
+            || (class.kind == Kind::Raw && has_shared())
+            || (class.verb == Some(Verb::Multi) && has_shared() && queued().any(is_wait))
+    }
+
+    /// Makes `WAIT` count the writes that took another link. Returns false if this request would miss shared ones.
+    fn count_writes(&mut self, class: Class) -> bool {
+        self.sharer.pause_until(self.turn.now.after(share::PAUSE));
+        let allows_own = self.session.outlook.allows_probe() && !self.links.is_inside_request();
+        let Some(open) = self.links.open_mut().filter(|open| open.writes != Writes::Counted) else {
+            return true;
+        };
+        let has_shared = open.writes == Writes::Shared;
+        if !allows_own {
+            return !has_shared || class.verb != Some(Verb::Wait);
         }
+        open.writes = Writes::Counted;
+        // `WAIT` counts from the last command; from Redis 7.2 on, from the last one that was replicated.
+        self.send_own(Request::own(command(&["PING"]), Origin::Silent));
+        if has_shared || self.may_add(Right::Publish) {
+            let origin = if has_shared { Origin::Restore } else { Origin::Silent };
+            self.send_own(Request::own(command(&["SPUBLISH", "primacy:wait", ""]), origin));
+        }
+        true
     }
 
     /// Sends the probe that sent requests wait for, if any do.
@@ -323,6 +370,13 @@ impl Connection {
             link.send(instead.as_deref().unwrap_or(&request.bytes), self.turn.now);
         }
         self.sent_to = to;
+        if request.class.is_counted {
+            self.turn.writes += if request.class.kind == Kind::Raw {
+                request.bytes.len().div_ceil(WRITE_BYTES_LEAST)
+            } else {
+                1
+            };
+        }
         if request.part == Part::Piece {
             self.client.request_bytes -= request.weight_bytes();
             self.turn.repeat();

@@ -1,7 +1,7 @@
 //! When a connection has stopped for a switchover, so that the leader may fence the primary.
 
 use super::held::{Held, Hold};
-use super::{Connection, Life, Mode, SHARE_BYTES};
+use super::{Connection, Life, Mode, QUOTA_BYTES};
 use crate::commands::Verb;
 use crate::defect::Defect;
 use crate::request::{Origin, Request};
@@ -24,7 +24,7 @@ impl Connection {
         let is_late =
             self.view.switchover_at.is_none_or(|at| self.turn.has_come(at.after(SLOW_CLIENT_WITHIN)));
         let unread_bytes = self.released().len();
-        if (unread_bytes > 0 && !self.has_reply_room()) || (unread_bytes > SHARE_BYTES && is_late) {
+        if (unread_bytes > 0 && !self.has_reply_room()) || (unread_bytes > QUOTA_BYTES && is_late) {
             return false;
         }
         let is_unproven = |held: &Held| match held.hold {

@@ -3,7 +3,7 @@
 use super::executor::{has_come, ms, now, pick, trace};
 use super::history::{Action, History, LIMITED_USER, Run, number};
 use super::invariants::ensure;
-use super::member::{Member, Peer, Role};
+use super::member::{Member, Peer, PeerState, Role};
 use crate::commands::Commands;
 use primacy_core::Moment;
 use primacy_redis::CommandInfo;
@@ -19,12 +19,22 @@ pub(super) struct Command {
     /// The word `#7` names the operation 7.
     operation: Option<(usize, Action)>,
     sent_at: Moment,
+    is_shared: bool,
 }
 
 impl Command {
-    pub(super) fn new(words: Vec<Vec<u8>>, sent_at: Moment, history: &History) -> Command {
+    pub(super) fn new(words: Vec<Vec<u8>>, sent_at: Moment, of: &PeerState, history: &History) -> Command {
         let id = words.iter().find_map(|word| number(word.strip_prefix(b"#")?));
-        Command { words, operation: id.map(|id| (id, history.operations[id].action)), sent_at }
+        Command {
+            words,
+            operation: id.map(|id| (id, history.operations[id].action)),
+            sent_at,
+            is_shared: of.is_shared,
+        }
+    }
+
+    pub(super) fn is_read(&self) -> bool {
+        matches!(self.operation, Some((_, Action::Get)))
     }
 
     fn number(&self, at: usize) -> Option<usize> {
@@ -39,6 +49,7 @@ pub(super) fn table() -> Commands {
     let info = |(name, is_read_only): (&str, bool)| CommandInfo {
         name: name.to_owned(),
         is_read_only,
+        is_write: !is_read_only,
         may_block: matches!(name, "blpop" | "xread"),
         is_of_module: name.contains('.'),
     };
@@ -162,6 +173,19 @@ impl Member {
                 }
                 Some(Value::text(self.record(command, history).to_string()))
             }
+            (Action::Wait, _) => {
+                let behind = self.log.iter().skip(state.awaited_position).map(|run| &history.runs[*run]);
+                let missed = behind
+                    .filter(|run| run.is_shared)
+                    .map(|run| run.operation)
+                    .find(|write| *write < id && history.operations[*write].dialogue == asked.dialogue);
+                ensure!(
+                    WaitCountsWrites,
+                    missed.is_none() || self.role != Role::Primary,
+                    "#{id} misses {missed:?}"
+                );
+                Some(Value::text(self.record(command, history).to_string()))
+            }
             (Action::Watch, _) => {
                 state.watched_from.get_or_insert(self.log.len());
                 Some(Value::text(self.record(command, history).to_string()))
@@ -191,6 +215,7 @@ impl Member {
             position,
             last_entry,
             reads_behind: None,
+            is_shared: command.is_shared,
             sent_at,
         });
         trace!("run {run}: #{operation} {action:?} in epoch {epoch:?} at position {position}");
@@ -215,7 +240,9 @@ impl Member {
             b"SELECT" => state.login.database = command.number(1).unwrap(),
             b"MULTI" => (state.queued, state.is_aborted) = (Some(Vec::new()), false),
             b"CLIENT" => return id,
+            b"SPUBLISH" => state.awaited_position = self.log.len(),
             b"HELLO" => {
+                state.is_shared |= command.words.len() > 2;
                 state.login.is_resp3 = command.number(1).map_or(state.login.is_resp3, |version| version == 3);
                 let role = if self.role == Role::Primary { "master" } else { "replica" };
                 return Value::map([("id", id), ("role", Value::text(role))]);

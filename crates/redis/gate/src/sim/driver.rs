@@ -1,11 +1,13 @@
-//! Drives one [`Connection`] in the order of `sockets.rs`. Only its waker, its timer or a socket gives it a turn.
+//! Drives a [`Connection`] or a [`Multiplexer`] in the order of `sockets.rs`. Only its waker, its timer or a socket gives it a turn.
 
 use super::executor::{Task, has_come, now, spawn, trace, until};
 use super::invariants::ensure;
 use super::member::{self, Role};
 use super::network::{Socket, WINDOW_BYTES, printable};
 use super::node::Node;
-use crate::connection::{Connection, LinkId, Next};
+use crate::connection::{Connection, Next};
+use crate::link::{Link, LinkId};
+use crate::sharing::{Multiplexer, SharedLink};
 use primacy_core::Moment;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::rc::Rc;
@@ -27,6 +29,24 @@ struct MemberSocket {
     site: usize,
     connects_at: Moment,
     socket: Option<Socket>,
+}
+
+impl MemberSocket {
+    fn new(node: &Node, link: &Link) -> MemberSocket {
+        let site = usize::from(link.address.port) - 1;
+        let path = &node.paths[site];
+        let connects_at = now().max(path.cut_until.get()).after(2 * path.delay);
+        MemberSocket { id: link.id, site, connects_at, socket: None }
+    }
+}
+
+/// None if the member is dead.
+fn connect(node: &Node, site: usize) -> Option<Socket> {
+    (node.group.member(site).role != Role::Dead).then(|| {
+        let (near, far) = node.paths[site].connect(WINDOW_BYTES);
+        spawn(member::serve(node.group.clone(), site, far));
+        near
+    })
 }
 
 impl Drop for MemberSocket {
@@ -52,6 +72,40 @@ pub(super) async fn serve(node: Rc<Node>, dialogue: usize, client: Socket) {
     })
     .await;
     trace!("d{dialogue} is closed");
+}
+
+pub(super) async fn multiplex(node: Rc<Node>, link: Arc<SharedLink>) {
+    let name = format!("{:?} link of node {} since {}", link.kind, node.site, now().0);
+    let mut multiplexer =
+        Multiplexer::new(node.shared.clone(), link, Arc::new(Task::current()).into(), now());
+    let mut member = MemberSocket::new(&node, &multiplexer.link);
+    until(|| {
+        if member.socket.is_none() && has_come(member.connects_at) {
+            member.socket = connect(&node, member.site);
+            match member.socket {
+                Some(_) => multiplexer.note_connected(ADDRESS, now()),
+                None => multiplexer.take_replies(&[]),
+            }
+        }
+        while multiplexer.wants_replies()
+            && let Some(segment) = member.socket.as_ref().and_then(Socket::read)
+        {
+            trace!("{name} from member {}: {}", member.site, printable(&segment.bytes));
+            multiplexer.take_replies(&segment.bytes);
+        }
+        let Next::Wait(until) = multiplexer.advance(now()) else { return true };
+        if let Some(written @ 1..) =
+            member.socket.as_ref().map(|socket| socket.write(&multiplexer.link.unsent))
+        {
+            trace!("{name} to member {}: {}", member.site, printable(&multiplexer.link.unsent[..written]));
+            multiplexer.note_sent(written);
+        }
+        ensure!(NothingHangs, !until.is_some_and(has_come), "{name} takes turns without end");
+        node.note_turn();
+        false
+    })
+    .await;
+    trace!("{name} is closed");
 }
 
 impl Driver {
@@ -85,12 +139,10 @@ impl Driver {
         let (connection, node) = (&mut self.connection, &self.node);
         for MemberSocket { id, site, connects_at, socket } in &mut self.members {
             if socket.is_none() && has_come(*connects_at) {
-                if node.group.member(*site).role == Role::Dead {
+                let Some(near) = connect(node, *site) else {
                     connection.take_replies(*id, &[]);
                     continue;
-                }
-                let (near, far) = node.paths[*site].connect(WINDOW_BYTES);
-                spawn(member::serve(node.group.clone(), *site, far));
+                };
                 trace!("d{} reaches member {site}", self.dialogue);
                 *socket = Some(near);
                 connection.note_connected(*id, ADDRESS);
@@ -122,10 +174,7 @@ impl Driver {
         let known = self.members.len();
         for link in connection.links() {
             if self.members.iter().all(|open| open.id != link.id) {
-                let site = usize::from(link.address.port) - 1;
-                let path = &self.node.paths[site];
-                let connects_at = now().max(path.cut_until.get()).after(2 * path.delay);
-                self.members.push(MemberSocket { id: link.id, site, connects_at, socket: None });
+                self.members.push(MemberSocket::new(&self.node, link));
             }
         }
         self.members.len() > known

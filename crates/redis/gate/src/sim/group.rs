@@ -10,6 +10,7 @@ use std::time::Duration;
 
 pub(super) struct Group {
     pub(super) scenario: Scenario,
+    pub(super) setup: Setup,
     pub(super) holds_replies: bool,
     /// One way between two sites.
     pub(super) delay: Duration,
@@ -38,6 +39,14 @@ pub(super) enum Scenario {
     Faults,
     /// Faults, with long requests and replies at gates whose memory is used up.
     FullMemory,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Setup {
+    /// Busy gates that share no link.
+    Unshared,
+    /// Gates that share links at any load, and more clients, most of which send plain commands.
+    Shared,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,12 +87,13 @@ impl Ending {
 }
 
 impl Group {
-    pub(super) fn start() -> Rc<Group> {
+    pub(super) fn start(setup: Setup) -> Rc<Group> {
         let scenario =
             pick(&[Scenario::Switchovers, Scenario::Faults, Scenario::Faults, Scenario::FullMemory]);
         let pads = scenario == Scenario::FullMemory;
         let group = Rc::new(Group {
             scenario,
+            setup,
             holds_replies: !one_in(3),
             delay: ms(pick(&[1, 3, 10])),
             history: RefCell::default(),
@@ -99,7 +109,10 @@ impl Group {
             imminent: Signal::default(),
             members: [0, 3].map(|first_key| RefCell::new(Member { first_key, pads, ..Member::default() })),
         });
-        trace!("group: {scenario:?}, holds replies: {}, delay: {:?}", group.holds_replies, group.delay);
+        trace!(
+            "group: {scenario:?}, {setup:?}, holds replies: {}, delay: {:?}",
+            group.holds_replies, group.delay
+        );
         group.promote(0);
         group
     }

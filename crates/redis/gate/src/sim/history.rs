@@ -48,6 +48,7 @@ pub(super) enum Action {
     ModuleWrite,
     /// Watches the list of `Push` and `Pop`.
     Watch,
+    Wait,
     Scan(Scan),
     Unblock {
         dialogue: usize,
@@ -61,7 +62,7 @@ impl Action {
     }
 
     pub(super) fn blocks(self) -> bool {
-        matches!(self, Action::Pop | Action::ReadStream)
+        matches!(self, Action::Pop | Action::ReadStream | Action::Wait)
     }
 
     pub(super) fn is_script(self) -> bool {
@@ -131,6 +132,8 @@ pub(super) struct Run {
     pub(super) last_entry: Option<usize>,
     /// For `XREAD`: the id behind which it reads.
     pub(super) reads_behind: Option<usize>,
+    /// Whether it came on a shared link.
+    pub(super) is_shared: bool,
     /// When the gate wrote its last byte.
     pub(super) sent_at: Moment,
 }

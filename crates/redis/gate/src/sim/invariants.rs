@@ -16,11 +16,16 @@ pub(super) enum Invariant {
     /// No operation takes effect twice, or although its client was told otherwise.
     AtMostOnce,
     ConnectionOrder,
-    /// No write runs after a later acknowledged one of its client at that gate, unless it was sent before the close.
+    /// No write runs after a later acknowledged one of its client at that gate, unless it was sent before the close on
+    /// its own link.
     NoLateWrite,
     /// No transaction runs after a change of a key that it watches.
     WatchHolds,
     ReadsAreFresh,
+    /// A paused write delays no read of another client.
+    PauseSparesReads,
+    /// `WAIT` counts the writes of its client that took a shared link.
+    WaitCountsWrites,
     /// A subscriber gets each message once and in order, for as long as its connection is open.
     NoGapOrRepeat,
     /// An `XREAD` from `$` that is sent again skips no entry.
@@ -182,7 +187,7 @@ impl Checker<'_> {
             // A gate without room for requests cannot see the close behind them.
             let seen_at =
                 if self.group.scenario == Scenario::FullMemory { left.end_read_at } else { left.left_at };
-            if seen_at.is_none_or(|at| run.sent_at <= at) {
+            if seen_at.is_none_or(|at| run.sent_at <= at && !run.is_shared) {
                 continue;
             }
             for later in self.receipts.iter().filter(|it| it.operation.dialogue > of && it.run.has_written) {
@@ -191,7 +196,8 @@ impl Checker<'_> {
                     && later.run.position < run.position
                     && self.has_survived(later.run);
                 // If both have left, the gate sends their writes in order, and awaits no reply between.
-                let is_sent_in_order = later.dialogue.end_read_at.is_some_and(|at| at <= later.run.sent_at)
+                let is_sent_in_order = !run.is_shared
+                    && later.dialogue.end_read_at.is_some_and(|at| at <= later.run.sent_at)
                     && run.sent_at <= later.run.sent_at;
                 let (id, other) = (run.operation, later.operation.dialogue);
                 ensure!(

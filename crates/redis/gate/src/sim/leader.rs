@@ -1,7 +1,7 @@
 //! The faults of a run, and the leader's steps in switchovers and failovers.
 
 use super::executor::{below, has_come, ms, now, one_in, pick, sleep, timeout, trace, until, up_to};
-use super::group::{Ending, Group, Phase, Scenario};
+use super::group::{Ending, Group, Phase, Scenario, Setup};
 use super::invariants::ensure;
 use super::member::Role;
 use super::node::{Node, Report};
@@ -28,6 +28,7 @@ enum Fault {
     FrozenMember,
     StalledCopy,
     Refusals,
+    PausedWrites,
     KilledClients,
     RestartedStandby,
 }
@@ -73,6 +74,9 @@ impl Leader<'_> {
             // Some outlast the patience of a gate.
             inject(pick(&STALLS), if one_in(30) { ms(16_000) } else { up_to(ms(4_000)) }).await;
         }
+        if self.group.setup == Setup::Shared && one_in(2) {
+            inject(pick(&[Fault::PausedWrites, Fault::KilledClients]), up_to(ms(9_000))).await;
+        }
         match below(8) {
             0 => self.switch_over().await,
             1 | 2 => {
@@ -102,6 +106,10 @@ impl Leader<'_> {
                 sleep(time).await;
                 self.step("ends the refusals").await;
                 group.member(primary).lift_fence();
+            }
+            Fault::PausedWrites => {
+                group.member(primary).paused_until = end;
+                sleep(time).await;
             }
             Fault::RestartedStandby => {
                 group.member(1 - primary).kill();

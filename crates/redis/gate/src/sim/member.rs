@@ -4,6 +4,7 @@ use super::commands::Command;
 use super::executor::{Task, below, has_come, now, one_in, until};
 use super::group::Group;
 use super::history::{Action, History, Login};
+use super::invariants::ensure;
 use super::network::Socket;
 use crate::buffer::Buffer;
 use primacy_core::Moment;
@@ -58,6 +59,9 @@ pub(super) struct PeerState {
     pub(super) login: Login,
     /// That of its last operation.
     pub(super) dialogue: Option<usize>,
+    pub(super) is_shared: bool,
+    /// The length of the log that `WAIT` would wait for.
+    pub(super) awaited_position: usize,
     pub(super) is_subscribed: bool,
     pub(super) watched_from: Option<usize>,
     pub(super) queued: Option<Vec<Command>>,
@@ -194,6 +198,8 @@ impl Member {
         loop {
             while let Some(command) = peer.commands.pop_front() {
                 let Some(reply) = self.answer(peer, &command, history) else {
+                    let holds_read = peer.state.is_shared && peer.commands.iter().any(Command::is_read);
+                    ensure!(PauseSparesReads, !holds_read, "a read waits behind the write of another client");
                     peer.commands.push_front(command);
                     break;
                 };
@@ -208,7 +214,8 @@ impl Member {
             }
             while !rest.is_empty() {
                 let words = peer.decoder.command(&mut rest).unwrap().filter(|words| !words.is_empty());
-                peer.commands.extend(words.map(|words| Command::new(words, segment.written_at, history)));
+                peer.commands
+                    .extend(words.map(|words| Command::new(words, segment.written_at, &peer.state, history)));
             }
         }
     }

@@ -6,7 +6,7 @@
 //!
 //! `PRIMACY_TEST_GATE_SEEDS=100000` runs more seeds. `PRIMACY_TEST_SEED=7` runs one, and prints its trace.
 //!
-//! Not modelled: TLS, threads, the cache of scripts, client-side caching, expiry, `WAIT`, `MONITOR`, `UNSUBSCRIBE`,
+//! Not modelled: TLS, threads, the cache of scripts, client-side caching, expiry, `MONITOR`, `UNSUBSCRIBE`,
 //! redirects, a third member, and a gate that drains or restarts.
 
 #![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout)]
@@ -27,7 +27,7 @@ mod workload;
 
 use crate::defect::{self, Defect};
 use executor::{below, ms, sleep, spawn, timeout};
-use group::Group;
+use group::{Group, Setup};
 use invariants::{Invariant, Violation, ensure};
 use node::Node;
 use std::rc::Rc;
@@ -37,13 +37,13 @@ const SEEDS: u64 = 300;
 const DEFECT_SEEDS_MAX: u64 = 2_000;
 
 /// Returns a fingerprint of the run.
-fn simulate(seed: u64, defect: Option<Defect>) -> Result<u64, Violation> {
+fn simulate(seed: u64, setup: Setup, defect: Option<Defect>) -> Result<u64, Violation> {
     defect::PRESENT.set(defect);
-    let outcome = executor::run(seed, async {
-        let group = Group::start();
+    let outcome = executor::run(seed, async move {
+        let group = Group::start(setup);
         let nodes: Rc<[_]> = (0..2 + below(2)).map(|site| Node::start(&group, site)).collect();
         sleep(ms(50)).await;
-        for id in 0..3 + below(3) {
+        for id in 0..below(3) + if setup == Setup::Shared { 6 } else { 3 } {
             spawn(workload::run(id, group.clone(), nodes.clone()));
         }
         leader::run(&group, &nodes).await;
@@ -67,46 +67,82 @@ fn variable(name: &str) -> Option<u64> {
 
 #[test]
 fn the_invariants_hold() {
+    check_chosen_seeds(Setup::Unshared);
+}
+
+#[test]
+fn shared_links_keep_the_invariants() {
+    check_chosen_seeds(Setup::Shared);
+}
+
+fn check_chosen_seeds(setup: Setup) {
     let single = variable("PRIMACY_TEST_SEED");
     executor::IS_TRACING.set(single.is_some());
     let seeds = single.map_or(0..variable("PRIMACY_TEST_GATE_SEEDS").unwrap_or(SEEDS), |seed| seed..seed + 1);
-    check(seeds);
+    check(seeds, setup);
 }
 
 #[test]
 fn long_thousands_of_seeds_hold_the_invariants() {
-    check(SEEDS..3_000);
+    check(SEEDS..3_000, Setup::Unshared);
+    check(SEEDS..1_500, Setup::Shared);
 }
 
 #[test]
 fn rare_seeds_hold_the_invariants() {
-    check([18_413, 23_383, 57_972, 68_990, 70_318, 80_593, 84_017, 93_439, 95_948].into_iter());
+    check(
+        [18_413, 23_383, 57_972, 68_990, 70_318, 80_593, 84_017, 93_439, 95_948].into_iter(),
+        Setup::Unshared,
+    );
 }
 
-fn check(seeds: impl Iterator<Item = u64>) {
-    let failures = seeds.filter_map(|seed| Some((seed, simulate(seed, None).err()?)));
+fn check(seeds: impl Iterator<Item = u64>, setup: Setup) {
+    let failures = seeds.filter_map(|seed| Some((seed, simulate(seed, setup, None).err()?)));
     let failures = failures.inspect(|(seed, Violation { invariant, details })| {
-        println!("PRIMACY_TEST_SEED={seed} breaks {invariant:?}: {details}");
+        println!("PRIMACY_TEST_SEED={seed} breaks {invariant:?} with {setup:?}: {details}");
     });
     assert_eq!(failures.take(40).count(), 0);
 }
 
 #[test]
 fn each_defect_is_found() {
-    for (defect, invariant) in [
-        (Defect::RunsAbandonedWrites, Invariant::NoLateWrite),
-        (Defect::TrustsScriptAtReplica, Invariant::AcknowledgedTookEffect),
-        (Defect::RepeatsPublish, Invariant::AtMostOnce),
-        (Defect::ReadsScriptErrors, Invariant::AtMostOnce),
-        (Defect::MovesAnySubscriber, Invariant::NoGapOrRepeat),
-        (Defect::KeepsCursor, Invariant::ScansAreComplete),
-        (Defect::TrustsReadOnlyFlag, Invariant::AcknowledgedTookEffect),
-        (Defect::RepeatsDollar, Invariant::StreamsKeepTheirPlace),
-        (Defect::StopsEarly, Invariant::SwitchoverIsUnseen),
-    ] {
-        let shows =
-            |seed: &u64| simulate(*seed, Some(defect)).is_err_and(|found| found.invariant == invariant);
-        let seed = (0..DEFECT_SEEDS_MAX).filter(shows).find(|seed| simulate(*seed, None).is_ok());
+    find(
+        Setup::Unshared,
+        &[
+            (Defect::RunsAbandonedWrites, Invariant::NoLateWrite),
+            (Defect::TrustsScriptAtReplica, Invariant::AcknowledgedTookEffect),
+            (Defect::RepeatsPublish, Invariant::AtMostOnce),
+            (Defect::ReadsScriptErrors, Invariant::AtMostOnce),
+            (Defect::MovesAnySubscriber, Invariant::NoGapOrRepeat),
+            (Defect::KeepsCursor, Invariant::ScansAreComplete),
+            (Defect::TrustsReadOnlyFlag, Invariant::AcknowledgedTookEffect),
+            (Defect::RepeatsDollar, Invariant::StreamsKeepTheirPlace),
+            (Defect::StopsEarly, Invariant::SwitchoverIsUnseen),
+        ],
+    );
+}
+
+#[test]
+fn each_defect_of_shared_links_is_found() {
+    find(
+        Setup::Shared,
+        &[
+            (Defect::SharesAcrossSessions, Invariant::SessionIsKept),
+            (Defect::SharesReadsWithWrites, Invariant::PauseSparesReads),
+            (Defect::HoldsNoSharedReply, Invariant::AcknowledgedTookEffect),
+            (Defect::RepeatsSharedWrites, Invariant::AtMostOnce),
+            (Defect::WaitMissesSharedWrites, Invariant::WaitCountsWrites),
+            (Defect::OvertakesSharedWrites, Invariant::NoLateWrite),
+        ],
+    );
+}
+
+fn find(setup: Setup, defects: &[(Defect, Invariant)]) {
+    for &(defect, invariant) in defects {
+        let shows = |seed: &u64| {
+            simulate(*seed, setup, Some(defect)).is_err_and(|found| found.invariant == invariant)
+        };
+        let seed = (0..DEFECT_SEEDS_MAX).filter(shows).find(|seed| simulate(*seed, setup, None).is_ok());
         println!("{defect:?} breaks {invariant:?} with the seed {seed:?}");
         assert!(seed.is_some(), "no seed finds {defect:?}");
     }
@@ -114,7 +150,7 @@ fn each_defect_is_found() {
 
 #[test]
 fn long_a_seed_always_gives_the_same_run() {
-    for seed in 0..5 {
-        assert_eq!(simulate(seed, None), simulate(seed, None));
+    for (seed, setup) in (0..5).flat_map(|seed| [(seed, Setup::Unshared), (seed, Setup::Shared)]) {
+        assert_eq!(simulate(seed, setup, None), simulate(seed, setup, None));
     }
 }

@@ -1,14 +1,15 @@
 //! What a node and `gate.rs` do for a gate: routes, leases, reports and jobs.
 
-use super::commands;
 use super::executor::{Signal, has_come, ms, now, one_in, pick, sleep, spawn, timeout, trace, until, up_to};
-use super::group::{Group, Phase, Scenario, Term};
+use super::group::{Group, Phase, Scenario, Setup, Term};
 use super::history::{LIMITED_USER, number};
 use super::invariants::ensure;
 use super::network::{NEAR, Path};
 use super::upstream::{Tracker, Upstream};
-use crate::route::{GateTls, LocalReads, MissedMessages, RedisGateOptions, Route, Stage};
+use super::{commands, driver};
+use crate::route::{GateTls, LocalReads, MissedMessages, RedisGateOptions, Route, Sharing, Stage};
 use crate::shared::{Job, Shared};
+use crate::threads::Threads;
 use primacy_core::{Epoch, Lineage, Moment, Position};
 use primacy_redis::{Access, Links, Server};
 use std::cell::{Cell, RefCell};
@@ -53,6 +54,8 @@ pub(super) enum Report {
 
 impl Node {
     pub(super) fn start(group: &Rc<Group>, site: usize) -> Rc<Node> {
+        let shares = group.setup == Setup::Shared;
+        let threads = Threads { first: 0, count: 1 + usize::from(shares && one_in(3)) };
         let options = RedisGateOptions {
             name: site.to_string(),
             connections_max: 100,
@@ -61,13 +64,14 @@ impl Node {
             wait_max: ms(10_000),
             on_missed_messages: pick(&[MissedMessages::Close, MissedMessages::Close, MissedMessages::Ignore]),
             standby_commands: Vec::new(),
+            sharing: if shares { Sharing::Always } else { Sharing::Never },
         };
         trace!("node {site}: {:?}, {:?}", options.local_reads, options.on_missed_messages);
         let ((sender, jobs), links) = (unbounded_channel(), Links::new(|_| Access::default()));
         let node = Rc::new(Node {
             site,
             group: group.clone(),
-            shared: Arc::new(Shared::new(options, GateTls::default(), sender, now())),
+            shared: Arc::new(Shared::new(options, GateTls::default(), sender, threads, now())),
             paths: [0, 1].map(|to| Path::new(if to == site { NEAR } else { group.delay })),
             silent_until: Cell::default(),
             leased_until: Cell::default(),
@@ -88,6 +92,9 @@ impl Node {
         });
         node.shared.change(|view| view.commands = Arc::new(commands::table()));
         node.shared.memory_bytes.store(node.others_bytes(), Ordering::Relaxed);
+        if !shares || one_in(2) {
+            node.shared.load.busy_until_us.store(u64::MAX, Ordering::Relaxed);
+        }
         let reporter = spawn(node.clone().send_reports());
         node.shared.on_change.get_or_init(|| Box::new(move || reporter.wake_at(now())));
         spawn(node.clone().follow_leader());
@@ -106,6 +113,7 @@ impl Node {
 
     pub(super) fn is_idle(&self) -> bool {
         self.shared.clients.lock().ids().next().is_none()
+            && self.shared.links.open.load(Ordering::Relaxed) == 0
     }
 
     pub(super) fn check_counters(&self) {
@@ -122,12 +130,16 @@ impl Node {
     /// Does what a connection may have asked for in its turn.
     pub(super) fn note_turn(self: &Rc<Node>) {
         while let Ok(job) = self.jobs.borrow_mut().try_recv() {
-            let Job::LookUp(rights) = job else { continue };
-            spawn(async move {
-                sleep(up_to(ms(30))).await;
-                // A server may not tell the rights.
-                rights.take_in([number(&rights.user) != Some(LIMITED_USER) || one_in(4), true, true]);
-            });
+            match job {
+                Job::LookUp(rights) => spawn(async move {
+                    sleep(up_to(ms(30))).await;
+                    let is_limited = number(&rights.user) == Some(LIMITED_USER);
+                    // A server may not tell the rights.
+                    rights.take_in((!is_limited || !one_in(4)).then_some([!is_limited, true, true]));
+                }),
+                Job::Multiplex(link) => spawn(driver::multiplex(self.clone(), link)),
+                Job::LoadScript(..) => continue,
+            };
         }
         self.settle();
     }

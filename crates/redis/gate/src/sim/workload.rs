@@ -2,7 +2,7 @@
 
 use super::client::{Client, Expected};
 use super::executor::{below, ms, now, one_in, pick, sleep, timeout, until, up_to};
-use super::group::{Group, Scenario};
+use super::group::{Group, Scenario, Setup};
 use super::history::{Action, Answer, Login, Operation};
 use super::node::Node;
 use futures::future::select;
@@ -11,7 +11,7 @@ use std::pin::pin;
 use std::rc::Rc;
 
 /// What may also stand in a transaction.
-const PLAIN: [Action; 12] = {
+const QUEUEABLE: [Action; 12] = {
     use Action::{Append, Call, FeignRefusal, Get, ModuleWrite, ProtectedCall, Publish, Push, Set};
     [Get, Get, Get, Set, Push, Append, Publish, Publish, Call, ProtectedCall, FeignRefusal, ModuleWrite]
 };
@@ -19,10 +19,12 @@ const PLAIN: [Action; 12] = {
 struct Workload {
     group: Rc<Group>,
     client: Client,
-    /// A connection keeps to a few of [`PLAIN`]. With all of them, most faults would just close it.
+    /// A connection keeps to a few of [`QUEUEABLE`]. With all of them, most faults would just close it.
     actions: Vec<Action>,
     /// Long requests can make the gate relay bytes. It then translates no cursor and no id.
     has_long_requests: bool,
+    /// Whether it mostly sends what can share a link, and at a higher rate.
+    is_plain: bool,
     login: Login,
     is_subscribed: bool,
     watch: Option<usize>,
@@ -35,8 +37,9 @@ pub(super) async fn run(id: usize, group: Rc<Group>, nodes: Rc<[Rc<Node>]>) {
         let mut workload = Workload {
             group: group.clone(),
             client: Client::connect(id, &node),
-            actions: (0..=below(4)).map(|_| pick(&PLAIN)).collect(),
+            actions: (0..=below(4)).map(|_| pick(&QUEUEABLE)).collect(),
             has_long_requests: group.scenario == Scenario::FullMemory && one_in(2),
+            is_plain: group.setup == Setup::Shared && !one_in(4),
             login: Login::default(),
             is_subscribed: false,
             watch: None,
@@ -54,14 +57,23 @@ pub(super) async fn run(id: usize, group: Rc<Group>, nodes: Rc<[Rc<Node>]>) {
 
 impl Workload {
     async fn converse(&mut self) {
-        let (is_patient, subscribes) = (!one_in(3), one_in(4));
-        if one_in(2) {
+        let (is_patient, subscribes) = (!one_in(3), one_in(4) && !self.is_plain);
+        if one_in(if self.is_plain { 6 } else { 2 }) {
             self.login.is_resp3 = true;
             self.client.ask(&["HELLO", "3"], Expected::Hello);
         }
         while !self.client.is_closed && self.group.ended_at.get().is_none() {
+            let plain =
+                (self.is_plain && self.queued.is_none() && self.watch.is_none() && !one_in(8)).then(|| {
+                    if one_in(30) { Action::Wait } else { pick(&[Action::Get, Action::Set, Action::Push]) }
+                });
             for _ in 0..pick(&[1, 1, 1, 2, 3, 6]) {
-                if subscribes && !self.is_subscribed && self.queued.is_none() && one_in(2) {
+                if let Some(action) = plain {
+                    self.add(action);
+                    if one_in(2) {
+                        break;
+                    }
+                } else if subscribes && !self.is_subscribed && self.queued.is_none() && one_in(2) {
                     self.is_subscribed = true;
                     self.client.ask(&["SUBSCRIBE", "news"], Expected::Subscribed);
                 } else {
@@ -94,7 +106,7 @@ impl Workload {
 
     async fn pause(&mut self) {
         let pause = async {
-            if !one_in(3) {
+            if one_in(3) == self.is_plain {
                 timeout(ms(below(1_500) as u64), self.group.imminent.next()).await;
             }
             sleep(up_to(ms(15))).await;
@@ -167,12 +179,13 @@ impl Workload {
             Action::Call | Action::ProtectedCall | Action::FeignRefusal => format!("EVAL {action:?} 0 #{id}"),
             Action::ModuleWrite => format!("MODULE.ADD #{id}"),
             Action::Watch => format!("WATCH list #{id}"),
+            Action::Wait => format!("WAIT #{id} 0"),
             Action::Scan(scan) => format!("SCAN {} MATCH #{id}", scan.cursor),
             Action::Unblock { dialogue } => {
                 format!("CLIENT UNBLOCK {} #{id}", history.dialogues[dialogue].shown_id.unwrap())
             }
         };
-        let is_long = self.has_long_requests && PLAIN.contains(&action) && one_in(6);
+        let is_long = self.has_long_requests && QUEUEABLE.contains(&action) && one_in(6);
         let padding = is_long.then(|| ".".repeat(below(80_000)));
         let is_queued = self.queued.as_mut().map(|queued| queued.push(id)).is_some();
         history.operations.push(Operation {

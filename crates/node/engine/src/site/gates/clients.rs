@@ -49,7 +49,8 @@ impl ClientFilter {
             at.ip().to_canonical() == ip.to_canonical() && port.is_none_or(|port| port == at.port())
         };
         (is_closed || !self.is_only_closed)
-            && (is_it(client.address) || client.links.iter().any(|link| is_it(link.source)))
+            && (is_it(client.address)
+                || client.links.iter().chain(&client.shared_links).any(|link| is_it(link.source)))
     }
 }
 
@@ -110,7 +111,7 @@ fn to_wire(gate: SocketAddr, client: &GateClient, members: &[MemberSpec]) -> v1:
         opened_at_us: wall_us(client.opened_at),
         closed_at_us: client.closed_at.map(wall_us),
         refused_logins: client.refused_logins,
-        links: client.links.iter().map(link).collect(),
+        links: client.links.iter().chain(&client.shared_links).map(link).collect(),
     }
 }
 

@@ -4,6 +4,7 @@ use crate::site::covered::DurableOffset;
 use crate::site::{SiteServices, tails};
 use primacy_core::{Epoch, GroupName, NodeId, RepliesOn};
 use primacy_redis::Tail;
+use primacy_relay::EXPECT_EVERY;
 use primacy_runtime::{sleep, timeout, watch};
 use primacy_wire::v1;
 use primacy_wire::v1::site_client::SiteClient;
@@ -47,13 +48,20 @@ impl Source {
                         () = self.until_another(node) => {}
                     }
                 }
+                // The other node sends a message for each write, which an idle gate must not cost it.
+                Some(_) if !covered.is_needed() => {
+                    drop(services);
+                    covered.until_needed().await;
+                }
                 Some(node) => {
                     let channel = services.channel_to(node);
                     drop(services);
                     if let Some(channel) = channel {
                         self.other(node, SiteClient::new(channel), &covered).await;
                     }
-                    sleep(AGAIN_AFTER).await;
+                    if covered.is_needed() {
+                        sleep(AGAIN_AFTER).await;
+                    }
                 }
                 None => {
                     drop(services);
@@ -85,10 +93,15 @@ impl Source {
         }
     }
 
-    /// Follows the copy of another node, until a different node keeps it.
+    /// Follows the copy of another node, until a different node keeps it or no reply needs it.
     async fn other(&self, node: NodeId, client: SiteClient<crate::peers::Channel>, covered: &DurableOffset) {
         tokio::select! {
             () = self.until_another(node) => {}
+            () = async {
+                while covered.is_needed() {
+                    sleep(EXPECT_EVERY).await;
+                }
+            } => {}
             () = async {
                 match self.on {
                     RepliesOn::Witness => self.tail_of(client, covered).await,

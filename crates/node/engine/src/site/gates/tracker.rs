@@ -221,6 +221,7 @@ struct ReplyTracker {
 
 impl DurabilityTracker for ReplyTracker {
     fn barrier(&self) -> BoxFuture<'static, io::Result<StreamEnd>> {
+        self.expect_replies();
         let offset = self.offset.clone();
         Box::pin(async move {
             match offset.ask().await {
@@ -262,6 +263,10 @@ impl DurabilityTracker for ReplyTracker {
 
     fn want(&self, offset: u64) {
         self.covered.want(offset);
+    }
+
+    fn expect_replies(&self) {
+        self.covered.expect_replies();
     }
 
     fn patience(&self) -> Duration {

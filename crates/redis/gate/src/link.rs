@@ -1,17 +1,21 @@
-//! One connection of a gate to a member, for one client.
+//! One connection of a gate to a member.
 
 use crate::buffer::Buffer;
 use crate::commands::Setting;
 use crate::settings::Settings;
+use crate::sharing::SharedLink;
 use primacy_core::{Address, Moment};
 use primacy_resp::Scanner;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// How long connecting may take: two lost packets, which TCP sends again after one second and three.
+pub(crate) const CONNECT_WITHIN: Duration = Duration::from_secs(4);
+
 /// Among the links of one client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct LinkId(pub(super) u64);
+pub(crate) struct LinkId(pub(crate) u64);
 
 pub(crate) struct Link {
     pub(crate) id: LinkId,
@@ -19,10 +23,22 @@ pub(crate) struct Link {
     pub(crate) unsent: Buffer,
     state: State,
     /// What the server has, once the link is ready.
-    pub(super) settings: Arc<Settings>,
+    pub(crate) settings: Arc<Settings>,
     /// What connecting took.
-    pub(super) round_trip: Duration,
-    pub(super) written_at: Moment,
+    pub(crate) round_trip: Duration,
+    /// When it last got bytes to send. A shared link may have taken them over.
+    pub(crate) written_at: Moment,
+    /// When its socket last took bytes.
+    pub(crate) sent_at: Moment,
+    pub(crate) admission: Option<Admission>,
+}
+
+/// The server has run a plain command of a client with these settings.
+pub(crate) struct Admission {
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) at: Moment,
+    /// For reads, and for writes.
+    pub(crate) links: [Option<Arc<SharedLink>>; 2],
 }
 
 enum State {
@@ -42,14 +58,14 @@ enum State {
 
 /// Whether requests of a session can be sent on a link.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fit {
+pub(crate) enum Fit {
     Ready,
     PendingSince(Moment),
     /// It has a setting that only a new connection lacks.
     Never,
 }
 
-pub(super) enum Failure {
+pub(crate) enum Failure {
     /// Another attempt may work.
     Ended,
     /// The server refuses the login, the protocol or the database of the session, with this code.
@@ -57,7 +73,7 @@ pub(super) enum Failure {
 }
 
 impl Link {
-    pub(super) fn new(id: LinkId, address: &Address, since: Moment) -> Link {
+    pub(crate) fn new(id: LinkId, address: &Address, since: Moment) -> Link {
         Link {
             id,
             address: address.clone(),
@@ -66,6 +82,8 @@ impl Link {
             settings: Arc::default(),
             round_trip: Duration::ZERO,
             written_at: since,
+            sent_at: since,
+            admission: None,
         }
     }
 
@@ -74,29 +92,29 @@ impl Link {
         matches!(self.state, State::Finished)
     }
 
-    pub(super) fn is_ready(&self) -> bool {
+    pub(crate) fn is_ready(&self) -> bool {
         matches!(self.state, State::Ready | State::Finished)
     }
 
-    pub(super) fn finish(&mut self) {
+    pub(crate) fn finish(&mut self) {
         if self.is_ready() {
             self.state = State::Finished;
         }
     }
 
-    pub(super) fn note_connected(&mut self, at: Moment) {
+    pub(crate) fn note_connected(&mut self, at: Moment) {
         if let State::Connecting { since } = self.state {
             (self.state, self.round_trip) = (State::Ready, at.since(since));
         }
     }
 
-    pub(super) fn send(&mut self, bytes: &[u8], at: Moment) {
+    pub(crate) fn send(&mut self, bytes: &[u8], at: Moment) {
         self.unsent.append(bytes);
         self.written_at = at;
     }
 
     /// Sends the settings that it lacks. A link with requests under way lacks none.
-    pub(super) fn fit(&mut self, settings: &Arc<Settings>, at: Moment) -> Fit {
+    pub(crate) fn fit(&mut self, settings: &Arc<Settings>, at: Moment) -> Fit {
         if let State::Connecting { since } | State::Setting { since, .. } = self.state {
             return Fit::PendingSince(since);
         }
@@ -118,7 +136,11 @@ impl Link {
     }
 
     /// Takes the bytes of a link on which only answers to settings can come.
-    pub(super) fn take_answers(&mut self, mut read: &[u8]) -> Result<(), Failure> {
+    pub(crate) fn take_answers(
+        &mut self,
+        mut read: &[u8],
+        is_required: fn(Setting) -> bool,
+    ) -> Result<(), Failure> {
         while !read.is_empty() {
             let State::Setting { unanswered, scanner, .. } = &mut self.state else {
                 return Err(Failure::Ended);
@@ -131,7 +153,7 @@ impl Link {
                     .and_then(|error| error.split(|byte| *byte == b' ').next())
                     .map(<[u8]>::to_vec);
             });
-            match code.as_deref().filter(|_| unanswered.front() < Some(&Setting::Name)) {
+            match code.as_deref().filter(|_| unanswered.front().copied().is_none_or(is_required)) {
                 Some(b"BUSY") => return Err(Failure::Ended),
                 Some(code) => return Err(Failure::Refused(String::from_utf8_lossy(code).into_owned())),
                 None => {}
