@@ -30,6 +30,7 @@ mod refound;
 mod repeated;
 mod restart;
 pub(crate) mod scene;
+mod short_leases;
 mod stop_first;
 mod sync_standby;
 mod tail;

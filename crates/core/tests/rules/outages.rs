@@ -4,7 +4,7 @@ use crate::common::{self, RedisKeys};
 use crate::rules::scene::{self, EPOCH, NOW, Scene, WALL, ago, reads_to};
 use primacy_core::assess::FindingKind;
 use primacy_core::record::PresentOutage;
-use primacy_core::view::{Facts, GateReport, GateRequests, MemberRole, WitnessReport};
+use primacy_core::view::{Facts, GateReport, MemberRole, WitnessReport};
 use primacy_core::{
     Cause, Command, Durability, GroupKind, Moment, NodeId, Pause, Period, PeriodKind, Phase, WriteObstacle,
 };
@@ -12,14 +12,7 @@ use std::sync::Arc;
 
 impl Scene {
     fn gate_of(&mut self, node: u64, shut_since: Option<Moment>) {
-        let report = GateReport {
-            at: NOW,
-            epoch: EPOCH,
-            open: shut_since.is_none(),
-            applied: None,
-            shut_since,
-            requests: GateRequests::Untracked,
-        };
+        let report = GateReport { shut_since, ..scene::gate_report(EPOCH, shut_since.is_none()) };
         self.view.gates.insert((self.name(), NodeId(node)), report);
     }
 

@@ -6,8 +6,9 @@ use primacy_core::ActionVerb;
 use primacy_core::apply::Leadership;
 use primacy_core::plan::{Plan, StepKind, plan_group};
 use primacy_core::view::{
-    AttachedReplica, BootFence, ClusterStatus, ConnectFailure, FENCED_MIN_REPLICAS, GateReport, GateRequests,
-    LinkEnd, MemberRole, MemberStatus, Observation, Reach, RemoteCopyReport, View, WitnessReport,
+    AttachedReplica, BootFence, ClusterStatus, ConnectFailure, EntranceReport, FENCED_MIN_REPLICAS,
+    GateReport, GateRequests, LinkEnd, MemberRole, MemberStatus, Observation, Reach, RemoteCopyReport, View,
+    WitnessReport,
 };
 use primacy_core::{
     Acknowledgements, ActionKey, Address, Cause, Command, Epoch, FenceQuorum, Group, GroupKind, GroupName,
@@ -196,6 +197,7 @@ impl Scene {
             start_bytes,
             end_bytes,
             sealed: false,
+            sealed_for: Epoch(0),
             covers: true,
             since: Moment(0),
         };
@@ -373,5 +375,13 @@ impl Scene {
 
 /// The present report of a node whose gates read no commands.
 pub(crate) fn gate_report(epoch: Epoch, open: bool) -> GateReport {
-    GateReport { at: NOW, epoch, open, applied: None, shut_since: None, requests: GateRequests::Untracked }
+    GateReport {
+        at: NOW,
+        epoch,
+        open,
+        applied: None,
+        shut_since: None,
+        requests: GateRequests::Untracked,
+        entrance: EntranceReport::default(),
+    }
 }

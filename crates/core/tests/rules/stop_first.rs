@@ -1,6 +1,6 @@
 //! In a switchover from `east` to `north`, the gate of node 3 stops before the fence.
 
-use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, redis};
+use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, ago, gate_report, redis};
 use primacy_core::ActionVerb;
 use primacy_core::plan::{StepKind, conclude};
 use primacy_core::view::GateRequests::{self, Stopped, UnderWay, Untracked};
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 impl Scene {
     pub(crate) fn reports_requests(&mut self, epoch: Epoch, requests: GateRequests) {
-        let report = GateReport { at: NOW, epoch, open: false, applied: None, shut_since: None, requests };
+        let report = GateReport { requests, ..gate_report(epoch, false) };
         self.view.gates.insert((self.name(), NodeId(3)), report);
     }
 

@@ -11,6 +11,7 @@ pub struct Copy {
     pub start: u64,
     pub end: u64,
     pub sealed: bool,
+    pub sealed_for: Epoch,
     pub covers: bool,
     pub since: Moment,
 }
@@ -31,10 +32,16 @@ impl World {
                 start: 0,
                 end: 0,
                 sealed: false,
+                sealed_for: Epoch(0),
                 covers: false,
                 since: now,
             };
             let mut copy = self.copies.remove(&node).filter(|c| c.of == of).unwrap_or(fresh);
+            // In other groups no rule looks at the seal before the rescue.
+            if g.spec.has_only_gate_clients() {
+                let failover = g.transition.as_ref().filter(|t| !t.planned && t.epoch != primary.epoch);
+                (copy.sealed, copy.sealed_for) = (failover.is_some(), failover.map_or(Epoch(0), |t| t.epoch));
+            }
             let covers = self.copy_on(node, &mut copy);
             if copy.covers != covers {
                 (copy.covers, copy.since) = (covers, now);
@@ -87,6 +94,7 @@ impl World {
                 start_bytes: copy.start,
                 end_bytes: copy.end,
                 sealed: copy.sealed,
+                sealed_for: copy.sealed_for,
                 covers: copy.covers,
                 since: copy.since,
             };

@@ -1,7 +1,7 @@
 //! The gates of a group, as their nodes keep them.
 
 use crate::scenarios::world::{World, group};
-use primacy_core::view::{GateReport, GateRequests};
+use primacy_core::view::{AppliedRevision, Bypass, BypassKind, EntranceReport, GateReport, GateRequests};
 use primacy_core::{Epoch, Group, Moment, NodeId, Phase, Term, lease};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,6 +18,8 @@ pub struct Gate {
     exists: bool,
     /// When the reply to its last request arrives.
     answered_at: Moment,
+    /// The clients without a gate that the node has found.
+    bypasses: Vec<Bypass>,
 }
 
 impl Gate {
@@ -33,6 +35,16 @@ impl World {
         for node in nodes {
             self.gates.entry(node).or_default().exists = true;
         }
+    }
+
+    pub fn find_writers(&mut self, addresses: &[&str]) {
+        let writer = |address: &&str| Bypass { kind: BypassKind::Writer, address: (*address).to_owned() };
+        self.gates.entry(self.view.me).or_default().bypasses = addresses.iter().map(writer).collect();
+    }
+
+    pub fn tell_leases(&mut self) {
+        let leases = self.state.groups[&group()].short_leases();
+        self.say(leases.map_or("    long".to_owned(), |leases| format!("    short: {:?}", leases.stage)));
     }
 
     pub fn send_slow_request(&mut self, node: NodeId, ms: u64) {
@@ -55,7 +67,7 @@ impl World {
                 (gate.known, gate.upstream) = (g.epoch_last(), upstream(g));
                 let epoch = g.primary.as_ref().map(|p| p.epoch).filter(|e| lease::may_grant(g, *e).is_ok());
                 if let Some(epoch) = epoch.filter(|_| gate.exists) {
-                    self.view.granted.insert((group(), node), self.now);
+                    self.view.grant(g, node, self.now);
                     gate.lease = Some((epoch, self.now.after(self.view.times.lease_ttl)));
                 }
                 let open = gate.leads_to(self.now).is_some();
@@ -65,8 +77,18 @@ impl World {
                     (true, true) => GateRequests::UnderWay,
                     (true, false) => GateRequests::Stopped,
                 };
-                let report =
-                    GateReport { at: self.now, epoch: gate.known, open, applied: None, shut_since, requests };
+                let checked = g.primary.as_ref().filter(|_| g.spec.has_only_gate_clients()).map(|p| p.epoch);
+                let applied = checked.map(|_| AppliedRevision { revision: g.revision, since: self.now });
+                let entrance = EntranceReport { checked, bypasses: gate.bypasses.clone() };
+                let report = GateReport {
+                    at: self.now,
+                    epoch: gate.known,
+                    open,
+                    applied,
+                    shut_since,
+                    requests,
+                    entrance,
+                };
                 let report = report.following(self.view.gates.get(&(group(), node)));
                 self.view.gates.insert((group(), node), report);
             }
@@ -87,8 +109,15 @@ impl World {
             return;
         };
         let (epoch, requests) = (g.epoch_last(), GateRequests::Untracked);
-        let report =
-            GateReport { at: self.now, epoch, open: false, applied: None, shut_since: None, requests };
+        let report = GateReport {
+            at: self.now,
+            epoch,
+            open: false,
+            applied: None,
+            shut_since: None,
+            requests,
+            entrance: EntranceReport::default(),
+        };
         self.view.gates.extend(self.view.heard.keys().map(|node| ((group(), *node), report.clone())));
     }
 

@@ -9,8 +9,8 @@ use primacy_core::assess::block_remedies;
 use primacy_core::check::{self, CheckResults, Request};
 use primacy_core::view::{Facts, View};
 use primacy_core::{
-    Cause, Command, Durability, FailoverMode, FencePolicy, GroupKind, GroupState, MemberName, MemberSpec,
-    NodeId, OnNoSite, Probe, SiteName, detect,
+    Cause, Command, Durability, Entrance, FailoverMode, FencePolicy, GroupKind, GroupState, MemberName,
+    MemberSpec, NodeId, OnNoSite, Probe, SiteName, detect,
 };
 use std::time::Duration;
 
@@ -36,6 +36,8 @@ pub fn execute(world: &mut World, line: &str) -> Vec<String> {
             ),
             nodes => world.open_gates(nodes.iter().map(|n| NodeId(number(n.trim_start_matches('n'))))),
         },
+        "direct-writers" => world.find_writers(args),
+        "leases" => world.tell_leases(),
         "lead" => world.lead(number(args[0]), number(args[1])),
         "lead-told" => world.lead_told(number(args[0]), number(args[1])),
         "wait" => world.wait(humantime(args[0])),
@@ -119,6 +121,7 @@ fn configure(world: &mut World, kind: GroupKind, args: &[&str]) {
             Some(("may_kill", "true")) => spec.keys().may_kill = true,
             Some(("durability", "site")) => spec.keys().durability = Durability::Site,
             Some(("on_no_site", "degrade")) => spec.keys().on_no_site = OnNoSite::Degrade,
+            Some(("entrance", "gate")) => spec.keys().entrance = Entrance::Gate,
             Some(("fence", "none")) => spec.keys().fence = FencePolicy::None,
             Some(("max_loss", value)) => spec.keys().max_loss = value.replace('_', " ").parse().unwrap(),
             Some(other) => panic!("{other:?}"),

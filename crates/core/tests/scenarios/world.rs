@@ -186,7 +186,7 @@ impl World {
                 && lease::may_witness(g, node, &self.view, self.now).is_ok();
             let of = (primary.epoch, primary.member.as_str().to_owned());
             if reaches_leader && may && self.view.term != Term(0) {
-                self.view.granted.insert((group(), node), self.now);
+                self.view.grant(g, node, self.now);
                 let grant = WitnessGrant { epoch: primary.epoch, at: self.now, closed_before: Moment(0) };
                 self.view.grant_witness(&group(), node, grant);
                 let until = self.now.after(self.view.times.lease_ttl);
