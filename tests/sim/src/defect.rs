@@ -6,8 +6,12 @@
 
 use crate::setup::member_number;
 use crate::world::World;
-use primacy_core::view::{MemberRole, Observation, Reach, SafetyTimes};
-use primacy_core::{Command, Group, GroupName, Loss, LossTime, MaxLoss, Moment, Outcome, Phase, State};
+use primacy_core::view::{MemberRole, Observation, Reach, SafetyTimes, View};
+use primacy_core::{
+    Command, Group, GroupName, LeaseStage, Loss, LossTime, MaxLoss, Moment, Outcome, Phase, ShortLeases,
+    State,
+};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -151,6 +155,14 @@ defects! {
     EstimateAsBound,
     /// An operator's word that a host is off counts before the leases have ended.
     HostOffAtOnce,
+    /// The remote copy counts as sealed from the intent on.
+    SealNotAwaited,
+    /// The leader does not wait for short leases.
+    ShortLeasesNotAwaited,
+    /// Short leases come into force while a long one from before holds.
+    LongLeaseForgotten,
+    /// The gates of a degraded group count as its fence.
+    DegradedGatesFence,
 }
 
 impl Defect {
@@ -218,7 +230,7 @@ pub(crate) fn bend_observation(
 }
 
 pub(crate) fn bend_state(defect: Option<Defect>, state: &State, name: &GroupName) -> Option<State> {
-    if !matches!(defect, Some(Defect::PausedMoves | Defect::BudgetIgnored)) {
+    if !matches!(defect, Some(Defect::PausedMoves | Defect::BudgetIgnored | Defect::DegradedGatesFence)) {
         return None;
     }
     let mut bent = state.clone();
@@ -226,9 +238,31 @@ pub(crate) fn bend_state(defect: Option<Defect>, state: &State, name: &GroupName
     match defect {
         Some(Defect::PausedMoves) => drop(group.paused.take()?),
         Some(Defect::BudgetIgnored) => group.spec.redis_mut()?.max_loss = MaxLoss::Any,
+        Some(Defect::DegradedGatesFence) if group.open_primary().is_none() => {
+            let primary = group.primary.as_mut().filter(|primary| primary.degraded)?;
+            primary.degraded = false;
+            primary.short_leases = Some(ShortLeases { since: group.revision, stage: LeaseStage::InForce });
+        }
         _ => return None,
     }
     Some(bent)
+}
+
+pub(crate) fn bend_view(defect: Option<Defect>, state: &State, view: &View) -> Option<View> {
+    let intent =
+        || Some(state.groups.values().next()?.transition.as_ref().filter(|t| t.phase == Phase::Fence)?.epoch);
+    match defect? {
+        Defect::SealNotAwaited => {
+            let (epoch, mut bent) = (intent()?, view.clone());
+            for copy in bent.remote_copies.values_mut() {
+                (copy.sealed, copy.sealed_for) = (true, epoch);
+            }
+            Some(bent)
+        }
+        Defect::ShortLeasesNotAwaited => intent().map(|_| View { granted: BTreeMap::new(), ..view.clone() }),
+        Defect::LongLeaseForgotten => Some(View { long_granted: BTreeMap::new(), ..view.clone() }),
+        _ => None,
+    }
 }
 
 pub(crate) fn bend_command(world: &World, mut command: Command) -> Command {

@@ -25,6 +25,7 @@ pub(crate) enum OperatorRequest {
     Pause,
     Resume,
     Configure,
+    SetEntrance,
     Run { kind: RunKind, on_failure: OnFailure, ungraceful: bool },
 }
 
@@ -169,7 +170,7 @@ impl Act {
             Act::Operator(OperatorRequest::Failback) => "failback",
             Act::Operator(OperatorRequest::Failover { .. } | OperatorRequest::HostIsOff) => "failover",
             Act::Operator(OperatorRequest::Pause | OperatorRequest::Resume) => "pause",
-            Act::Operator(OperatorRequest::Configure) => "configure",
+            Act::Operator(OperatorRequest::Configure | OperatorRequest::SetEntrance) => "configure",
             Act::Operator(OperatorRequest::Run { .. }) => "run",
         }
     }

@@ -24,7 +24,7 @@ pub(crate) struct LeaseAsk {
     pub(crate) witness: bool,
     /// The members into which the asking node would run the mirror, one bit for each.
     pub(crate) mirrors: u8,
-    /// The appointment of the synchronous standby that the asking node knows.
+    /// The appointment of the synchronous standby, or the announcement of short leases, that the asking node knows.
     pub(crate) sync_since: primacy_core::Revision,
     /// When the asking node last closed its witness, by its own clock.
     pub(crate) closed_before: Moment,

@@ -26,6 +26,7 @@ impl Simulator for RulesSimulator {
             Family::Restart => "sim --family restart",
             Family::HostOff => "sim --family host-off",
             Family::Unfenced => "sim --family unfenced",
+            Family::Gates => "sim --family gates",
             Family::Flapping => "sim --family flapping",
         }
     }

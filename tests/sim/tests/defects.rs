@@ -86,6 +86,10 @@ fn long_staged_incidents_find_their_defects() {
         (Family::Flapping, Defect::FailuresNotRecorded, "leaves_failing_site"),
         (Family::HostOff, Defect::HostOffAtOnce, "lease_exclusivity"),
         (Family::Unfenced, Defect::EstimateAsBound, "proven_loss_holds"),
+        (Family::Gates, Defect::SealNotAwaited, "sealed_before_proven"),
+        (Family::Gates, Defect::ShortLeasesNotAwaited, "lease_exclusivity"),
+        (Family::Gates, Defect::LongLeaseForgotten, "lease_exclusivity"),
+        (Family::Gates, Defect::DegradedGatesFence, "lease_exclusivity"),
     ] {
         let span = Span { from: 0, seeds: family.seeds(), jobs: 1, violations_max: 1, within: None };
         let found =

@@ -40,6 +40,11 @@ fn a_primary_without_a_fence_loses_no_more_than_is_called_proven() {
     passes_and_covers(Family::Unfenced);
 }
 
+#[test]
+fn long_gates_fence_a_silent_primary() {
+    passes_and_covers(Family::Gates);
+}
+
 fn passes_and_covers(family: Family) {
     let simulator = RulesSimulator { defect: None, family };
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);

@@ -4,6 +4,7 @@
 //! the variants of an incident, and draws only the rest of the world.
 
 pub(crate) mod flapping;
+mod gates;
 mod host_off;
 pub(crate) mod restart;
 mod unfenced;
@@ -25,6 +26,8 @@ pub enum Family {
     HostOff,
     /// A primary without a fence serves on while it is cut off.
     Unfenced,
+    /// The primary falls silent in a group whose clients all use gates.
+    Gates,
 }
 
 impl Family {
@@ -36,6 +39,7 @@ impl Family {
             Family::Flapping => flapping::VARIANTS,
             Family::HostOff => host_off::SEEDS,
             Family::Unfenced => unfenced::SEEDS,
+            Family::Gates => gates::SEEDS,
         }
     }
 
@@ -46,6 +50,7 @@ impl Family {
             Family::Flapping => flapping::setup(seed),
             Family::HostOff => host_off::setup(seed),
             Family::Unfenced => unfenced::setup(seed),
+            Family::Gates => gates::setup(seed),
         }
     }
 
@@ -55,6 +60,9 @@ impl Family {
             Family::Restart => restart::wanted(),
             Family::Flapping => vec!["rule leave_unstable".to_owned()],
             Family::HostOff => vec!["proof waived".to_owned(), "rule host_off".to_owned()],
+            Family::Gates => {
+                ["proof sealed", "proof expired", "write behind_gates"].map(str::to_owned).into()
+            }
             Family::Unfenced => vec!["proof waived".to_owned()],
         }
     }
@@ -65,6 +73,7 @@ impl Family {
 pub(crate) enum Incident {
     Restart(restart::Restart),
     Flapping(flapping::Flapping),
+    LostSite { replaced_by: u64 },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -30,7 +30,7 @@ pub(crate) fn granted(world: &mut World, n: usize, to: usize, epoch: Epoch) {
 pub(crate) fn proven(world: &mut World, proof: &Proof, before: Option<&Group>) {
     let endpoint = !world.setup.spec.has_data();
     let rests_on_leases = match proof {
-        Proof::Expired { .. } => true,
+        Proof::Expired { .. } | Proof::Sealed { .. } => true,
         Proof::Acknowledged { .. } => endpoint,
         Proof::ProcessDead { .. } | Proof::Vacant => false,
         Proof::Waived => {
@@ -60,7 +60,9 @@ pub(crate) fn proven(world: &mut World, proof: &Proof, before: Option<&Group>) {
     for n in 0..world.nodes.len() {
         let at = world.clock(n);
         let node = &world.nodes[n];
-        if !node.alive || node.leases.until(epoch, at).is_none() {
+        let is_short = matches!(proof, Proof::Sealed { .. });
+        let until = if is_short { node.leases.replies(epoch, at) } else { node.leases.until(epoch, at) };
+        if !node.alive || until.is_none() {
             continue;
         }
         // A node that knows the intent has closed its gates, whatever its lease says. Its witness may still

@@ -5,6 +5,7 @@ pub(crate) mod agreement;
 pub(crate) mod authority;
 pub(crate) mod converge;
 pub(crate) mod fresh;
+pub(crate) mod gate_fence;
 pub(crate) mod intent;
 pub(crate) mod lease;
 pub(crate) mod mirrored;

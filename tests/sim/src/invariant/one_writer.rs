@@ -17,6 +17,10 @@ pub(crate) fn accepted(world: &mut World, m: usize, exempt: bool) {
         world.mark(Mark::WriteBeforeUs);
         return;
     }
+    if residue::behind_gates(world, m) {
+        world.coverage.count("write", "behind_gates");
+        return;
+    }
     if exempt {
         world.mark(Mark::WriteAfterThaw);
         return;

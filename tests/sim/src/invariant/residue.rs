@@ -19,6 +19,8 @@
 //! - If the clock of a primary steps back, the primary counts silent replicas for longer, by the
 //!   size of the step. Nodes at its site correct that, but only once one of them has reached the
 //!   primary for three seconds.
+//! - A primary that gates have fenced accepts writes until it notices that its replicas are gone. [`super::gate_fence`]
+//!   checks that none is acknowledged.
 //! - A group with `fence = "none"` permits two writers.
 
 use crate::fault::unfenced;
@@ -58,7 +60,16 @@ fn is_strange(world: &World, who: Who) -> bool {
 
 /// Whether one of these exemptions lets a server accept writes.
 pub(crate) fn may_be_open(world: &World, m: usize) -> bool {
-    unmanaged(world, m) || frozen_turn(world, m) || never_ours(world, m) || miscounts(world, m)
+    unmanaged(world, m)
+        || frozen_turn(world, m)
+        || never_ours(world, m)
+        || miscounts(world, m)
+        || behind_gates(world, m)
+}
+
+/// Whether a server was replaced with the gates as its fence.
+pub(crate) fn behind_gates(world: &World, m: usize) -> bool {
+    world.truth.behind_gates.contains_key(&world.servers[m].promoted)
 }
 
 /// Whether a server accepts writes because it counts a replica twice, or because its clock stepped back and

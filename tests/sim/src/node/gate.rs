@@ -13,8 +13,8 @@ use crate::net::{ConnId, End, Kind};
 use crate::setup::{member_number, node_id, node_number};
 use crate::world::World;
 use crate::world::truth::Promise;
-use primacy_core::view::{AppliedRevision, GateReport, GateRequests};
-use primacy_core::{Epoch, MemberSpec, Moment, Phase, RepliesOn};
+use primacy_core::view::{AppliedRevision, Bypass, BypassKind, EntranceReport, GateReport, GateRequests};
+use primacy_core::{Epoch, Group, MemberSpec, Moment, Phase, RepliesOn};
 use standbys::Round;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -93,6 +93,7 @@ impl World {
         let at = self.clock(n);
         let Some(group) = self.nodes[n].group() else { return };
         let applied = Some(AppliedRevision { revision: group.revision, since: at });
+        let entrance = self.entrance(group);
         if self.nodes[n].gate.is_none() {
             let epoch = group.epoch_last();
             self.note_gates(
@@ -104,6 +105,7 @@ impl World {
                     applied,
                     shut_since: None,
                     requests: GateRequests::Untracked,
+                    entrance,
                 },
             );
             return;
@@ -129,7 +131,16 @@ impl World {
             (true, false) => GateRequests::Stopped,
         };
         let shut_since = upstream.is_none().then_some(at);
-        self.note_gates(n, GateReport { at, epoch: last, open, applied, shut_since, requests });
+        self.note_gates(n, GateReport { at, epoch: last, open, applied, shut_since, requests, entrance });
+    }
+
+    /// A direct client writes from the start of a run, so every node has found it.
+    fn entrance(&self, group: &Group) -> EntranceReport {
+        let checked = group.primary.as_ref().filter(|_| group.spec.has_only_gate_clients()).map(|p| p.epoch);
+        let direct = self.setup.clients.iter().filter(|client| checked.is_some() && client.gate.is_none());
+        let bypasses =
+            direct.map(|client| Bypass { kind: BypassKind::Writer, address: client.site.to_string() });
+        EntranceReport { checked, bypasses: bypasses.collect() }
     }
 
     fn note_gates(&mut self, n: usize, report: GateReport) {
@@ -210,7 +221,7 @@ impl World {
         let node = &self.nodes[n];
         let epoch = node.gate.as_ref().and_then(|gate| gate.upstream).map(|upstream| upstream.epoch);
         self.has(Defect::GateWithoutLease)
-            || epoch.is_some_and(|epoch| node.leases.until(epoch, self.clock(n)).is_some())
+            || epoch.is_some_and(|epoch| node.leases.replies(epoch, self.clock(n)).is_some())
     }
 
     fn cut_gate(&mut self, n: usize) {

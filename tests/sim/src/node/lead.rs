@@ -42,8 +42,9 @@ impl World {
         }
         let bent = crate::defect::bend_state(self.defect, &node.state, &group());
         let state: &State = bent.as_ref().unwrap_or(&node.state);
+        let bent_view = crate::defect::bend_view(self.defect, state, &leader_state.view);
         let plan = if assumed {
-            plan::plan_group(state, &group(), &leader_state.view, at, wall)
+            plan::plan_group(state, &group(), bent_view.as_ref().unwrap_or(&leader_state.view), at, wall)
         } else {
             plan::plan(state, &leader_state.view, at, wall)
         };

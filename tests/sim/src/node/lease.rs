@@ -7,7 +7,7 @@ use crate::message::{LeaseAsk, Message};
 use crate::setup::{MEMBERS_MAX, member, node_id};
 use crate::world::World;
 use primacy_core::view::WitnessGrant;
-use primacy_core::{Epoch, Moment, lease};
+use primacy_core::{Epoch, Moment, lease, short_leases};
 use std::time::Duration;
 
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
@@ -17,6 +17,9 @@ const AGAIN_AFTER: Duration = Duration::from_millis(50);
 pub(crate) struct Leases {
     pub(crate) epoch: Epoch,
     pub(crate) until: Moment,
+    replies_until: Moment,
+    /// Whether the last request named short leases.
+    asks_short: bool,
     pub(crate) witness_until: Moment,
     mirrors_until: [Moment; MEMBERS_MAX],
     wanted: Option<(Epoch, bool, u8)>,
@@ -35,6 +38,11 @@ impl Leases {
 
     pub(crate) fn until(&self, epoch: Epoch, at: Moment) -> Option<Moment> {
         Some(self.until).filter(|until| self.epoch == epoch && *until > at)
+    }
+
+    /// Until when replies may rely on the lease.
+    pub(crate) fn replies(&self, epoch: Epoch, at: Moment) -> Option<Moment> {
+        Some(self.replies_until).filter(|until| self.epoch == epoch && *until > at)
     }
 
     /// Until when this node may run the mirror into a member.
@@ -66,6 +74,7 @@ impl World {
     pub(crate) fn lease_tick(&mut self, n: usize) {
         let at = self.clock(n);
         let renew = Duration::from_micros(self.setup.timings.lease_renew);
+        let is_short = self.nodes[n].group().is_some_and(|group| group.short_leases().is_some());
         let wanted = self.wanted(n);
         let leases = &mut self.nodes[n].leases;
         let news = wanted.is_some() && leases.wanted != wanted;
@@ -78,16 +87,22 @@ impl World {
             leases.refused |= news;
             return;
         }
-        let every = if leases.refused { AGAIN_AFTER } else { renew };
+        let every = if leases.refused {
+            AGAIN_AFTER
+        } else if is_short {
+            short_leases::RENEW_EVERY
+        } else {
+            renew
+        };
         if !news && leases.last_at.is_some_and(|last| at < last.after(every)) {
             return;
         }
         leases.last_at = Some(at);
         let Some(leader) = self.nodes[n].raft.leader else { return };
         let id = self.fresh_ask();
-        let sync_since = self.nodes[n].group().map(primacy_core::Group::sync_since).unwrap_or_default();
+        let sync_since = self.nodes[n].group().map(lease::terms).unwrap_or_default();
         let leases = &mut self.nodes[n].leases;
-        leases.under_way = Some((id, at));
+        (leases.under_way, leases.asks_short) = (Some((id, at)), is_short);
         let ask = LeaseAsk { epoch, witness, mirrors, sync_since, closed_before: leases.let_go };
         self.send_to_node(n, leader, Message::Renew { id, asks: vec![ask] });
     }
@@ -118,7 +133,7 @@ impl World {
         for ask in asks {
             let may = lease::may_grant(group, ask.epoch);
             let after_intent = late && may == Err(lease::NoLease::Intent);
-            if (may.is_err() && !after_intent) || !lease::knows_sync_standby(group, ask.sync_since) {
+            if (may.is_err() && !after_intent) || !lease::knows_terms(group, ask.sync_since) {
                 self.coverage.mark(Mark::LeaseRefused);
                 continue;
             }
@@ -126,7 +141,7 @@ impl World {
             let may_witness = lease::may_witness(group, to_id, &leader_state.view, at).is_ok();
             let witness = ask.witness && (may_witness || defect == Some(Defect::TwoWitnesses));
             if defect != Some(Defect::GrantForgotten) && !after_intent {
-                leader_state.view.granted.insert((group.spec.name.clone(), to_id), at);
+                leader_state.view.grant(group, to_id, at);
             }
             if witness {
                 let grant = WitnessGrant { epoch: ask.epoch, at, closed_before: ask.closed_before };
@@ -162,9 +177,12 @@ impl World {
         for grant in grants {
             if leases.epoch != grant.epoch {
                 (leases.epoch, leases.until, leases.witness_until) = (grant.epoch, Moment(0), Moment(0));
-                leases.mirrors_until = [Moment(0); MEMBERS_MAX];
+                (leases.replies_until, leases.mirrors_until) = (Moment(0), [Moment(0); MEMBERS_MAX]);
             }
             leases.until = leases.until.max(until);
+            let for_replies =
+                if leases.asks_short { until.min(asked_at.after(short_leases::TTL)) } else { until };
+            leases.replies_until = leases.replies_until.max(for_replies);
             let witness = grant.witness && asked_at > leases.let_go;
             if witness {
                 leases.witness_until = leases.witness_until.max(until);

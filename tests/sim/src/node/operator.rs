@@ -8,7 +8,7 @@ use crate::setup::{group, member, member_number};
 use crate::world::{Event, World};
 use primacy_core::apply::{Unlisted, check_groups};
 use primacy_core::check::{Request, failover, host_off, switchover};
-use primacy_core::{Cause, Command, Durability, GroupKind, Proof, RunKind, RunRequest};
+use primacy_core::{Cause, Command, Durability, Entrance, GroupKind, Proof, RunKind, RunRequest};
 
 impl World {
     /// The leader with a valid quorum lease, if there is one.
@@ -65,6 +65,13 @@ impl World {
             OperatorRequest::Resume => {
                 let command = Command::Resume { group: group(), by: "op".to_owned(), at: wall };
                 self.propose_aside(n, command);
+                return true;
+            }
+            OperatorRequest::SetEntrance => {
+                if let Some(redis) = self.setup.spec.redis_mut() {
+                    redis.entrance = Entrance::Gate;
+                }
+                self.found();
                 return true;
             }
             OperatorRequest::Configure => return self.reconfigure(n),

@@ -63,6 +63,7 @@ impl RemoteCopy {
             start_bytes: tail.map_or(0, |t| t.start),
             end_bytes: tail.map_or(0, |t| t.end.offset),
             sealed: tail.is_some_and(|t| t.sealed),
+            sealed_for: self.sealed_for.unwrap_or_default(),
             covers: self.covers.0,
             since: self.covers.1,
         }
@@ -115,6 +116,7 @@ impl World {
         let Some(remote_copy) = self.nodes[n].remote_copy.as_mut() else { return };
         remote_copy.sealed_for = remote_copy.sealed_for.max(Some(epoch));
         if !unsealed {
+            self.truth.sealed_copies.insert((n, epoch));
             remote_copy.following = false;
             remote_copy.set_covers(false, at);
             if let Some(tail) = remote_copy.tail.as_mut() {

@@ -130,6 +130,10 @@ pub(crate) struct Truth {
     /// For each node and epoch of a stream: the transition for which the tail was sealed,
     /// and the offset of its end.
     pub(crate) sealed: BTreeMap<(usize, u64), (u64, u64)>,
+    /// Each node that has sealed a remote copy, with the transition.
+    pub(crate) sealed_copies: BTreeSet<(usize, Epoch)>,
+    /// The epochs whose primaries were replaced with the gates as their fence, and when.
+    pub(crate) behind_gates: BTreeMap<u64, u64>,
 }
 
 impl Truth {
@@ -210,6 +214,7 @@ impl World {
         }
         if let Some(proof) = proof_of(command) {
             self.coverage.count("proof", proof.word());
+            invariant::gate_fence::proven(self, proof);
             invariant::lease::proven(self, proof, before);
         }
         invariant::mirrored::standby_changed(self, command);
@@ -276,6 +281,7 @@ impl World {
             lost_between: None,
         });
         if let Some(t) = by {
+            invariant::gate_fence::promoted(self, last.0, t.proof.as_ref());
             invariant::newest::promoted(self, m, t);
         }
     }
@@ -378,6 +384,7 @@ impl World {
             Promise::Standbys => Mark::AckConfirmed,
         };
         self.coverage.mark(mark);
+        invariant::gate_fence::acknowledged(self, id);
     }
 
     /// A request is about to change a server.
