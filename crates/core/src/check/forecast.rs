@@ -37,8 +37,8 @@ pub struct Forecast {
 pub enum SilentFence {
     /// It notices that its replicas are gone.
     Replicas,
-    /// The gates, if its host is lost. No node could tell a frozen process from a busy one.
-    GatesIfHostIsLost,
+    /// The gates, if its site is lost. No node could tell a frozen process from a busy one.
+    GatesIfSiteIsLost,
     /// The gates.
     Gates,
 }
@@ -51,10 +51,12 @@ impl SilentFence {
     }
 
     pub(crate) fn present(group: &Group, view: &View, now: Moment) -> SilentFence {
+        let has_node =
+            |site: &SiteName| view.nodes.iter().any(|(node, at)| at == site && view.is_heard(*node, now));
         match group.primary_member().filter(|_| group.is_fenced_by_gates()) {
             Some(primary) if seal::is_watched(group, primary, view, now) => SilentFence::Gates,
-            Some(_) => SilentFence::GatesIfHostIsLost,
-            None => SilentFence::Replicas,
+            Some(primary) if has_node(&primary.site) => SilentFence::GatesIfSiteIsLost,
+            Some(_) | None => SilentFence::Replicas,
         }
     }
 }
@@ -92,7 +94,7 @@ pub fn faults(
     let [killed, mut frozen, mut lost] = waits(spec, standbys, sites, timings);
     match fence {
         SilentFence::Gates => (frozen, lost) = (wait_for_gates(spec), wait_for_gates(spec)),
-        SilentFence::GatesIfHostIsLost => lost = wait_for_gates(spec),
+        SilentFence::GatesIfSiteIsLost => lost = wait_for_gates(spec),
         SilentFence::Replicas if SilentFence::intended(spec) == SilentFence::Gates => {
             frozen.1 = vec![Remedy::follow_notes(&spec.name)];
             lost.1.clone_from(&frozen.1);

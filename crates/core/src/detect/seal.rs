@@ -1,7 +1,7 @@
 //! Proves that no gate passes on a reply of a silent primary, although that may still accept writes (ADR 0105).
 
 use super::{Until, fence, gates_lose_nothing, tail};
-use crate::view::{ConnectFailure, Observation, Reach, View};
+use crate::view::{Observation, View};
 use crate::{Evidence, Finding, Group, MemberSpec, Moment, NodeId, Proof, Transition, lease, short_leases};
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ pub(crate) fn is_watched(group: &Group, member: &MemberSpec, view: &View, now: M
     view.current(&group.spec.name, &member.name, now).any(|(_, _, seen)| sees_process(seen))
 }
 
-/// Whether the silence may be a slow command or a fork: no node watches the process, and nothing says that its host is lost.
+/// Whether the silence may be a slow command or a fork: no node watches the process, and none was lost with it.
 fn may_be_busy_unseen(group: &Group, primary: &MemberSpec, view: &View, now: Moment) -> bool {
     let name = &group.spec.name;
     let mut beside: Vec<NodeId> = view
@@ -55,10 +55,7 @@ fn may_be_busy_unseen(group: &Group, primary: &MemberSpec, view: &View, now: Mom
     let answered_at = view.last_of_primary(group).map(|(at, _)| at).unwrap_or_default();
     let fell_silent_too = beside.iter().all(|node| !view.is_heard(*node, now))
         && beside.iter().any(|node| answered_at.since(view.heard_at(*node)) <= TOGETHER_WITHIN);
-    let takes_no_connection = view.current(name, &primary.name, now).any(|(_, _, seen)| {
-        matches!(seen.reach, Reach::Down { connect: Some(ConnectFailure::Unreachable), .. })
-    });
-    !(is_watched(group, primary, view, now) || fell_silent_too || takes_no_connection)
+    !(is_watched(group, primary, view, now) || fell_silent_too)
 }
 
 fn sees_process(seen: &Observation) -> bool {

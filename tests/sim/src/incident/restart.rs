@@ -135,7 +135,7 @@ impl World {
     pub(crate) fn restart(&self) -> Option<&Restart> {
         match &self.setup.incident {
             Some(Incident::Restart(restart)) => Some(restart),
-            Some(Incident::Flapping(_)) | None => None,
+            Some(Incident::Flapping(_) | Incident::LostSite { .. }) | None => None,
         }
     }
 
