@@ -27,6 +27,7 @@ fn lose_the_main_site(scenario: &str, writers: u16, pace: Duration) {
             (dir.path().join("groups.toml"), NodeConfig::load(&dir.path().join("west/node.toml")).unwrap());
         let groups = GroupsFile::load(&file).unwrap();
         assert_eq!((node.unusable_gates(&groups), node.gates.len()), (vec![], groups.len()));
+        assert!(groups[0].has_only_gate_clients());
         let (name, policy, text) =
             (groups[0].name.to_string(), &groups[0].policy, std::fs::read_to_string(file).unwrap());
 
@@ -160,7 +161,7 @@ async fn objectives_choose_the_settings_or_are_refused() {
         json(&cli, &format!("init --rto {rto} --rpo 0B --rtt 40ms {SITES} --dir {}", dir.path().display()))
             .await
     };
-    assert!(init("2s").await.unwrap_err().to_string().contains("choose --rto 7s"));
-    assert!(init("7s").await.unwrap().to_string().contains("each write takes 40 ms more"));
-    assert!(init("7s").await.unwrap_err().to_string().contains("exists"));
+    assert!(init("2s").await.unwrap_err().to_string().contains("choose --rto 4s"));
+    assert!(init("4s").await.unwrap().to_string().contains("each write takes 40 ms more"));
+    assert!(init("4s").await.unwrap_err().to_string().contains("exists"));
 }

@@ -194,6 +194,7 @@ impl InitArgs {
         format!(
             "# Clients write through the gate at their site, port {}. A member at each site keeps a standby when one is lost.\n\
              [[redis]]\nname       = \"{name}\"\nrto        = \"{rto}\"\nrpo        = \"{rpo}\"\ndurability = {durability}\n\
+             entrance   = \"gate\"   # no client connects to a server itself; with durability \"site\" a lost site is replaced sooner\n\
              users      = \"copy\"   # standbys get the users and passwords of the primary\n{own}{}{}",
             GATE_PORT + n,
             self.backup.group_line(),
