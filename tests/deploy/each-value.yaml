@@ -30,6 +30,7 @@ cases:
         sentinelPrimary: server
         onMissedMessages: ignore
         users: compare
+        entrance: direct
         settings: rto = "30s"
         config: loglevel verbose
         resources: &resources {requests: {cpu: 1, memory: 1Gi}}

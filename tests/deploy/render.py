@@ -88,7 +88,8 @@ class Rendering:
 
     def keys_of_0_5_0(self):
         gate, sentinel = self.node["gate"][0], self.node["sentinel"]
-        return self.group.get("users"), gate.get("on_missed_messages"), sentinel.get("primary")
+        of_group = map(self.group.get, ("users", "entrance"))
+        return *of_group, gate.get("on_missed_messages"), sentinel.get("primary")
 
     def demands(self, files, secrets=None):
         """The values that the hook asks for, if the release has these files and these Secrets."""
@@ -168,13 +169,14 @@ class Defaults(unittest.TestCase):
 
     def test_an_upgrade_keeps_what_0_4_0_made_of_the_values(self):
         new = Rendering()
-        self.assertEqual(new.keys_of_0_5_0(), ("copy", "close", "gate"))
+        self.assertEqual(new.keys_of_0_5_0(), ("copy", "gate", "close", "gate"))
+        self.assertNotIn("entrance", Rendering({"redis": {"sentinelPrimary": "server"}}).group)
         reused = shutil.copytree(CHART, SCRATCH / "reused")
         shutil.copy(HERE / "values-0.4.0.yaml", reused / "values.yaml")
         for chart in (CHART, reused):
             for values, expected in (({}, ("site", "yes", None)), (ONE_LINE_EACH, (None, "no", None))):
                 upgrade = Rendering(LIMIT, values, chart=chart, flags=["--is-upgrade"])
-                self.assertEqual((upgrade.in_force(), upgrade.keys_of_0_5_0()), (expected, (None,) * 3))
+                self.assertEqual((upgrade.in_force(), upgrade.keys_of_0_5_0()), (expected, (None,) * 4))
         self.assertEqual(Rendering(chart=reused).pods[0]["spec"], new.pods[0]["spec"])
 
     def test_a_hook_refuses_a_change_that_no_value_asks_for(self):
@@ -184,7 +186,7 @@ class Defaults(unittest.TestCase):
         self.assertEqual(new.demands({}) + new.demands(new.files), [])
         demands = new.demands(earlier)
         kept = Rendering(flags=["--set", ",".join(demands)])
-        self.assertEqual((kept.in_force(), kept.keys_of_0_5_0()), ((None, "no", "200mb"), (None,) * 3))
+        self.assertEqual((kept.in_force(), kept.keys_of_0_5_0()), ((None, "no", "200mb"), (None,) * 4))
         self.assertEqual((kept.demands(earlier), new.demands(kept.files)), ([], demands))
         self.assertEqual(Rendering({"clusterName": "other"}).demands(new.files), [new.files["fixed"]])
         secured = Rendering({"tls": {"servers": "require", "existingSecret": "own"}})

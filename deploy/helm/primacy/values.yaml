@@ -87,7 +87,7 @@ redis:
   # `share_connections` of its gates: busy, never or always. Empty is busy.
   shareConnections: ""
 
-  # If one of the next six is empty, a new installation takes its first word, and an upgrade keeps what the release has.
+  # If one of the next seven is empty, a new installation takes its first word, and an upgrade keeps what the release has.
   # `durability` of the group: site, local or async.
   durability: ""
   # The append-only file: yes or no.
@@ -100,6 +100,8 @@ redis:
   onMissedMessages: ""
   # `users` of the group: copy or compare.
   users: ""
+  # `entrance` of the group: gate or direct. Set direct if an application connects to port 6379 of a pod.
+  entrance: ""
 
   # Further keys of the group in groups.toml, and further lines of redis.conf, each as a text.
   # A line replaces only the default with its name. A value above replaces the line.

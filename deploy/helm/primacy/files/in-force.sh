@@ -25,6 +25,7 @@ in_force() {
     case $1 in
     durability) word groups.toml durability local ;;
     users) word groups.toml users compare ;;
+    entrance) echo direct ;;
     appendonly) word redis.conf appendonly no ;;
     maxmemory) word redis.conf maxmemory none ;;
     onMissedMessages) echo ignore ;;

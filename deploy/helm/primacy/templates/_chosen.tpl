@@ -8,8 +8,8 @@ redis.config, what the release has, and the default of a new installation.
 {{- if not .chosen }}
 {{- $redis := .Values.redis }}
 {{- $found := lookup "v1" "ConfigMap" .Release.Namespace (include "primacy.name" .) }}
-{{- $defaults := dict "durability" "site" "appendonly" "yes" "maxmemory" "auto" "users" "copy" "onMissedMessages" "close" "sentinelPrimary" "gate" }}
-{{- $withoutLine := dict "durability" "local" "appendonly" "no" "maxmemory" "none" "users" "compare" "onMissedMessages" "ignore" "sentinelPrimary" "server" }}
+{{- $defaults := dict "durability" "site" "appendonly" "yes" "maxmemory" "auto" "users" "copy" "onMissedMessages" "close" "sentinelPrimary" "gate" "entrance" "gate" }}
+{{- $withoutLine := dict "durability" "local" "appendonly" "no" "maxmemory" "none" "users" "compare" "onMissedMessages" "ignore" "sentinelPrimary" "server" "entrance" "direct" }}
 
 {{- $named := include "primacy.readLines" (pick $redis "settings" "config") | fromJson }}
 {{- range $key := keys $defaults }}
@@ -38,6 +38,8 @@ redis.config, what the release has, and the default of a new installation.
 {{- $kept = pick $withoutLine "users" "onMissedMessages" "sentinelPrimary" }}
 {{- end }}
 
+{{- /* Only a new installation is known to have no client that uses a server itself. */}}
+{{- if or $kept (eq (get $named "sentinelPrimary") "server") }}{{ $_ := merge $kept (pick $withoutLine "entrance") }}{{ end }}
 {{- $chosen := merge dict $named $kept $defaults }}
 {{- range $key, $value := dict "found" $found "named" $named "defaults" $defaults "chosen" $chosen }}
 {{- $_ := set $ $key $value }}
@@ -61,7 +63,7 @@ redis.config, what the release has, and the default of a new installation.
 {{/* What .settings and .config say, as JSON. */}}
 {{- define "primacy.readLines" -}}
 {{- $said := dict }}
-{{- range $key, $text := dict "durability" .settings "users" .settings "fence" .settings "appendonly" .config "maxmemory" .config }}
+{{- range $key, $text := dict "durability" .settings "users" .settings "entrance" .settings "fence" .settings "appendonly" .config "maxmemory" .config }}
 {{- $line := include "primacy.line" $key }}
 {{- range regexFindAll $line ($text | default "") -1 }}
 {{- $_ := set $said $key (regexReplaceAll $line . "${1}" | lower) }}

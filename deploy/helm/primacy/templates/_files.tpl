@@ -142,11 +142,11 @@ priority = {{ ternary 100 50 (eq .id "1") }}
 {{- define "primacy.groupsToml" -}}
 {{- include "primacy.choose" . }}
 {{- if .Values.redis.enabled }}
-{{- $settings := include "primacy.remainingLines" (dict "redis" .Values.redis "text" .Values.redis.settings "keys" (list "durability" "users")) }}
+{{- $settings := include "primacy.remainingLines" (dict "redis" .Values.redis "text" .Values.redis.settings "keys" (list "durability" "users" "entrance")) }}
 {{- $said := include "primacy.readLines" (dict "settings" $settings) | fromJson }}
 [[redis]]
 name = {{ quote .Values.redis.group }}
-{{- range $key, $withoutLine := dict "durability" "local" "users" "compare" }}
+{{- range $key, $withoutLine := dict "durability" "local" "users" "compare" "entrance" "direct" }}
 {{- if ne (get $.chosen $key) (get $said $key | default $withoutLine) }}
 {{ $key }} = {{ get $.chosen $key | quote }}
 {{- end }}
