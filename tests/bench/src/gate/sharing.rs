@@ -47,11 +47,12 @@ async fn measure(binary: &Path, plan: BenchmarkPlan, wan: &Wan) -> Result<Vec<Fi
     let ([near_gates, _], [far_gates, session_gates]) = (gates(near.node)?, gates(far.node)?);
     let far_load = BenchmarkLoad { clients: FAR_CLIENTS, pipeline: 1, requests: FAR_CLIENTS * plan.far };
     let far_title = format!("SET, {} ms from the primary", RTT.as_millis());
-    let mut loads = Vec::new();
+    // The far gates come last: for some seconds after a request, their node follows the witness.
+    let mut loads = vec![beside_large_replies(near, near_gates, plan).await];
     for (name, title, turns, gates, request, load) in [
+        ("sharing.get", "GET at the primary", near, near_gates, Request::GET, many(plan)),
         ("sharing.far_set", far_title.as_str(), far, far_gates, Request::SET, far_load),
         ("sharing.standby_get", "GET at the standby", at_standby, session_gates, Request::GET, many(plan)),
-        ("sharing.get", "GET at the primary", near, near_gates, Request::GET, many(plan)),
     ] {
         progress!("gate-sharing: {title}");
         let measured = turns.measure(gates, request, load).await.context(name);
@@ -62,7 +63,6 @@ async fn measure(binary: &Path, plan: BenchmarkPlan, wan: &Wan) -> Result<Vec<Fi
             Ok(vec![Figure { note, ..figure }.beside(PEER, off.per_second)])
         }));
     }
-    loads.push(beside_large_replies(near, near_gates, plan).await);
     all_figures(loads)
 }
 

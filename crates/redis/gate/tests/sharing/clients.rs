@@ -10,7 +10,7 @@ use primacy_redis_gate::SharedCount;
 async fn a_client_that_never_reads_stalls_no_other_and_takes_bounded_memory() {
     let scene = Scene::start(always(NEAR)).await;
     // Replies that may be shared one by one, and a pipeline of 256 MiB.
-    for (value_bytes, pipeline, times) in [(100_000, 1, 300), (2 * MIB, 128, 1)] {
+    for (value_bytes, pipeline, times) in [(60_000, 1, 500), (2 * MIB, 128, 1)] {
         let (value, commands) = ("x".repeat(value_bytes), vec!["GET a"; pipeline].join("; "));
         ask(&scene.primary, &format!("FLUSHALL; SET a {value}")).await;
         let mut others = Counters::connect(&scene, 3).await;
