@@ -189,6 +189,18 @@ impl Deployment {
         self.cluster.cli().run(args).await
     }
 
+    /// Waits until the gates are the fence of a group with `entrance = "gate"`.
+    pub async fn wait_fenced_by_gates(&self, deadline: Duration) -> Result<()> {
+        wait_for("the gates to be the fence", deadline, async || {
+            let status: Value =
+                self.cli(["status", self.group.name(), "-o", "json"]).await?.success()?.json()?;
+            let group = &status["groups"][0];
+            ensure!(group["fence"]["by_gates"] == true, "{}", group["assessment"]["findings"]);
+            Ok(())
+        })
+        .await
+    }
+
     /// The fence in the group's status.
     pub async fn fence(&self) -> Result<Value> {
         let status: Value = self.cli(["status", self.group.name(), "-o", "json"]).await?.success()?.json()?;

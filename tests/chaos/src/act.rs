@@ -19,12 +19,12 @@ use crate::check::routes::Routes;
 use crate::check::{self, Violation, converges, one_writer, reloads};
 use crate::clients::applications::{self, Applications};
 use crate::clients::{Clients, levels};
-use crate::fault::{Fault, SITES};
+use crate::fault::{Fault, SITES, SiteSelector};
 use crate::history::STALE_MAX;
 use crate::nemesis::Nemesis;
 use crate::outage;
 use crate::record::{Freshness, Record, RecordContent};
-use crate::schedule::{self, RoundPlan, Setting, Step};
+use crate::schedule::{self, Entrance, RoundPlan, Setting, Step};
 use crate::world::World;
 
 /// The act begins after this many writes.
@@ -37,6 +37,8 @@ pub(crate) struct ActOptions<'a> {
     pub(crate) binary: &'a Path,
     /// The program of the release before it.
     pub(crate) old_binary: Option<&'a Path>,
+    /// How the clients reach a Redis group.
+    pub(crate) entrance: Entrance,
     /// The seed of the whole run.
     pub(crate) seed: u64,
     /// The number of the act in the run.
@@ -100,7 +102,7 @@ pub(crate) struct Act {
 /// # Errors
 /// When something could not be started or controlled. Then there is no verdict.
 pub(crate) fn run(options: ActOptions<'_>) -> Result<Act> {
-    let mut setting = schedule::setting(options.seed, options.number);
+    let mut setting = schedule::setting(options.seed, options.number).with(options.entrance);
     setting.upgraded_first = options.old_binary.and(setting.upgraded_first);
     let mut wan_options = WanOptions::with_rtt(Duration::from_millis(setting.rtt_ms));
     wan_options.seed = options.seed;
@@ -139,7 +141,7 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
     while act_run.violations.is_empty() && Instant::now() < options.until {
         act_run.start_applications(&world).await?;
         let number = act_run.rounds.len() as u64;
-        let plan = schedule::round(options.seed, options.number, number);
+        let plan = setting.entrance.round(options.seed, options.number, number);
         say!("act {} round {number}: {} faults", options.number, plan.steps().len());
         if let Err(error) = act_run.round(&mut world, &clients, &plan).await {
             world.keep_logs(&options.report.join("logs"))?;
@@ -177,7 +179,7 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
 }
 
 async fn warm_up(clients: &Clients, record: &Record) -> Result<()> {
-    for load in [&clients.direct, &clients.gated] {
+    for (load, _) in clients.loads() {
         primacy_testbed::wait_for("the writers", Duration::from_mins(1), async || {
             let progress = load.progress();
             anyhow::ensure!(progress.acked >= WARM_UP, "{progress:?}");
@@ -268,7 +270,7 @@ impl ActRun {
             Err(violation) => self.violations.push(violation),
             Ok(primary) => {
                 let member = primary.member.context("a primary without a name")?;
-                let spared = gates_lose_nothing(steps, world.setting.durability);
+                let spared = gates_lose_nothing(steps, world.setting);
                 self.wait_for_applications().await;
                 let (ledgers, known) = (clients.ledgers(), self.account.transitions.len());
                 let (lost, mut allowance) = self.account.check(&world.d, &member, &ledgers, spared).await?;
@@ -288,7 +290,13 @@ impl ActRun {
                 }
             }
         }
-        let (direct, gated) = clients.ledgers();
+        let (direct, mut gated) = clients.ledgers();
+        if world.setting.entrance == Entrance::Gate {
+            gated = gated.by_process();
+            if let Err(error) = world.d.wait_fenced_by_gates(converges::BOUND).await {
+                self.violations.push(Violation::new("converges", format!("{error:#}")));
+            }
+        }
         let recorded = self.record.recorded();
         let (overlaps, set_aside) = one_writer::check(direct, &gated, &recorded);
         self.set_aside = set_aside;
@@ -331,11 +339,18 @@ impl ActRun {
 
 /// Whether the gates must have kept all writes that they acknowledged. They must if every witness survived
 /// and no operator allowed a loss. With `durability = "site"` they must also if only the primary's site was
-/// lost.
-fn gates_lose_nothing(steps: &[Step], durability: &str) -> bool {
+/// lost, and with `entrance = "gate"` however that site fell silent.
+fn gates_lose_nothing(steps: &[Step], setting: Setting) -> bool {
+    use SiteSelector::Primary;
+    let is_silenced = matches!(
+        steps,
+        [Step { fault: Fault::Mute(Primary) | Fault::Deafen(Primary) | Fault::FreezeBoth(Primary), .. }]
+    );
     let site_lost = steps.len() == 1 && steps[0].fault.takes_primary_site();
     let spared = steps.iter().all(|step| step.fault.spares_witnesses() && !allows_loss(step.fault));
-    spared || (durability == "site" && site_lost)
+    spared
+        || (setting.durability == "site" && site_lost)
+        || (setting.entrance == Entrance::Gate && is_silenced)
 }
 
 /// Whether an operator allowed any loss.

@@ -43,6 +43,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Parser;
 
 use act::{Act, ActOptions};
+use schedule::Entrance;
 
 /// The longest act. The limit is needed because the checks read all records after each round.
 const ACT_MAX: Duration = Duration::from_mins(8);
@@ -73,6 +74,9 @@ struct Args {
     /// applications.
     #[arg(long, requires = "kafka")]
     production: bool,
+    /// `entrance` of the Redis group.
+    #[arg(long, value_enum, default_value_t = Entrance::Direct, conflicts_with = "kafka")]
+    entrance: Entrance,
     /// Only prints the faults of the first rounds.
     #[arg(long)]
     dry_run: bool,
@@ -94,7 +98,7 @@ fn run(args: &Args) -> Result<bool> {
     let seed = args.seed.unwrap_or_else(|| rand::random_range(1..1_000_000));
     say!("chaos: {} minutes, seed {seed}", args.minutes);
     if args.dry_run {
-        return dry_run(seed).map(|()| true);
+        return dry_run(seed, args.entrance).map(|()| true);
     }
     // Before this process starts another thread.
     disk::isolate_mounts()?;
@@ -112,6 +116,7 @@ fn run(args: &Args) -> Result<bool> {
         return run(ActOptions {
             binary: &binary,
             old_binary: None,
+            entrance: args.entrance,
             seed,
             number: 0,
             until,
@@ -124,6 +129,7 @@ fn run(args: &Args) -> Result<bool> {
         let order = ActOptions {
             binary: &binary,
             old_binary: old_binary.as_deref(),
+            entrance: args.entrance,
             seed,
             number: acts.len() as u64,
             until: act_until,
@@ -146,13 +152,13 @@ fn binary(args: &Args) -> Result<PathBuf> {
     binary.canonicalize().with_context(|| format!("cannot resolve {}", binary.display()))
 }
 
-fn dry_run(seed: u64) -> Result<()> {
-    let setting = schedule::setting(seed, 0);
+fn dry_run(seed: u64, entrance: Entrance) -> Result<()> {
+    let setting = schedule::setting(seed, 0).with(entrance);
     let mut out = std::io::stdout().lock();
     writeln!(out, "act 0: {}", serde_json::to_string(&setting)?)?;
     for round in 0..7 {
         writeln!(out, "round {round}")?;
-        for step in schedule::round(seed, 0, round).steps() {
+        for step in entrance.round(seed, 0, round).steps() {
             writeln!(out, "  {:6} ms, for {:5} ms: {}", step.at_ms, step.for_ms, step.fault)?;
         }
     }

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use primacy_testbed::wait_for;
+use primacy_testbed::{Load, wait_for};
 use serde_json::Value;
 use tokio::time::sleep;
 
@@ -63,7 +63,7 @@ pub(crate) async fn measure(
     sleep(forecast.time + OUTLASTS_BY).await;
     let due = Instant::now();
     let all_write = || {
-        clients.direct.progress().last_ack.is_some_and(|(at, _)| at > due)
+        clients.direct.iter().all(|direct| direct.progress().last_ack.is_some_and(|(at, _)| at > due))
             && gates.iter().all(|(_, pulse)| pulse.acks().last() > Some(&due))
     };
     while !all_write() && began.elapsed() < Duration::from_millis(step.for_ms) {
@@ -77,7 +77,7 @@ pub(crate) async fn measure(
         record.note("status without writes", None, said.stdout + &said.stderr);
     }
     let logs = gates.iter().map(|(site, pulse)| gate_log(world, *site, pulse));
-    let logs = logs.chain([direct_log(clients, step.fault)]);
+    let logs = logs.chain(clients.direct.iter().map(|direct| direct_log(direct, step.fault)));
     Ok(logs.map(|log| Outage::longest(log, forecast, &window, &stalls)).collect())
 }
 
@@ -97,8 +97,8 @@ fn gate_log(world: &World, site: usize, pulse: &Pulse) -> WriterLog {
     WriterLog { name: gate_name(site), acks: pulse.acks(), own_delay }
 }
 
-fn direct_log(clients: &Clients, fault: Fault) -> WriterLog {
+fn direct_log(direct: &Load, fault: Fault) -> WriterLog {
     let is_silent = matches!(fault, Fault::FreezeRedis(_) | Fault::FreezeBoth(_));
-    let acks = clients.direct.ledger().acks().map(|ack| ack.at).collect();
+    let acks = direct.ledger().acks().map(|ack| ack.at).collect();
     WriterLog { name: "direct".to_owned(), acks, own_delay: direct_delay(is_silent) }
 }

@@ -59,6 +59,39 @@ pub(crate) struct Step {
     pub(crate) fault: Fault,
 }
 
+/// How the clients reach the Redis group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, clap::ValueEnum)]
+pub(crate) enum Entrance {
+    /// Some use the servers themselves.
+    Direct,
+    /// All use gates, with `durability = "site"`. Each round begins when the gates are the fence.
+    Gate,
+}
+
+impl Entrance {
+    /// Where gates are the fence, every second round silences the primary's site. Its clients and gates stay.
+    pub(crate) fn round(self, seed: u64, act: u64, number: u64) -> RoundPlan {
+        match self {
+            Entrance::Direct => round(seed, act, number),
+            Entrance::Gate if number % 2 == 1 => round(seed, act, number / 2),
+            Entrance::Gate => {
+                let (mut rng, here) = (generator(seed, act, number), SiteSelector::Primary);
+                let faults = [
+                    Fault::Isolate(here),
+                    Fault::Deafen(here),
+                    Fault::FreezeBoth(here),
+                    Fault::Isolate(here),
+                    Fault::Mute(here),
+                ];
+                // A short one ends in the middle of the failover.
+                let for_ms = if number % 6 == 4 { rng.random_range(900..2_000) } else { 5_000 };
+                let fault = faults[(number / 2) as usize % faults.len()];
+                RoundPlan::Faults(vec![Step { at_ms: rng.random_range(0..1_000), for_ms, fault }])
+            }
+        }
+    }
+}
+
 /// The settings of an act's deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Setting {
@@ -66,6 +99,8 @@ pub(crate) struct Setting {
     pub(crate) rtt_ms: u64,
     /// `durability` of the group.
     pub(crate) durability: &'static str,
+    /// `entrance` of the group.
+    pub(crate) entrance: Entrance,
     /// The `profile` that the manual names for the round trip.
     pub(crate) profile: &'static str,
     /// Whether the nodes require TLS of each other and of the clients of their API.
@@ -77,6 +112,14 @@ pub(crate) struct Setting {
 }
 
 impl Setting {
+    /// The same for that entrance. The old release does not know the key.
+    pub(crate) fn with(self, entrance: Entrance) -> Setting {
+        match entrance {
+            Entrance::Direct => self,
+            Entrance::Gate => Setting { entrance, durability: "site", upgraded_first: None, ..self },
+        }
+    }
+
     /// Sets the options of the nodes.
     pub(crate) fn configure(self, nodes: &mut ClusterOptions) {
         self.profile.clone_into(&mut nodes.profile);
@@ -98,6 +141,7 @@ pub(crate) fn setting(seed: u64, act: u64) -> Setting {
         rtt_ms,
         profile,
         durability: ["local", "local", "site", "local", "site"][turn % 5],
+        entrance: Entrance::Direct,
         tls: turn % 2 == 1,
         shares: !matches!(turn % 15, 0 | 3 | 7 | 11),
         upgraded_first: (turn % 4 >= 2).then(|| generator(seed, act, u64::MAX).random_range(0..3)),

@@ -20,7 +20,7 @@ use crate::dialer::Dialer;
 use crate::disk::Disk;
 use crate::fault::SITES;
 use crate::history::Level;
-use crate::schedule::Setting;
+use crate::schedule::{Entrance, Setting};
 
 /// The only group.
 pub(crate) const GROUP: &str = "features";
@@ -139,6 +139,9 @@ impl World {
         options.member_env =
             SITES.iter().zip(&redis_plans).map(|(site, plan)| ((*site).to_owned(), env(plan))).collect();
         options.group_settings = vec![format!("durability = {:?}", setting.durability)];
+        options
+            .group_settings
+            .extend((setting.entrance == Entrance::Gate).then(|| "entrance = \"gate\"".to_owned()));
         let d = Deployment::start_serving(options).await?;
         let mut world = Self {
             dialer: Dialer::new(&d.cluster)?,

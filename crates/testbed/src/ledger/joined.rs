@@ -6,6 +6,23 @@ use std::collections::BTreeMap;
 use super::{ClientLog, Entry, Ledger, MemberRun, Refusal};
 
 impl Ledger {
+    /// The same load without any client.
+    #[must_use]
+    pub fn emptied(self) -> Ledger {
+        Ledger { members: Vec::new(), runs: Vec::new(), writers: Vec::new(), strays: Vec::new(), ..self }
+    }
+
+    /// Counts each process as a member of its own, whichever gate led to it. So overlaps show without direct writers.
+    #[must_use]
+    pub fn by_process(mut self) -> Ledger {
+        self.members = self.runs.iter().map(|run| run.run_id.clone()).collect();
+        for (member, run) in (0..).zip(&mut self.runs) {
+            run.member = member;
+        }
+        self.writers.iter_mut().for_each(|log| log.refusals.clear());
+        self
+    }
+
     /// Adds the acknowledgements of `relayed` to those of this ledger's direct writers. Outage and loss still
     /// come from this ledger alone; overlaps come from both. An acknowledgement through the gate counts for
     /// the member with the same run id in this ledger, or for the gate if there is none.

@@ -61,7 +61,7 @@ async fn settle(world: &World, clients: &Clients, record: &Record, began: Instan
         Ok(primary)
     })
     .await?;
-    for (load, kind) in [(&clients.direct, "direct"), (&clients.gated, "gated")] {
+    for (load, kind) in clients.loads() {
         let before = load.progress().acked;
         wait_for(&format!("{kind} writes to go on"), left(), async || {
             let progress = load.progress();

@@ -18,6 +18,8 @@ use crate::fault::{Fault, SITES};
 const WORK_AT_EACH_END: Duration = Duration::from_secs(1);
 /// A stall of this length delays a heartbeat or a probe, so it counts at any time.
 const LONG_STALL: Duration = Duration::from_millis(100);
+/// A forecast that only groups with short leases have.
+const STANDBY_SITE: &str = "standby's site lost";
 
 /// What `status` said just before a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,14 +45,17 @@ impl Forecast {
         }
         let spares_primary = links().any(|link| link["site"] == SITES[site])
             || matches!(fault, Fault::KillNode(_) | Fault::FreezeNode(_));
+        let find = |kind: &str| {
+            outlook["forecasts"].as_array().into_iter().flatten().find(|one| one["fault"] == kind)
+        };
         // A fault without a forecast of its own must not cost more than the loss of the primary's site.
         let kind = match fault {
             Fault::KillRedis(_) if !spares_primary => "process killed",
             Fault::FreezeRedis(_) if !spares_primary => "process frozen",
+            _ if spares_primary && find(STANDBY_SITE).is_some() => STANDBY_SITE,
             _ => "site lost",
         };
-        let forecast = outlook["forecasts"].as_array().into_iter().flatten().find(|one| one["fault"] == kind);
-        let ms = forecast.and_then(|forecast| forecast["ms"].as_u64());
+        let ms = find(kind).and_then(|forecast| forecast["ms"].as_u64());
         let ms = ms.ok_or_else(|| format!("{kind} needs an operator: {}", outlook["would_block"]))?;
         let pause_ms = outlook["failover_pause_ms"].as_u64().filter(|_| !spares_primary).unwrap_or(0);
         let fault = if spares_primary { "primary spared" } else { kind };

@@ -87,9 +87,10 @@ fn describe(text: &mut String, act: &Act) {
         act.skipped
     );
     let transitions = act.account.transitions.len();
+    let sealed = act.account.transitions.iter().filter(|t| t["proof"] == "sealed").count();
     let _ = writeln!(
         text,
-        "  writes      {} direct ({} lost), {} by gate ({} lost), {transitions} transitions",
+        "  writes      {} direct ({} lost), {} by gate ({} lost), {transitions} transitions, {sealed} fenced by gates",
         direct.acked(),
         act.account.lost.0,
         gated.acked(),
