@@ -16,6 +16,7 @@ mod gate;
 mod kafka;
 mod light;
 mod locate;
+mod lost_site;
 mod machine;
 mod outage;
 mod phases;
@@ -94,6 +95,14 @@ enum Subject {
     Freeze,
     /// A primary whose site is cut off.
     Cut,
+    /// The same with `entrance = "gate"`, compared with Redis Sentinel.
+    LostSite,
+    /// The same with the leader at that site.
+    LostLeader,
+    /// A frozen host on one network, with `entrance = "gate"`.
+    FrozenHost,
+    /// Failovers and errors of such a group in ten minutes beside two busy loops.
+    BusyLoops,
     /// A switchover under load, compared with the same by plain Redis commands.
     Switchover,
     /// Errors, closed connections and the pause in a switchover, compared with Valkey Sentinel.
@@ -204,6 +213,10 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::FarFailover => wan_failover::far_figures(binary, plan),
         Subject::Freeze => freeze::figures(binary, plan).await,
         Subject::Cut => cut::figures(binary, plan),
+        Subject::LostSite => lost_site::figures(binary, plan),
+        Subject::LostLeader => lost_site::leader_figures(binary, plan),
+        Subject::FrozenHost => Box::pin(lost_site::frozen_figures(binary, plan)).await,
+        Subject::BusyLoops => lost_site::busy_figures(binary, plan),
         Subject::Switchover => switchover::figures(binary, plan).await,
         Subject::SwitchoverConnections => Box::pin(switchover::connections::figures(binary, plan)).await,
         Subject::Sentinel => Box::pin(sentinel::figures(binary, plan)).await,

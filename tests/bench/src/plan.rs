@@ -22,6 +22,8 @@ pub(crate) struct Plan {
     pub(crate) cut_rounds: usize,
     /// Primaries that are cut off together with the leader.
     pub(crate) cut_leader_rounds: usize,
+    /// How long a healthy group runs beside busy loops.
+    pub(crate) busy_for: Duration,
     /// Switchovers for each side.
     pub(crate) switchover_rounds: usize,
     pub(crate) watch: WatchPlan,
@@ -94,6 +96,7 @@ impl Plan {
             freeze_rounds: 3,
             cut_rounds: 3,
             cut_leader_rounds: 3,
+            busy_for: Duration::from_mins(10),
             switchover_rounds: 9,
             many: None,
             watch: WatchPlan {
@@ -124,6 +127,7 @@ impl Plan {
             freeze_rounds: 1,
             cut_rounds: 1,
             cut_leader_rounds: 0,
+            busy_for: Duration::from_secs(15),
             switchover_rounds: 2,
             many: None,
             watch: WatchPlan {

@@ -249,7 +249,7 @@ pub(crate) fn over_a_wan(
 }
 
 /// The time until a process acknowledges a record that is not the last one to do so before the fault.
-fn first_ack_elsewhere(ledger: &Ledger, struck: Instant) -> Result<Duration> {
+pub(crate) fn first_ack_elsewhere(ledger: &Ledger, struck: Instant) -> Result<Duration> {
     let before = ledger.last_ack_before(struck).context("nothing was acknowledged before the fault")?;
     let after = ledger.acks().filter(|ack| ack.at > struck && ack.run_id != before.run_id);
     let first = after.map(|ack| ack.at).min().context("nothing was acknowledged after the fault")?;
