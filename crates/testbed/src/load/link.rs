@@ -99,6 +99,10 @@ impl Links {
     async fn open(&self, address: &str) -> Result<OpenConnection, RedisError> {
         let address = RedisAddress { address: address.to_owned(), credentials: self.credentials.clone() };
         let mut connection = address.connect_within(self.connect_timeout, self.response_timeout).await?;
+        if self.through_gate {
+            // Each record asks for the run id.
+            return Ok(OpenConnection { connection, run_id: String::new() });
+        }
         let info = redis::cmd("INFO").arg("server").query_async::<String>(&mut connection).await;
         let run_id = match info {
             Ok(info) => info_fields(&info).remove("run_id").unwrap_or_default(),
