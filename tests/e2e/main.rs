@@ -21,6 +21,7 @@ mod by_hand;
 mod canary;
 mod differences;
 mod endpoint;
+mod entrance;
 mod failback;
 mod failover;
 mod faults;
