@@ -59,6 +59,7 @@ enum Step {
     },
     Open,
     Idle,
+    Overflowed,
     Failed(Failure),
 }
 
@@ -124,7 +125,7 @@ impl Multiplexer {
         let until = match self.step {
             Step::Connecting | Step::Proving { .. } => self.open(),
             Step::Open => self.serve(),
-            Step::Idle | Step::Failed(_) => None,
+            Step::Idle | Step::Overflowed | Step::Failed(_) => None,
         };
         until.map_or(Next::Close, |until| Next::Wait(Some(until)))
     }
@@ -200,7 +201,7 @@ impl Multiplexer {
         true
     }
 
-    /// None if the link must end.
+    /// None if these bytes are no replies to its requests.
     fn take_frames(&mut self, mut read: &[u8]) -> Option<()> {
         while !read.is_empty() {
             let (first, replies) = (self.sent.front()?, &mut self.replies);
@@ -222,7 +223,7 @@ impl Multiplexer {
                 let probe = replies.get(first.requests..first.requests + 1).map(ProbeAnswer::of);
                 self.end_first(BatchEnd::Answered(probe));
             } else if replies.bytes.len() > bytes_max && !self.of.kind.has_effect() {
-                return None;
+                self.step = Step::Overflowed;
             }
         }
         Some(())
@@ -244,7 +245,7 @@ impl Drop for Multiplexer {
     fn drop(&mut self) {
         let later = self.now.after(PAUSE_AFTER_LOSS);
         let closed = match &self.step {
-            Step::Idle => State::Closed { retry_at: self.now },
+            Step::Idle | Step::Overflowed => State::Closed { retry_at: self.now },
             // A server that has reached `maxclients` answers so.
             Step::Failed(Failure::Refused(code)) if code != "ERR" => State::Refused { until: later },
             Step::Connecting | Step::Proving { .. } | Step::Open | Step::Failed(_) => {
