@@ -7,6 +7,7 @@
 //! A lost site must not withdraw them. So they begin on positive evidence, and silence does not end them.
 
 use crate::detect::{self, Health};
+use crate::direct_clients::COUNTS_FOR;
 use crate::view::{Bypass, BypassKind, GateReport, NodeVersion, SafetyTimes, View};
 use crate::{
     Command, Durability, Group, LeaseStage, MemberName, MemberSpec, Moment, NodeId, RepliesOn, WallTime,
@@ -18,6 +19,8 @@ use std::time::Duration;
 pub const TTL: Duration = Duration::from_millis(800);
 /// How often a node renews a short lease.
 pub const RENEW_EVERY: Duration = Duration::from_millis(250);
+/// A copy node is replaced after this silence if the standby at its site is silent too: nothing stands in for it then.
+pub(crate) const COPY_SITE_AWAY: Duration = Duration::from_secs(1);
 /// How long the last report of a silent node counts, and how long a new leader waits for the first one.
 const REPORT_COUNTS_FOR: Duration = Duration::from_secs(5);
 
@@ -59,7 +62,7 @@ pub fn obstacle(group: &Group, view: &View, now: Moment) -> Option<Obstacle> {
     if let Some(node) = nodes(view).find(|node| view.versions.get(node) == Some(&NodeVersion::Before0_5)) {
         return Some(Obstacle::OldNode(node));
     }
-    if let Some((node, bypass)) = bypasses(group, view).next() {
+    if let Some((node, bypass)) = bypasses(group, view, now).next() {
         return Some(match bypass.kind {
             BypassKind::Writer | BypassKind::Sentinel => Obstacle::DirectClient,
             BypassKind::Relay => Obstacle::Relay(node, bypass.address.clone()),
@@ -84,9 +87,14 @@ pub fn obstacle(group: &Group, view: &View, now: Moment) -> Option<Obstacle> {
     (!is_checked).then_some(Obstacle::Unchecked)
 }
 
-/// What the nodes have found, each with its node.
-pub(crate) fn bypasses<'a>(group: &'a Group, view: &'a View) -> impl Iterator<Item = (NodeId, &'a Bypass)> {
-    let reports = nodes(view).filter_map(move |node| Some((node, report(group, view, node)?)));
+/// What the nodes have found lately, each with its node.
+pub(crate) fn bypasses<'a>(
+    group: &'a Group,
+    view: &'a View,
+    now: Moment,
+) -> impl Iterator<Item = (NodeId, &'a Bypass)> {
+    let heard = nodes(view).filter(move |node| now.since(view.heard_at(*node)) <= COUNTS_FOR);
+    let reports = heard.filter_map(move |node| Some((node, report(group, view, node)?)));
     reports.flat_map(|(node, report)| report.entrance.bypasses.iter().map(move |bypass| (node, bypass)))
 }
 

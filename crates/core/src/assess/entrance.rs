@@ -12,7 +12,7 @@ pub(super) fn findings(facts: &Facts<'_>, around: &Surroundings, group: &Group) 
         return Vec::new();
     }
     let mut named = BTreeSet::new();
-    let bypasses = short_leases::bypasses(group, view).filter(|(_, bypass)| named.insert(*bypass));
+    let bypasses = short_leases::bypasses(group, view, now).filter(|(_, bypass)| named.insert(*bypass));
     let mut found: Vec<Finding> = bypasses.filter_map(|(node, bypass)| direct_client(node, bypass)).collect();
     if matches!(around.source, Source::Leader)
         && group.open_primary().is_some()
@@ -46,11 +46,11 @@ fn slow_failover(obstacle: Option<&Obstacle>) -> Finding {
             "set relay = \"commands\" for that gate, and cert_file if the members use TLS",
         )),
         Obstacle::NodeSilent(node) => Some(Remedy::repair(format!("bring n{node} back"))),
-        // These have findings of their own, or pass.
-        Obstacle::DirectClient
-        | Obstacle::NoRemoteCopy
-        | Obstacle::StandbyMissing(_)
-        | Obstacle::Unchecked => None,
+        Obstacle::Unchecked => {
+            Some(Remedy::repair("if that lasts, let the gates reach the servers without NAT"))
+        }
+        // These have findings of their own.
+        Obstacle::DirectClient | Obstacle::NoRemoteCopy | Obstacle::StandbyMissing(_) => None,
     });
     let why = obstacle.map_or_else(|| "gates may still have long leases".to_owned(), Obstacle::to_string);
     let detail = format!("a silent primary would be waited out, because {why}");

@@ -21,10 +21,13 @@ const FOLLOW_ROUND_TRIPS: u32 = 5;
 /// Redis looks at its replicas once a second. A Kafka cluster is drained and probed in about that time.
 const NOTICED_WITHIN: Duration = Duration::from_secs(1);
 
+/// The fault that takes the site of the primary.
+pub(crate) const SITE_LOST: &str = "site lost";
+
 /// What one kind of fault would cost a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Forecast {
-    /// `process killed`, `process frozen` or `site lost`.
+    /// `process killed`, `process frozen`, `site lost` or `standby's site lost`.
     pub fault: &'static str,
     /// The time without writes; none if the group waits for an operator.
     pub ms: Option<u64>,
@@ -115,8 +118,16 @@ pub fn faults(
     vec![
         forecast("process killed", killed, by_hand.as_ref()),
         forecast("process frozen", frozen, by_hand.as_ref()),
-        forecast("site lost", lost, at_one_site.or(by_hand).as_ref()),
+        forecast(SITE_LOST, lost, at_one_site.or(by_hand).as_ref()),
     ]
+}
+
+/// Under short leases, replies wait for the next copy node. They also wait for an election if the leader is lost, because the
+/// standby that could stand in is lost with it.
+pub(crate) fn standby_site_lost(spec: &GroupSpec, election: Duration, rtt: Duration) -> Forecast {
+    let time = election + short_leases::COPY_SITE_AWAY + switchover(&spec.kind, rtt);
+    let remedies = vec![Remedy::repair("choose closer sites")];
+    Forecast { fault: "standby's site lost", ms: Some(time.as_millis() as u64), remedies }
 }
 
 /// How long a failover waits after a killed process, a frozen one and a lost site, and what would shorten each wait.

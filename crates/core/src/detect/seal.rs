@@ -11,7 +11,7 @@ const TOGETHER_WITHIN: Duration = Duration::from_secs(1);
 /// The earliest time of that proof. None if the primary must be waited out.
 pub(crate) fn due_at(group: &Group, t: &Transition, view: &View, now: Moment) -> Option<Moment> {
     let applies = group.is_fenced_by_gates()
-        && short_leases::bypasses(group, view).next().is_none()
+        && short_leases::bypasses(group, view, now).next().is_none()
         && !may_be_busy_unseen(group, group.primary_member()?, view, now);
     applies.then(|| lease::short_over_at(group, t, view))
 }

@@ -123,7 +123,7 @@ impl ClusterTimes {
 impl Outlook {
     /// Whether the group would serve again by itself after the loss of the primary's site.
     pub(crate) fn survives_site(&self) -> bool {
-        self.forecasts.last().is_some_and(|site_lost| site_lost.ms.is_some())
+        self.forecasts.iter().any(|one| one.fault == forecast::SITE_LOST && one.ms.is_some())
     }
 
     /// None without a primary. `recorded` is the group's open outage in the record.
@@ -229,6 +229,11 @@ fn forecasts(
     }
     if group.paused.is_some() {
         need_operator(&mut forecasts, &[Remedy::resume(&spec.name)]);
+    }
+    if group.short_leases().is_some() && forecasts.last().is_some_and(|site_lost| site_lost.ms.is_some()) {
+        let is_beside_standby = !loses_leader && links.iter().any(|link| link.site == times.site);
+        let election = forecast::election(&times.timings, is_beside_standby);
+        forecasts.push(forecast::standby_site_lost(spec, election, times.rtt()));
     }
     (forecasts, would_block)
 }

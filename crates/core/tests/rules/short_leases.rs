@@ -236,6 +236,15 @@ fn an_old_primary_that_accepts_writes_stops_only_a_failover_that_would_lose_some
 }
 
 #[test]
+fn a_copy_node_is_replaced_sooner_if_no_standby_can_stand_in_for_it() {
+    let mut scene = behind_gates(Some(InForce));
+    scene.view.heard.insert(NodeId(3), ago(1_100));
+    assert!(scene.steps().is_empty());
+    scene.silent("west", ago(1_100));
+    assert_eq!(scene.steps(), ["n2 is the copy node"]);
+}
+
+#[test]
 fn the_assessment_names_a_direct_client_and_the_time_that_applies() {
     let times = |scene: &Scene| -> Vec<u64> {
         scene
@@ -248,10 +257,10 @@ fn the_assessment_names_a_direct_client_and_the_time_that_applies() {
             .collect()
     };
     let mut scene = behind_gates(Some(InForce));
-    assert_eq!(times(&scene), [0, 1, 1]);
+    assert_eq!(times(&scene), [0, 1, 1, 2]);
     assert!(!scene.assessed().has(FindingKind::SlowFailover));
     scene.answers("east", NOW, |status| status.condition.process_unseen = true);
-    assert_eq!(times(&scene), [0, 4, 1]);
+    assert_eq!(times(&scene), [0, 4, 1, 2]);
 
     let mut scene = behind_gates(None);
     finds(&mut scene, BypassKind::Writer);

@@ -76,7 +76,7 @@ impl PresentOutageReport {
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ForecastReport {
-    /// `process killed`, `process frozen` or `site lost`.
+    /// `process killed`, `process frozen`, `site lost` or, under short leases, `standby's site lost`.
     pub fault: Fault,
     /// The estimated time without writes. `null`: the group waits for an operator.
     pub ms: Option<u64>,

@@ -165,5 +165,6 @@ vocabulary! {
         ProcessKilled = "process killed",
         ProcessFrozen = "process frozen",
         SiteLost = "site lost",
+        StandbySiteLost = "standby's site lost",
     }
 }

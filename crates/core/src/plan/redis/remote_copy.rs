@@ -7,11 +7,12 @@
 //! acknowledge, because after a change replies wait until the next node has caught up. A degraded group may
 //! keep its node. When that acknowledges again, the group returns to it and no reply waits.
 
+use super::write_access::answers;
 use crate::detect::{self, Candidate};
 use crate::lost_sites::SiteWaiver;
 use crate::plan::{Context, Step, StepKind};
 use crate::unstable::Instability;
-use crate::{Command, Durability, MemberSpec, Moment, NodeId, Primary, SiteName};
+use crate::{Command, Durability, MemberSpec, Moment, NodeId, Primary, SiteName, short_leases};
 use std::cmp::Reverse;
 use std::time::Duration;
 
@@ -134,5 +135,8 @@ fn heard(c: &Context<'_>, node: NodeId) -> bool {
 
 /// Whether a node has been silent for so long that it is replaced.
 fn is_away(c: &Context<'_>, node: NodeId) -> bool {
-    c.now.since(c.view.heard_at(node)) > AWAY
+    let is_silent_beside = |m: &MemberSpec| c.view.nodes.get(&node) == Some(&m.site) && !answers(c, m);
+    let holds_replies_up =
+        c.group.spec.has_only_gate_clients() && c.group.spec.members.iter().any(is_silent_beside);
+    c.now.since(c.view.heard_at(node)) > if holds_replies_up { short_leases::COPY_SITE_AWAY } else { AWAY }
 }
