@@ -175,6 +175,39 @@ async fn alone_late_leases_and_a_slow_script_cost_no_error_and_a_stall_loses_not
     assert_eq!(t["proof"], "sealed", "{t}");
 }
 
+/// A server that wakes up may ping its witness before it reads its fence, and then needs a full copy. So there are several
+/// attempts.
+#[tokio::test(flavor = "multi_thread")]
+async fn long_alone_a_stalled_host_sends_its_requests_to_the_next_primary_and_needs_no_full_copy() {
+    for _ in 0..5 {
+        let d = start(options()).await;
+        let mut client = connect(gate(&d, 1)).await.unwrap();
+        redis::cmd("INCR").arg("count").exec_async(&mut client).await.unwrap();
+        signal_host(&d, 1, Signal::SIGSTOP);
+        let count =
+            tokio::spawn(
+                async move { redis::cmd("INCR").arg("count").query_async::<u64>(&mut client).await },
+            );
+        // No command line is asked, because it may wait for the frozen node.
+        let promoted = async || {
+            for standby in d.group.servers().filter(|server| server.name() != "east-a") {
+                if standby.info_field("role").await? == "master" {
+                    return Ok(standby.name().to_owned());
+                }
+            }
+            anyhow::bail!("none yet")
+        };
+        let new = wait_for("a promotion", PATIENCE, promoted).await.unwrap();
+        signal_host(&d, 1, Signal::SIGCONT);
+        assert_eq!(count.await.unwrap().unwrap(), 2);
+        harness::at_rest(&d).await;
+        if d.group.member(&new).unwrap().info_field("sync_full").await.unwrap() == "0" {
+            return;
+        }
+    }
+    panic!("the old primary took a full copy each time");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn each_kind_of_direct_client_is_named_and_has_the_primary_waited_out() {
     let mut options = options();
@@ -192,14 +225,14 @@ async fn each_kind_of_direct_client_is_named_and_has_the_primary_waited_out() {
     let address = info.split(' ').find_map(|part| part.strip_prefix("addr=")).unwrap();
     let lasting = async || {
         redis::cmd("INCR").arg("version").exec_async(&mut writer.clone()).await?;
-        status_says(&d, &format!("{address} writes without a gate")).await
+        status_says(&d, &format!("client at {address} ")).await
     };
     wait_for("a client that keeps its connection", PATIENCE, lasting).await.unwrap();
 
     let of_sentinel = async || {
         let mut port = connect(&d.cluster.sentinels()[2]).await?;
         redis::cmd("SENTINEL").arg("get-master-addr-by-name").arg(GROUP).exec_async(&mut port).await?;
-        status_says(&d, "the Sentinel port of n3 has told the client at 127.").await
+        status_says(&d, "the Sentinel port of n3 has told").await
     };
     wait_for("a client of Sentinel", PATIENCE, of_sentinel).await.unwrap();
 

@@ -20,6 +20,7 @@ mod kafka_scope;
 mod redis;
 mod replies;
 mod sample;
+mod stalls;
 mod standbys;
 mod tls;
 mod tracker;

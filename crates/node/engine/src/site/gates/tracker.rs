@@ -5,6 +5,7 @@
 //! gates open, and their answers to new questions release replies.
 
 use super::copy::Source;
+use super::stalls::StallWatch;
 use super::standbys::Standbys;
 use super::{Gates, replies};
 use crate::site::SiteServices;
@@ -42,6 +43,7 @@ struct ReplyWait {
     durability: Durability,
     members: Vec<MemberSpec>,
     since: Moment,
+    stalls: StallWatch,
     tracker: Arc<ReplyTracker>,
     /// The replication id of the history that the offsets belong to.
     replid: String,
@@ -121,6 +123,22 @@ impl Gates {
         leased.max(confirmed)
     }
 
+    /// The same for a gate that reads commands, whose requests can wait.
+    pub(super) fn requests_until(
+        &self,
+        services: &SiteServices,
+        group: &Group,
+        at: Moment,
+    ) -> Option<Moment> {
+        let name = &group.spec.name;
+        let until = self.until(services, name, group, at);
+        let Some(primary) = group.primary.as_ref().filter(|_| group.short_leases().is_some()) else {
+            return until;
+        };
+        let leased_until = services.leases.replies(name, primary.epoch);
+        until.min(self.trackers.followed.lock().get_mut(name)?.stalls.look(leased_until, at))
+    }
+
     /// Takes in what this node's probes say of a group with gates. Returns when to look again. The caller must not
     /// hold the state.
     pub(in crate::site) fn note_probes(
@@ -139,7 +157,7 @@ impl Gates {
             })??;
         let until = until.filter(|_| services.may_rely_on_standbys()).unwrap_or_default();
         self.trackers.confirmed.lock().insert(name.clone(), (epoch, until));
-        let lease_ends_soon = services.leases.until(name, epoch, at).map(|until| until.before(LOOK_EVERY));
+        let lease_ends_soon = services.leases.replies(name, epoch).map(|until| until.before(LOOK_EVERY));
         Some(lease_ends_soon.filter(|soon| *soon > at).unwrap_or(at.after(LOOK_EVERY)))
     }
 
@@ -201,6 +219,7 @@ fn follow(services: &Arc<SiteServices>, group: &Group, at: Moment) -> Option<Rep
         durability: group.spec.durability(),
         members: group.spec.members.clone(),
         since: at,
+        stalls: StallWatch::default(),
         tracker,
         replid: primary.lineage.start.replid.clone(),
         following: Some(following),
