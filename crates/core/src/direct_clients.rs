@@ -124,19 +124,25 @@ impl DirectClients {
 
     /// Takes in one look. A connection that has written once is a writer for as long as it is open.
     pub fn take_in(&mut self, list: &ClientList, claims: &GateClaims, at: Moment) -> DirectWriters {
-        let (balance, translated) = (self.balance(list, claims, at), translated_hosts(list, claims));
+        let (balance, node_hosts) = (self.balance(list, claims, at), node_hosts(list));
+        // Every node has a connection of its own. If none comes from the host of a gate, NAT or a proxy lies between.
+        let is_translated = !claims.hosts.is_subset(&node_hosts);
         let before = std::mem::take(&mut self.origins);
         let (mut addresses, mut is_conclusive) = (Vec::new(), true);
         for client in &list.clients {
             let known = before.get(&client.id).copied();
+            let may_be_gate =
+                claims.writes.is_none() || client.host().is_some_and(|ip| node_hosts.contains(&ip));
             let origin = match known {
                 Some(ClientOrigin::DirectReader) | None if claims.ids.contains(&client.id) => {
                     ClientOrigin::Gate
                 }
-                None if !client.touches_data() || client.idle + ROUNDING > claims.known_for => continue,
-                None if claims.writes.is_none()
-                    || client.host().is_some_and(|ip| translated.contains(&ip)) =>
+                None if !client.touches_data()
+                    || (may_be_gate && client.idle + ROUNDING > claims.known_for) =>
                 {
+                    continue;
+                }
+                None if claims.writes.is_none() || (may_be_gate && is_translated) => {
                     is_conclusive &= balance == WriteBalance::Even;
                     continue;
                 }
@@ -202,12 +208,13 @@ impl ListedClient {
     }
 }
 
-/// The hosts under which the primary sees gates behind NAT or a proxy. Every node has a connection of its own, so the
-/// address of a gate is translated if none of those comes from its host.
-fn translated_hosts(list: &ClientList, claims: &GateClaims) -> BTreeSet<IpAddr> {
-    let own = list.clients.iter().filter(|client| client.usage == Usage::Own);
-    let seen: BTreeSet<IpAddr> = own.filter_map(ListedClient::host).collect_ordered();
-    if claims.hosts.is_subset(&seen) { BTreeSet::new() } else { seen }
+/// The hosts under which the primary sees the nodes.
+fn node_hosts(list: &ClientList) -> BTreeSet<IpAddr> {
+    list.clients
+        .iter()
+        .filter(|client| client.usage == Usage::Own)
+        .filter_map(ListedClient::host)
+        .collect_ordered()
 }
 
 #[cfg(test)]
@@ -267,8 +274,10 @@ mod tests {
             scene.list.clients[2].usage = usage;
             assert_eq!(scene.after(2, 100, 100), found, "{usage:?}");
         }
-        scene.list.clients.pop();
-        assert_eq!(scene.after(1, 100, 100), "");
+        scene.connect(APPLICATION, Usage::Write);
+        scene.list.clients.remove(2);
+        scene.list.clients[2].idle = 2 * scene.claims.known_for;
+        assert_eq!(scene.after(1, 100, 100), APPLICATION, "no gate has left it behind");
     }
 
     #[test]

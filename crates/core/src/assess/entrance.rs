@@ -25,9 +25,10 @@ pub(super) fn findings(facts: &Facts<'_>, around: &Surroundings, group: &Group) 
 
 fn direct_client(node: NodeId, Bypass { kind, address }: &Bypass) -> Option<Finding> {
     let (fact, remedy) = match kind {
-        BypassKind::Writer => {
-            (format!("a client at {address} writes without a gate"), Remedy::repair("connect it to a gate"))
-        }
+        BypassKind::Writer => (
+            format!("a client at {address} uses the primary without a gate"),
+            Remedy::repair("connect it to a gate"),
+        ),
         BypassKind::Sentinel => (
             format!("the Sentinel port of n{node} has told the client at {address} the address of a server"),
             Remedy::edit_node(format!("on n{node}, set primary = \"gate\" in [sentinel]")),

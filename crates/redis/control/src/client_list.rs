@@ -70,12 +70,14 @@ impl ClientLister {
     fn client(&self, line: &str) -> Option<ListedClient> {
         let value = |key: &str| line.split(' ').find_map(|part| part.strip_prefix(key));
         let command = value("cmd=")?;
-        let usage = match self.commands.get(command) {
+        let usage = match self.commands.get(&command.to_ascii_lowercase()) {
             _ if value("flags=")?.contains('M') => return None,
             _ if value("name=")?.starts_with(NAME_PREFIX) => Usage::Own,
             _ if SCRIPTS.contains(&command) || AFTER_WRITES.contains(&command) => Usage::Write,
             Some(info) if info.is_write => Usage::Write,
             Some(info) if info.is_read_only => Usage::Read,
+            // A module has added it since.
+            None if command != "NULL" => Usage::Write,
             Some(_) | None => Usage::Other,
         };
         let idle = Duration::from_secs(value("idle=")?.parse::<u32>().unwrap_or(0).into());
