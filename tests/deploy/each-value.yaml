@@ -23,12 +23,14 @@ cases:
         reads: eventual
         staleMax: 2s
         standbyCommands: [bf.card]
+        shareConnections: never
         durability: local
         appendonly: false
         maxmemory: 2000000000
         sentinelPrimary: server
         onMissedMessages: ignore
         users: compare
+        entrance: direct
         settings: rto = "30s"
         config: loglevel verbose
         resources: &resources {requests: {cpu: 1, memory: 1Gi}}
@@ -61,7 +63,7 @@ cases:
         labels: {a: b}
         annotations: {a: b}
       monitoring: {serviceMonitor: true, rules: true}
-      check: {enabled: false}
+      check: {enabled: false, references: false}
       resources: *resources
       initResources: *resources
       hooks: {resources: *resources, podLabels: {a: b}, podAnnotations: {a: b}}

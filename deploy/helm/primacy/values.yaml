@@ -84,8 +84,10 @@ redis:
   staleMax: ""
   # `standby_commands` of its gates.
   standbyCommands: []
+  # `share_connections` of its gates: busy, never or always. Empty is busy.
+  shareConnections: ""
 
-  # If one of the next six is empty, a new installation takes its first word, and an upgrade keeps what the release has.
+  # If one of the next seven is empty, a new installation takes its first word, and an upgrade keeps what the release has.
   # `durability` of the group: site, local or async.
   durability: ""
   # The append-only file: yes or no.
@@ -98,6 +100,8 @@ redis:
   onMissedMessages: ""
   # `users` of the group: copy or compare.
   users: ""
+  # `entrance` of the group: gate or direct. Set direct if an application connects to port 6379 of a pod.
+  entrance: ""
 
   # Further keys of the group in groups.toml, and further lines of redis.conf, each as a text.
   # A line replaces only the default with its name. A value above replaces the line.
@@ -127,7 +131,7 @@ backup:
 # For servers, brokers and endpoints that the chart does not run: sections of groups.toml, and a gate for each.
 groups: ""
 # Each is {group, port}. A gate for Kafka also has brokerPorts, such as "9200-9215". One for Redis may have reads, staleMax,
-# standbyCommands and onMissedMessages. With `tls: true` a gate for Redis or Kafka has the certificate of tls.enabled.
+# standbyCommands, shareConnections and onMissedMessages. With `tls: true` a gate for Redis or Kafka has the certificate of tls.enabled.
 gates: []
 # Further sections of node.toml, such as [kafka.default] or [[webhook]].
 nodeToml: ""
@@ -203,6 +207,8 @@ monitoring:
 # The hooks that try the new configuration before an upgrade.
 check:
   enabled: true
+  # The Secrets, claims and ConfigMaps that these values name must exist before an upgrade.
+  references: true
 
 # Of the node. Also of init containers and hooks, unless those have their own.
 resources:

@@ -16,6 +16,7 @@ mod gate;
 mod kafka;
 mod light;
 mod locate;
+mod lost_site;
 mod machine;
 mod outage;
 mod phases;
@@ -94,6 +95,14 @@ enum Subject {
     Freeze,
     /// A primary whose site is cut off.
     Cut,
+    /// The same with `entrance = "gate"`, compared with Redis Sentinel.
+    LostSite,
+    /// The same with the leader at that site.
+    LostLeader,
+    /// A frozen host on one network, with `entrance = "gate"`.
+    FrozenHost,
+    /// Failovers and errors of such a group in ten minutes beside two busy loops.
+    BusyLoops,
     /// A switchover under load, compared with the same by plain Redis commands.
     Switchover,
     /// Errors, closed connections and the pause in a switchover, compared with Valkey Sentinel.
@@ -102,8 +111,10 @@ enum Subject {
     Sentinel,
     /// A gate, compared with a direct connection.
     Gate,
-    /// The throughput of a default gate and of a byte relay, compared with HAProxy.
+    /// The throughput of a default gate and of a byte relay, compared with HAProxy and twemproxy.
     GateHaproxy,
+    /// Gates that share connections, compared with gates that do not: beside large replies, far away, and at a standby.
+    GateSharing,
     /// Reads and writes through a gate that is far from the primary, compared with a direct connection.
     FarGate,
     /// A witness, compared with a group without a witness.
@@ -210,11 +221,16 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::FarFailover => wan_failover::far_figures(binary, plan),
         Subject::Freeze => freeze::figures(binary, plan).await,
         Subject::Cut => cut::figures(binary, plan),
+        Subject::LostSite => lost_site::figures(binary, plan),
+        Subject::LostLeader => lost_site::leader_figures(binary, plan),
+        Subject::FrozenHost => Box::pin(lost_site::frozen_figures(binary, plan)).await,
+        Subject::BusyLoops => lost_site::busy_figures(binary, plan),
         Subject::Switchover => switchover::figures(binary, plan).await,
         Subject::SwitchoverConnections => Box::pin(switchover::connections::figures(binary, plan)).await,
         Subject::Sentinel => Box::pin(sentinel::figures(binary, plan)).await,
         Subject::Gate => gate::figures(binary, plan).await,
         Subject::GateHaproxy => gate::haproxy::figures(binary, plan).await,
+        Subject::GateSharing => gate::sharing::figures(binary, plan),
         Subject::FarGate => site::far::figures(binary, plan),
         Subject::Witness => Box::pin(witness::figures(binary, plan)).await,
         Subject::Backup => Box::pin(backup::cost(binary, plan)).await,

@@ -13,18 +13,18 @@ use crate::calls::CallLog;
 use crate::check::applications::{Excuses, Findings, Observations};
 use crate::check::leaks::{self, ResourceUsage};
 use crate::check::liveness::{self, Outage};
-use crate::check::local_reads::LocalReads;
 use crate::check::loss::LossAccount;
 use crate::check::reads::{self, Allowance, Evidence, MissingWrites};
+use crate::check::routes::Routes;
 use crate::check::{self, Violation, converges, one_writer, reloads};
 use crate::clients::applications::{self, Applications};
 use crate::clients::{Clients, levels};
-use crate::fault::{Fault, SITES};
+use crate::fault::{Fault, SITES, SiteSelector};
 use crate::history::STALE_MAX;
 use crate::nemesis::Nemesis;
 use crate::outage;
 use crate::record::{Freshness, Record, RecordContent};
-use crate::schedule::{self, RoundPlan, Setting, Step};
+use crate::schedule::{self, Entrance, RoundPlan, Setting, Step};
 use crate::world::World;
 
 /// The act begins after this many writes.
@@ -37,6 +37,8 @@ pub(crate) struct ActOptions<'a> {
     pub(crate) binary: &'a Path,
     /// The program of the release before it.
     pub(crate) old_binary: Option<&'a Path>,
+    /// How the clients reach a Redis group.
+    pub(crate) entrance: Entrance,
     /// The seed of the whole run.
     pub(crate) seed: u64,
     /// The number of the act in the run.
@@ -85,8 +87,8 @@ pub(crate) struct Act {
     pub(crate) calls: CallLog,
     /// What the checks of the applications found.
     pub(crate) findings: Findings,
-    /// The reads that standbys answered.
-    pub(crate) local_reads: LocalReads,
+    /// The reads that standbys answered, and the shared requests.
+    pub(crate) routes: Routes,
     /// The resources of the processes, before the first fault and after the last check.
     pub(crate) held: (Vec<ResourceUsage>, Vec<ResourceUsage>),
     /// How many acknowledgements of frozen servers were excluded.
@@ -100,7 +102,7 @@ pub(crate) struct Act {
 /// # Errors
 /// When something could not be started or controlled. Then there is no verdict.
 pub(crate) fn run(options: ActOptions<'_>) -> Result<Act> {
-    let mut setting = schedule::setting(options.seed, options.number);
+    let mut setting = schedule::setting(options.seed, options.number).with(options.entrance);
     setting.upgraded_first = options.old_binary.and(setting.upgraded_first);
     let mut wan_options = WanOptions::with_rtt(Duration::from_millis(setting.rtt_ms));
     wan_options.seed = options.seed;
@@ -127,7 +129,7 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
         missing: MissingWrites::default(),
         applications: None,
         findings: Findings::default(),
-        local_reads: LocalReads::default(),
+        routes: Routes::default(),
         rounds: Vec::new(),
         violations: Vec::new(),
         set_aside: 0,
@@ -139,7 +141,7 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
     while act_run.violations.is_empty() && Instant::now() < options.until {
         act_run.start_applications(&world).await?;
         let number = act_run.rounds.len() as u64;
-        let plan = schedule::round(options.seed, options.number, number);
+        let plan = setting.entrance.round(options.seed, options.number, number);
         say!("act {} round {number}: {} faults", options.number, plan.steps().len());
         if let Err(error) = act_run.round(&mut world, &clients, &plan).await {
             world.keep_logs(&options.report.join("logs"))?;
@@ -169,7 +171,7 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
         missing: act_run.missing,
         calls,
         findings: act_run.findings,
-        local_reads: act_run.local_reads,
+        routes: act_run.routes,
         held: (act_run.before, act_run.after),
         set_aside: act_run.set_aside,
         skipped: act_run.nemesis.skipped,
@@ -177,7 +179,7 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
 }
 
 async fn warm_up(clients: &Clients, record: &Record) -> Result<()> {
-    for load in [&clients.direct, &clients.gated] {
+    for (load, _) in clients.loads() {
         primacy_testbed::wait_for("the writers", Duration::from_mins(1), async || {
             let progress = load.progress();
             anyhow::ensure!(progress.acked >= WARM_UP, "{progress:?}");
@@ -210,7 +212,7 @@ struct ActRun {
     missing: MissingWrites,
     applications: Option<Applications>,
     findings: Findings,
-    local_reads: LocalReads,
+    routes: Routes,
     rounds: Vec<Round>,
     violations: Vec<Violation>,
     set_aside: u64,
@@ -268,7 +270,7 @@ impl ActRun {
             Err(violation) => self.violations.push(violation),
             Ok(primary) => {
                 let member = primary.member.context("a primary without a name")?;
-                let spared = gates_lose_nothing(steps, world.setting.durability);
+                let spared = gates_lose_nothing(steps, world.setting);
                 self.wait_for_applications().await;
                 let (ledgers, known) = (clients.ledgers(), self.account.transitions.len());
                 let (lost, mut allowance) = self.account.check(&world.d, &member, &ledgers, spared).await?;
@@ -280,7 +282,7 @@ impl ActRun {
                 let lost_bytes = self.check_applications(world, &member, excuses).await?;
                 allowance.lost_bytes = allowance.lost_bytes.saturating_sub(lost_bytes);
                 self.check_history(world, &member, allowance).await?;
-                self.violations.extend(self.local_reads.check(world, &member).await);
+                self.violations.extend(self.routes.check(world, &member).await);
                 self.violations.extend(reloads::check(world).await);
                 match leaks::check(world, &self.before).await {
                     Ok(held) => self.after = held,
@@ -288,7 +290,13 @@ impl ActRun {
                 }
             }
         }
-        let (direct, gated) = clients.ledgers();
+        let (direct, mut gated) = clients.ledgers();
+        if world.setting.entrance == Entrance::Gate {
+            gated = gated.by_process();
+            if let Err(error) = world.d.wait_fenced_by_gates(converges::BOUND).await {
+                self.violations.push(Violation::new("converges", format!("{error:#}")));
+            }
+        }
         let recorded = self.record.recorded();
         let (overlaps, set_aside) = one_writer::check(direct, &gated, &recorded);
         self.set_aside = set_aside;
@@ -331,11 +339,18 @@ impl ActRun {
 
 /// Whether the gates must have kept all writes that they acknowledged. They must if every witness survived
 /// and no operator allowed a loss. With `durability = "site"` they must also if only the primary's site was
-/// lost.
-fn gates_lose_nothing(steps: &[Step], durability: &str) -> bool {
+/// lost, and with `entrance = "gate"` however that site fell silent.
+fn gates_lose_nothing(steps: &[Step], setting: Setting) -> bool {
+    use SiteSelector::Primary;
+    let is_silenced = matches!(
+        steps,
+        [Step { fault: Fault::Mute(Primary) | Fault::Deafen(Primary) | Fault::FreezeBoth(Primary), .. }]
+    );
     let site_lost = steps.len() == 1 && steps[0].fault.takes_primary_site();
     let spared = steps.iter().all(|step| step.fault.spares_witnesses() && !allows_loss(step.fault));
-    spared || (durability == "site" && site_lost)
+    spared
+        || (setting.durability == "site" && site_lost)
+        || (setting.entrance == Entrance::Gate && is_silenced)
 }
 
 /// Whether an operator allowed any loss.

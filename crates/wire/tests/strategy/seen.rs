@@ -4,9 +4,9 @@ use super::{access, epoch, number, obstacle, text};
 use primacy_core::Moment;
 use primacy_core::tuning::{Resources, Tuning};
 use primacy_core::view::{
-    AppliedRevision, AttachedReplica, BootFence, Condition, ConnectFailure, DataMark, GateReport,
-    GateRequests, LinkEnd, LocalFacts, LogAtStart, MemberRole, MemberStatus, Observation, Persistence, Reach,
-    WitnessReport,
+    AppliedRevision, AttachedReplica, BootFence, Bypass, BypassKind, Condition, ConnectFailure, DataMark,
+    EntranceReport, GateReport, GateRequests, LinkEnd, LocalFacts, LogAtStart, MemberRole, MemberStatus,
+    Observation, Persistence, Reach, WitnessReport,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -158,6 +158,9 @@ prop_compose! {
         requests in proptest::sample::select(vec![GateRequests::Untracked, GateRequests::UnderWay, GateRequests::Stopped]),
     ) -> GateReport {
         let applied = applied.map(|(revision, since)| AppliedRevision { revision: primacy_core::Revision(revision), since: Moment(since) });
-        GateReport { at, epoch, open, applied, shut_since: (!open).then_some(at), requests }
+        let kinds = [BypassKind::Writer, BypassKind::Sentinel, BypassKind::Relay].into_iter().filter(|_| open);
+        let bypasses = kinds.map(|kind| Bypass { kind, address: format!("{kind:?}:1") }).collect();
+        let entrance = EntranceReport { checked: applied.map(|_| epoch), bypasses };
+        GateReport { at, epoch, open, applied, shut_since: (!open).then_some(at), requests, entrance }
     }
 }

@@ -1,6 +1,6 @@
 {{/* node.toml and groups.toml. A key of 0.5.0 has no line for its default, because a node of 0.4.0 refuses it. */}}
 
-{{/* The lines of a gate for its reads and its subscribers. */}}
+{{/* The lines of a gate for its reads, its connections and its subscribers. */}}
 {{- define "primacy.gateKeys" -}}
 {{- with .reads }}
 reads  = {{ quote . }}
@@ -10,6 +10,9 @@ stale_max = {{ quote . }}
 {{- end }}
 {{- with .standbyCommands }}
 standby_commands = {{ toJson . }}
+{{- end }}
+{{- if has .shareConnections (list "never" "always") }}
+share_connections = {{ quote .shareConnections }}
 {{- end }}
 {{- if eq (toString .onMissedMessages) "close" }}
 on_missed_messages = "close"
@@ -139,11 +142,11 @@ priority = {{ ternary 100 50 (eq .id "1") }}
 {{- define "primacy.groupsToml" -}}
 {{- include "primacy.choose" . }}
 {{- if .Values.redis.enabled }}
-{{- $settings := include "primacy.remainingLines" (dict "redis" .Values.redis "text" .Values.redis.settings "keys" (list "durability" "users")) }}
+{{- $settings := include "primacy.remainingLines" (dict "redis" .Values.redis "text" .Values.redis.settings "keys" (list "durability" "users" "entrance")) }}
 {{- $said := include "primacy.readLines" (dict "settings" $settings) | fromJson }}
 [[redis]]
 name = {{ quote .Values.redis.group }}
-{{- range $key, $withoutLine := dict "durability" "local" "users" "compare" }}
+{{- range $key, $withoutLine := dict "durability" "local" "users" "compare" "entrance" "direct" }}
 {{- if ne (get $.chosen $key) (get $said $key | default $withoutLine) }}
 {{ $key }} = {{ get $.chosen $key | quote }}
 {{- end }}

@@ -10,6 +10,7 @@
 //! switchover the new primary has everything that the old one answered. After a failover it has what lies
 //! before the offset at which its new history begins.
 
+mod bypasses;
 mod clients;
 mod copy;
 mod entrance;
@@ -19,6 +20,7 @@ mod kafka_scope;
 mod redis;
 mod replies;
 mod sample;
+mod stalls;
 mod standbys;
 mod tls;
 mod tracker;
@@ -47,6 +49,7 @@ use tracker::Trackers;
 pub(crate) struct Gates {
     entrances: Mutex<BTreeMap<GroupName, Vec<Arc<Entrance>>>>,
     trackers: Trackers,
+    bypasses: bypasses::Bypasses,
     kafka_holds: kafka::Holds,
 }
 
@@ -122,6 +125,7 @@ impl Gates {
             gate.record();
             let labels = gate.labels();
             gauge!("primacy_gate_connections", &labels).set(0.0);
+            gauge!("primacy_gate_shared_connections", &labels).set(0.0);
             gauge!("primacy_gate_held_bytes", &labels).set(0.0);
             gauge!("primacy_gate_lost", &labels).set(0.0);
         }

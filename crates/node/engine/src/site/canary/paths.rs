@@ -10,6 +10,9 @@ pub(super) fn of(config: &NodeConfig, spec: &GroupSpec) -> Vec<(String, Route)> 
     let gates = config.gates.iter().filter(|gate| gate.group == spec.name);
     let gates = gates.filter_map(|gate| of_gate(config, spec, gate));
     let sentinel = config.sentinel.as_ref().zip(config.node.sentinel).filter(|_| spec.is_redis());
+    // The canary must not be the one client that writes without a gate.
+    let sentinel = sentinel
+        .filter(|(section, _)| section.primary == SentinelPrimary::Gate || !spec.has_only_gate_clients());
     gates.chain(sentinel.map(|(section, listen)| of_sentinel(config, spec, section, listen))).collect()
 }
 

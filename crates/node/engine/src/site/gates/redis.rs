@@ -5,11 +5,11 @@ use super::entrance::Relay;
 use super::tls::for_clients;
 use super::tracker::has_all;
 use crate::site::{Intent, SiteServices, intent};
-use primacy_config::{GateConfig, NodeConfig, OnMissedMessages, Reads};
+use primacy_config::{GateConfig, NodeConfig, OnMissedMessages, Reads, ShareConnections};
 use primacy_core::view::GateRequests;
 use primacy_core::{Group, GroupName, MemberSpec, Moment, Phase};
 use primacy_redis::Server;
-use primacy_redis_gate::{GateTls, LocalReads, MissedMessages, RedisGateOptions, Route, Stage};
+use primacy_redis_gate::{GateTls, LocalReads, MissedMessages, RedisGateOptions, Route, Sharing, Stage};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +34,11 @@ pub(super) fn options(config: &GateConfig) -> RedisGateOptions {
         on_missed_messages: match config.on_missed_messages {
             OnMissedMessages::Ignore => MissedMessages::Ignore,
             OnMissedMessages::Close => MissedMessages::Close,
+        },
+        sharing: match config.share_connections {
+            ShareConnections::WhenBusy => Sharing::WhenBusy,
+            ShareConnections::Never => Sharing::Never,
+            ShareConnections::Always => Sharing::Always,
         },
         standby_commands: config.standby_commands.clone(),
     }
@@ -75,9 +80,9 @@ impl Gates {
                 Stage::Leaving { next: server(next), is_planned: intent == Intent::Planned }
             }),
             Some(t) if t.phase == Phase::Redirect => Stage::Opening,
-            Some(_) | None if group.spec.gates_need_lease() => {
-                self.until(services, name, group, at).map_or(Stage::Closed, |until| Stage::Open(Some(until)))
-            }
+            Some(_) | None if group.spec.gates_need_lease() => self
+                .requests_until(services, group, at)
+                .map_or(Stage::Closed, |until| Stage::Open(Some(until))),
             Some(_) | None => Stage::Open(None),
         };
         let standbys = || group.spec.members.iter().filter(|other| other.name != member.name);

@@ -5,6 +5,7 @@
 //! gates open, and their answers to new questions release replies.
 
 use super::copy::Source;
+use super::stalls::StallWatch;
 use super::standbys::Standbys;
 use super::{Gates, replies};
 use crate::site::SiteServices;
@@ -42,6 +43,7 @@ struct ReplyWait {
     durability: Durability,
     members: Vec<MemberSpec>,
     since: Moment,
+    stalls: StallWatch,
     tracker: Arc<ReplyTracker>,
     /// The replication id of the history that the offsets belong to.
     replid: String,
@@ -93,8 +95,10 @@ impl Gates {
             followed.insert(name.clone(), follow(services, group, at)?);
         }
         let tracker = followed.get(name)?.tracker.clone();
-        if let Some(until) = services.leases.until(name, epoch, at) {
-            tracker.leased_until_us.fetch_max(until.0, Ordering::SeqCst);
+        if let Some(until) = services.leases.replies(name, epoch)
+            && tracker.leased_until_us.fetch_max(until.0, Ordering::SeqCst) < until.0
+        {
+            tracker.renewals.send(until);
         }
         Some(tracker)
     }
@@ -119,6 +123,22 @@ impl Gates {
         leased.max(confirmed)
     }
 
+    /// The same for a gate that reads commands, whose requests can wait.
+    pub(super) fn requests_until(
+        &self,
+        services: &SiteServices,
+        group: &Group,
+        at: Moment,
+    ) -> Option<Moment> {
+        let name = &group.spec.name;
+        let until = self.until(services, name, group, at);
+        let Some(primary) = group.primary.as_ref().filter(|_| group.short_leases().is_some()) else {
+            return until;
+        };
+        let leased_until = services.leases.replies(name, primary.epoch);
+        until.min(self.trackers.followed.lock().get_mut(name)?.stalls.look(leased_until, at))
+    }
+
     /// Takes in what this node's probes say of a group with gates. Returns when to look again. The caller must not
     /// hold the state.
     pub(in crate::site) fn note_probes(
@@ -137,7 +157,7 @@ impl Gates {
             })??;
         let until = until.filter(|_| services.may_rely_on_standbys()).unwrap_or_default();
         self.trackers.confirmed.lock().insert(name.clone(), (epoch, until));
-        let lease_ends_soon = services.leases.until(name, epoch, at).map(|until| until.before(LOOK_EVERY));
+        let lease_ends_soon = services.leases.replies(name, epoch).map(|until| until.before(LOOK_EVERY));
         Some(lease_ends_soon.filter(|soon| *soon > at).unwrap_or(at.after(LOOK_EVERY)))
     }
 
@@ -171,6 +191,7 @@ fn follow(services: &Arc<SiteServices>, group: &Group, at: Moment) -> Option<Rep
         covered: Arc::new(DurableOffset::new()),
         standbys: Arc::new(Standbys::new(services, group)?),
         leased_until_us: AtomicU64::new(0),
+        renewals: watch::channel(Moment::default()).0,
     });
     let source = Source { services: Arc::downgrade(services), group: name.clone(), epoch, on };
     let (covered, standbys, is_held) =
@@ -198,6 +219,7 @@ fn follow(services: &Arc<SiteServices>, group: &Group, at: Moment) -> Option<Rep
         durability: group.spec.durability(),
         members: group.spec.members.clone(),
         since: at,
+        stalls: StallWatch::default(),
         tracker,
         replid: primary.lineage.start.replid.clone(),
         following: Some(following),
@@ -212,10 +234,13 @@ struct ReplyTracker {
     standbys: Arc<Standbys>,
     /// The end of this node's lease on the epoch.
     leased_until_us: AtomicU64,
+    /// The same, for replies that wait.
+    renewals: watch::Sender<Moment>,
 }
 
 impl DurabilityTracker for ReplyTracker {
     fn barrier(&self) -> BoxFuture<'static, io::Result<StreamEnd>> {
+        self.expect_replies();
         let offset = self.offset.clone();
         Box::pin(async move {
             match offset.ask().await {
@@ -235,8 +260,20 @@ impl DurabilityTracker for ReplyTracker {
     }
 
     fn confirm(&self, offset: u64) -> BoxFuture<'static, io::Result<()>> {
-        let standbys = self.standbys.clone();
-        Box::pin(async move { standbys.confirm(offset).await.map(drop) })
+        let (standbys, mut covered, mut renewals) =
+            (self.standbys.clone(), self.covered(), self.renewals.subscribe());
+        // A silent standby must not hold replies once the lease is back.
+        let leased = async move {
+            covered.wait_for(|to| *to >= offset).await?;
+            renewals.wait_for(|until| now() < *until).await
+        };
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                confirmed = standbys.confirm(offset) => confirmed.map(drop),
+                Ok(()) = leased => Ok(()),
+            }
+        })
     }
 
     fn needs_none(&self, said: &[u8]) -> bool {
@@ -245,6 +282,10 @@ impl DurabilityTracker for ReplyTracker {
 
     fn want(&self, offset: u64) {
         self.covered.want(offset);
+    }
+
+    fn expect_replies(&self) {
+        self.covered.expect_replies();
     }
 
     fn patience(&self) -> Duration {
