@@ -240,6 +240,7 @@ fn a_node_that_knows_a_weaker_durability_than_committed_gets_no_lease() {
         copy_node: None,
         sync_standby: None,
         degraded: false,
+        short_leases: None,
         new_members: std::collections::BTreeMap::new(),
     });
     cluster_view.begin_leading(Term(3), Moment(1), &state);
