@@ -7,8 +7,10 @@ import time
 import unittest
 from pathlib import Path
 
+import redis
 from kafka import KafkaConsumer, KafkaProducer
 
+from backups import flush_and_restore
 from common import IMAGES, Writer, package, sh, wait_for, whole
 
 IMAGE = package("primacy-*-image.tar")
@@ -38,13 +40,6 @@ def primacy(words):
 class Compose(unittest.TestCase):
     def setUp(self):
         self.addCleanup(compose, "--profile kafka down --volumes")
-
-    def test_the_backup_is_proven(self):
-        files = "-f compose.yaml -f backup.yaml"
-        self.addCleanup(compose, f"{files} down --volumes")
-        compose(f"{files} up -d")
-        wait_for("a proven backup", lambda: whole(primacy)["backup"]["proven"])
-        self.assertNotIn("backup_", str(whole(primacy)["assessment"]["findings"]))
 
     def test_a_site_is_killed_and_comes_back(self):
         began = time.monotonic()
@@ -88,10 +83,13 @@ class Compose(unittest.TestCase):
 
         writer = Writer(gates, password)
         compose("down")
-        compose("up -d")
+        with_backup = "-f compose.yaml -f backup.yaml"
+        self.addCleanup(compose, f"{with_backup} down --volumes")
+        compose(f"{with_backup} up -d")
         whole(primacy)
         self.assertEqual(wait_for("the limit", lambda: writer.gate.info("memory"))["maxmemory"], 496 << 20)
         writer.finish("down and up")
+        flush_and_restore(primacy, redis.Redis(*gates[0], password=password, socket_timeout=10))
 
     def test_kafka_follows_a_switchover(self):
         compose("--profile kafka up -d")

@@ -6,6 +6,9 @@ import tempfile
 import unittest
 from pathlib import Path
 
+import redis
+
+from backups import flush_and_restore
 from common import IMAGES, Writer, manual_commands, package, released, sh, wait_for, wait_for_logins, whole
 
 HOSTS = {"east": "10.0.0.1", "north": "10.0.1.1", "west": "10.0.2.1"}
@@ -17,6 +20,7 @@ DEB = package("primacy_*.deb")
 def setUpModule():
     sh(f"podman import {IMAGES}/debian.tar localhost/debian:12")
     sh("podman network create --internal --subnet 10.0.0.0/16 --gateway 10.0.255.254 sites")
+    sh("install -d -m 777 /var/lib/backup")
 
 
 def on(host, command, check=True):
@@ -27,6 +31,7 @@ def new_host(host):
     # The hardening of the units needs both capabilities.
     sh(
         f"podman run -d --name {host} --hostname {host} --network sites --ip {HOSTS[host]} "
+        "--volume /var/lib/backup:/mnt/backup "
         "--systemd always --cap-add SYS_ADMIN,SYS_PTRACE localhost/debian:12 /sbin/init"
     )
     sh(f"podman cp {DEB} {host}:/root/")
@@ -74,7 +79,9 @@ class Hosts(unittest.TestCase):
         for host in HOSTS:
             boots(host)
         sh(f"tar -xf {package('primacy-*-linux-*.tar.gz')} -C {self.dir} bin")
-        sh(f"bin/primacy init --sites {SITES}", cwd=self.dir)
+
+    def init(self, options=""):
+        sh(f"bin/primacy init --sites {SITES} {options}", cwd=self.dir)
         for host in HOSTS:
             sh(f"podman cp {self.dir}/{host} {host}:/root/")
 
@@ -83,6 +90,7 @@ class Hosts(unittest.TestCase):
         return Writer([(address, 6400) for address in HOSTS.values()], password)
 
     def test_install_restart_reload_reboot_and_removal(self):
+        self.init()
         page = Path("deploy/manual/install.md").read_text()
         commands = re.search(r"on each host.*?```\n(.*?)```", page, re.S)[1]
         self.assertLessEqual(len(commands.splitlines()), 5)
@@ -153,6 +161,7 @@ class Hosts(unittest.TestCase):
         on("east", "apt purge -y primacy; test ! -e /etc/primacy -a ! -e /var/lib/primacy")
 
     def test_a_former_snapshot_a_power_cut_a_memory_limit_and_a_lost_disk(self):
+        self.init()
         on("east", "redis-cli set former 1; systemctl stop redis-server")
         for host in HOSTS:
             on(host, f"dpkg -i {DEB.name}; {host}/setup")
@@ -180,7 +189,8 @@ class Hosts(unittest.TestCase):
         on("north", "north/setup; systemctl is-enabled primacy; primacy redis-set features --maxmemory 496mb")
         whole(primacy)
 
-    def test_passwords_change_in_their_files(self):
+    def test_passwords_change_in_their_files_and_the_backup_goes_on(self):
+        self.init("--backup /mnt/backup")
         for host in HOSTS:
             on(host, f"dpkg -i {DEB.name}; {host}/setup")
         whole(primacy)
@@ -201,8 +211,10 @@ class Hosts(unittest.TestCase):
         wait_for_logins(servers, new, [app])
         cut_power()
         wait_for_logins(servers, new, [app, nodes])
+        flush_and_restore(primacy, redis.Redis(HOSTS["west"], 6400, password="new-app", socket_timeout=10))
 
     def test_the_last_site_serves_alone_and_survives_a_reboot(self):
+        self.init()
         for host in HOSTS:
             on(host, f"dpkg -i {DEB.name}; {host}/setup")
         whole(primacy)
@@ -223,6 +235,7 @@ class Hosts(unittest.TestCase):
         self.assertIn("serves_alone", primacy("status -o json").stdout)
 
     def test_upgrade_from_the_released_version_by_deb_and_rpm(self):
+        self.init()
         for host in HOSTS:
             sh(f"podman cp {released()} {host}:/root/released")
             on(
