@@ -212,19 +212,10 @@ async fn a_copy_that_is_disturbed_leaves_nothing_and_takes_nothing() {
     let (recipe, scratch, node) = (&group.before("FLUSHALL").await, &group.scratch(), &Node::of(&group));
     let progress = &Progress::default();
     let whole = InPlace { recipe, selection: &Selection::All, scratch, progress };
-    let begin = async |id| {
-        let mut work = whole.run(id, Undo::Optional, node);
-        // The step of the restore before is still there.
-        while progress.step().phase == Phase::Copying {
-            assert!(futures::poll!(&mut work).is_pending());
-            tokio::task::yield_now().await;
-        }
-        copy_up_to(3_000, &mut work, progress).await;
-        work
-    };
 
     let id = new_id();
-    let mut work = begin(id).await;
+    let mut work = whole.run(id, Undo::Optional, node);
+    copy_up_to(3_000, &mut work, progress).await;
     group.primary.run("FLUSHALL").await;
     copy_up_to(12_000, &mut work, progress).await;
     drop(work);
@@ -232,7 +223,8 @@ async fn a_copy_that_is_disturbed_leaves_nothing_and_takes_nothing() {
     group.primary.expect("DBSIZE; SELECT 15; DBSIZE", "0 OK 0").await;
 
     // The copy ends before a client would be refused.
-    let work = begin(id).await;
+    let mut work = whole.run(id, Undo::Optional, node);
+    copy_up_to(3_000, &mut work, progress).await;
     let used: u64 = group.primary.inner.info_field("used_memory").await.unwrap().parse().unwrap();
     group.primary.run(&format!("CONFIG SET maxmemory {}", used + (2 << 20))).await;
     refusal(work.await, Check::Memory);

@@ -172,6 +172,7 @@ impl<'a> InPlace<'a> {
     }
 
     async fn load(&self, members: &Members) -> Result<(ScratchServer, Census)> {
+        self.progress.begin(Phase::Checking, 0);
         let mut source = self.scratch.open(self.recipe).await?;
         // A wrong version should not cost the time of a load. A primary that does not answer is checked later.
         if let Ok(mut primary) = members.primary.connect().await
