@@ -19,6 +19,18 @@ pub(crate) struct Commands {
     scanner: Scanner,
     /// The start of a command that continues in the next chunk.
     begun: Vec<u8>,
+    /// Of the commands that were replayed.
+    pub(crate) fields: FieldUse,
+}
+
+/// While Redis loads an append-only file, it takes a hash field whose time has passed for missing. A replica does not.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FieldUse {
+    Harmless,
+    /// A counter may start at 0 again, which does not show while its field stays expired.
+    Counted,
+    /// The result may differ.
+    Lasting,
 }
 
 /// The bytes of one command.
@@ -27,7 +39,7 @@ pub(crate) struct Command<'a>(pub(crate) &'a [u8]);
 
 impl Commands {
     pub(crate) fn new(chunks: Chunks) -> Commands {
-        Commands { chunks, scanner: Scanner::default(), begun: Vec::new() }
+        Commands { chunks, scanner: Scanner::default(), begun: Vec::new(), fields: FieldUse::Harmless }
     }
 
     /// Appends the next commands for a late replay, and notes the highest database. Returns as [`Commands::next`].
@@ -36,11 +48,15 @@ impl Commands {
         out: &mut Vec<u8>,
         database_max: &mut u32,
     ) -> Result<Option<usize>> {
+        let mut fields = self.fields;
         let each = |command: Command<'_>| {
+            fields = fields.after(command);
             *database_max = command.selects().unwrap_or(0).max(*database_max);
             command.write_for_replay(out);
         };
-        self.next(each).await
+        let length = self.next(each).await;
+        self.fields = fields;
+        length
     }
 
     /// Passes on the commands that end in the next chunk. Returns the length of the chunk, or none at the end.
@@ -68,6 +84,22 @@ impl Commands {
         // The thread may also serve a gate.
         primacy_runtime::yield_now().await;
         Ok(Some(chunk.len()))
+    }
+}
+
+impl FieldUse {
+    fn after(self, command: Command<'_>) -> FieldUse {
+        let name = command.word(0);
+        let is = |wanted: &str| name.eq_ignore_ascii_case(wanted.as_bytes());
+        match self {
+            FieldUse::Harmless if is("HINCRBY") => FieldUse::Counted,
+            FieldUse::Counted if is("HPEXPIREAT") || is("HPERSIST") => FieldUse::Lasting,
+            _ if is("HSETEX") && command.words().any(|word| word.eq_ignore_ascii_case(b"FXX")) => {
+                FieldUse::Lasting
+            }
+            _ if is("SORT") && command.0.windows(2).any(|pair| pair == b"->") => FieldUse::Lasting,
+            _ => self,
+        }
     }
 }
 

@@ -1,11 +1,12 @@
 //! A restore as the append-only files of a server.
 
 use crate::batches::Batches;
-use crate::connection::select;
+use crate::commands::FieldUse;
+use crate::connection::{cmd, select};
 use crate::copy;
 use crate::error::{Check, Error, Result};
 use crate::fit::{self, Version};
-use crate::{Existing, IntoOptions, Phase, Progress, Recipe, marks};
+use crate::{Existing, IntoOptions, Phase, Progress, Recipe, Selection, marks};
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use std::io;
@@ -25,54 +26,18 @@ const END_BYTES: i64 = 9;
 pub fn into_files<'a>(
     recipe: &'a Recipe,
     directory: &'a Path,
-    existing: Existing,
-    progress: &'a Progress,
-) -> BoxFuture<'a, Result<()>> {
-    Box::pin(async move {
-        check_directory(directory, existing)?;
-        let partial = directory.join(PARTIAL);
-        let mut recipe = recipe.clone();
-        while let Err(error) = write(&recipe, &partial, progress).await {
-            remove(&partial).await.map_err(failed(&partial))?;
-            recipe = recipe.after(error).await?;
-        }
-        publish(directory).await.map_err(failed(directory))
-    })
-}
-
-/// The same for some keys, which it takes from a scratch server.
-pub fn keys_into_files<'a>(
-    recipe: &'a Recipe,
-    directory: &'a Path,
     options: &'a IntoOptions,
     progress: &'a Progress,
 ) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
         check_directory(directory, options.existing)?;
-        let mut scratch = options.scratch.open(recipe).await?;
-        // A server skips a value of a newer format in its append-only file.
-        let version = Version::of_server(&scratch.connection.info().await?);
-        fit::check_format("the group", Version::of_base(recipe), version, "the scratch server")?;
-        scratch.load(recipe, progress).await?;
-        let (source, failed) = (&mut scratch.connection, failed(directory));
-        let census = copy::census(source, &options.selection).await?;
-        progress.begin(Phase::Copying, census.count.restored);
-        let (base, mut file) = begin(&directory.join(PARTIAL)).await.map_err(failed)?;
-        let end = end_of_base(census.databases.last().copied().unwrap_or(0));
-        finish(base, &[&b"REDIS0009"[..], &end].concat()).await.map_err(failed)?;
-        for database in census.databases {
-            source.select(database).await?;
-            let mut batches = Batches::new(&options.selection, Existing::Overwrite);
-            while let Some(batch) = batches.next(source).await? {
-                file.write_all(&[select(database), batch.commands.concat()].concat())
-                    .await
-                    .map_err(failed)?;
-                progress.advance(batch.keys);
-            }
+        let partial = directory.join(PARTIAL);
+        let mut recipe = recipe.clone();
+        while let Err(error) = write(&recipe, &partial, options, progress).await {
+            remove(&partial).await.map_err(failed(&partial))?;
+            recipe = recipe.after(error).await?;
         }
-        finish(file, b"").await.map_err(failed)?;
-        publish(directory).await.map_err(failed)?;
-        scratch.erase().await
+        publish(directory).await.map_err(failed(directory))
     })
 }
 
@@ -85,7 +50,57 @@ pub fn check_directory(directory: &Path, existing: Existing) -> Result<()> {
     })
 }
 
-async fn write(recipe: &Recipe, directory: &Path, progress: &Progress) -> Result<()> {
+async fn write(recipe: &Recipe, directory: &Path, options: &IntoOptions, progress: &Progress) -> Result<()> {
+    if options.selection == Selection::All && !options.always_copies {
+        let fields = write_stream(recipe, directory, progress).await?;
+        if fields != FieldUse::Lasting
+            || !matches!(Version::of_base(recipe), Version::Redis(own) if own >= [7, 4])
+        {
+            return Ok(());
+        }
+        tracing::warn!(
+            "Redis may load the expiring hash fields of this stream wrongly, so the keys come from a scratch server"
+        );
+    }
+    write_keys(recipe, directory, options, progress).await
+}
+
+async fn write_keys(
+    recipe: &Recipe,
+    directory: &Path,
+    options: &IntoOptions,
+    progress: &Progress,
+) -> Result<()> {
+    let mut scratch = options.scratch.open(recipe).await?;
+    // A server skips a value of a newer format in its append-only file.
+    let version = Version::of_server(&scratch.connection.info().await?);
+    fit::check_format("the group", Version::of_base(recipe), version, "the scratch server")?;
+    scratch.load(recipe, progress).await?;
+    let (source, failed) = (&mut scratch.connection, failed(directory));
+    let census = copy::census(source, &options.selection).await?;
+    progress.begin(Phase::Copying, census.count.restored);
+    let (base, mut file) = begin(directory).await.map_err(failed)?;
+    let end = end_of_base(census.databases.last().copied().unwrap_or(0));
+    finish(base, &[&b"REDIS0009"[..], &end].concat()).await.map_err(failed)?;
+    if options.selection == Selection::All {
+        for (_, code) in source.libraries().await? {
+            file.write_all(&cmd!["FUNCTION", "LOAD", code]).await.map_err(failed)?;
+        }
+        copy::check_no_index(source).await?;
+    }
+    for database in census.databases {
+        source.select(database).await?;
+        let mut batches = Batches::new(&options.selection, Existing::Overwrite);
+        while let Some(batch) = batches.next(source).await? {
+            file.write_all(&[select(database), batch.commands.concat()].concat()).await.map_err(failed)?;
+            progress.advance(batch.keys);
+        }
+    }
+    finish(file, b"").await.map_err(failed)?;
+    scratch.erase().await
+}
+
+async fn write_stream(recipe: &Recipe, directory: &Path, progress: &Progress) -> Result<FieldUse> {
     progress.begin(Phase::Loading, recipe.bytes());
     let failed = failed(directory);
     let ((mut base, mut stream), mut chunks) =
@@ -107,7 +122,8 @@ async fn write(recipe: &Recipe, directory: &Path, progress: &Progress) -> Result
         base.write_all(&end_of_base(database)).await.map_err(failed)?;
     }
     finish(base, b"").await.map_err(failed)?;
-    finish(stream, &marks::clear_in_file()).await.map_err(failed)
+    finish(stream, &marks::clear_in_file()).await.map_err(failed)?;
+    Ok(commands.fields)
 }
 
 /// A server with too few databases runs the stream in the wrong one, but refuses a base that selects one that it lacks.

@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use primacy_backup_recorder::{Options, Recorder, Source, Standby};
 use primacy_backup_restore::{
-    Check, Endpoint, Error, Existing, IntoOptions, Moment, Progress, Recipe, Scratch, into_files, into_server,
+    Check, Endpoint, Error, IntoOptions, Moment, Progress, Recipe, Scratch, into_files, into_server,
 };
 use primacy_backup_store::{Backup, Keys, Location, Store, Versions};
 use primacy_base::Epoch;
@@ -94,7 +94,19 @@ impl Kind {
 
     pub async fn server_of_files(self, recipe: &Recipe, line: &str) -> anyhow::Result<Server> {
         let directory = Workdir::create()?;
-        into_files(recipe, directory.path(), Existing::Keep, &Progress::default()).await.unwrap();
+        let scratch = Scratch::Program {
+            program: self.program(),
+            arguments: vec![],
+            directory: directory.path().into(),
+        };
+        into_files(
+            recipe,
+            directory.path(),
+            &IntoOptions { scratch, ..IntoOptions::default() },
+            &Progress::default(),
+        )
+        .await
+        .unwrap();
         self.server_in(directory, &["appendonly yes", "aof-load-truncated no", line]).await
     }
 

@@ -2,8 +2,7 @@
 
 use crate::common::{Kind, Recorded, refusal};
 use primacy_backup_restore::{
-    Check, Existing, IntoOptions, Moment, Progress, Recipe, Scratch, Selection, into_files, keys_into_files,
-    rehearse,
+    Check, Existing, IntoOptions, Moment, Progress, Recipe, Scratch, Selection, into_files, rehearse,
 };
 use std::path::{Path, PathBuf};
 
@@ -34,11 +33,8 @@ async fn only_a_free_server_is_changed_and_only_its_chosen_keys() {
     server.restore(&recipe, &some).await.unwrap();
     server.expect(all, "old old nil new").await;
     let directory = primacy_testbed::Workdir::create().unwrap();
-    keys_into_files(&recipe, directory.path(), &some, &Progress::default()).await.unwrap();
-    refusal(
-        into_files(&recipe, directory.path(), Existing::Keep, &Progress::default()).await,
-        Check::NotEmpty,
-    );
+    into_files(&recipe, directory.path(), &some, &Progress::default()).await.unwrap();
+    refusal(into_files(&recipe, directory.path(), &whole, &Progress::default()).await, Check::NotEmpty);
     group.kind.server_in(directory, &["appendonly yes"]).await.unwrap().expect(all, "old old nil nil").await;
 
     group.primary.run("SET second 1; FLUSHALL").await;
@@ -105,7 +101,7 @@ async fn a_damaged_object_is_avoided_or_named_and_never_gives_other_data() {
     for error in [
         empty.restore(&recipe, &overwriting).await.unwrap_err(),
         fed.restore(&recipe, &overwriting).await.unwrap_err(),
-        into_files(&recipe, &directory, Existing::Keep, &Progress::default()).await.unwrap_err(),
+        into_files(&recipe, &directory, &overwriting, &Progress::default()).await.unwrap_err(),
     ] {
         assert!(error.is_of_the_backup() && error.to_string().contains("the last moment"), "{error}");
     }

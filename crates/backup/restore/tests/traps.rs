@@ -34,19 +34,27 @@ async fn keys_keep_their_last_lifetime_and_those_that_have_expired_are_counted()
 #[tokio::test]
 async fn hash_fields_outlive_a_lifetime_that_was_taken_back() {
     on_each(&[Kind::Redis8, Kind::Valkey9], async |group| {
-        for (key, filler) in [("small", "x".to_owned()), ("large", "x".repeat(1_000))] {
-            let writes = format!(
-                "MULTI; HSET {key} a 1 b 2 c 3 gone 4 filler {filler}; HPEXPIRE {key} 300 FIELDS 4 a b c gone; \
-                 HSETEX {key} PX 300 FIELDS 1 d 4; HPERSIST {key} FIELDS 2 a d; HGETEX {key} PERSIST FIELDS 1 b; \
-                 HINCRBY {key} c 2; HPEXPIREAT {key} 9000000000000 FIELDS 1 c; EXEC"
-            );
-            group.primary.run(&writes).await;
-        }
-        group.primary.until("HGET large gone", "nil").await;
-        for server in group.in_all_ways(&group.latest().await).await {
-            for key in ["small", "large"] {
-                let questions = format!("HMGET {key} a b c d gone; HPEXPIRETIME {key} FIELDS 3 a b c");
-                server.expect(&questions, "1 2 5 4 nil -1 -1 9000000000000").await;
+        group.primary.run(&library("f", 1)).await;
+        for (change, wanted) in [
+            ("HSETEX KEY PX 300 FIELDS 1 a 4; HPERSIST KEY FIELDS 1 a; HGETEX KEY PERSIST FIELDS 1 b", "4 2 nil -1 nil"),
+            ("HINCRBY KEY a 2; HPEXPIREAT KEY 9000000000000 FIELDS 1 a", "3 nil nil 9000000000000 nil"),
+            ("HSETEX KEY FXX FIELDS 1 a 9", "9 nil nil -1 nil"),
+            ("RPUSH KEY:l KEY; SORT KEY:l BY nosort GET *->b STORE KEY:l", "nil nil nil -2 2"),
+        ] {
+            // Each change is alone in its stream.
+            group.base().await;
+            for (key, filler) in [("small", "x".to_owned()), ("large", "x".repeat(1_000))] {
+                let writes = format!(
+                    "MULTI; HSET KEY a 1 b 2 gone 4 filler {filler}; HPEXPIRE KEY 300 FIELDS 3 a b gone; {change}; EXEC"
+                );
+                group.primary.run(&writes.replace("KEY", key)).await;
+            }
+            group.primary.until("HGET large gone", "nil").await;
+            for server in group.in_all_ways(&group.latest().await).await {
+                for key in ["small", "large"] {
+                    let questions = "FCALL f 0; HMGET KEY a b gone; HPEXPIRETIME KEY FIELDS 1 a; LINDEX KEY:l 0";
+                    server.expect(&questions.replace("KEY", key), &format!("1 {wanted}")).await;
+                }
             }
         }
     })

@@ -13,7 +13,7 @@ use clap::Args;
 use futures::future::BoxFuture;
 use primacy_backup_restore::{
     Check, Endpoint, Error, Existing, IntoOptions, KeyCount, Moment, Phase, Progress, Recipe, Scratch,
-    Selection, check_directory, into_files, into_server, keys_into_files, rehearse, rehearse_into,
+    Selection, check_directory, into_files, into_server, rehearse, rehearse_into,
 };
 use primacy_config::{Secret, TlsFiles};
 use primacy_core::Address;
@@ -87,13 +87,7 @@ pub(super) async fn run(args: &RestoreArgs, global: &Global, screen: Screen) -> 
         report.keys = Some(keys);
         say(screen, &format!("restored {} into {}", plural(keys, "key"), endpoint.address))?;
     } else if let Some(directory) = &args.files {
-        let writing = match options.selection {
-            Selection::All => into_files(recipe, directory, options.existing, progress),
-            Selection::Matching(_) | Selection::MatchingOnly(_) => {
-                keys_into_files(recipe, directory, options, progress)
-            }
-        };
-        shown(writing, progress).await.map_err(failure)?;
+        shown(into_files(recipe, directory, options, progress), progress).await.map_err(failure)?;
         let (base, directory) = (&recipe.base, directory.display());
         let server = format!("{}-server {} or later, with `appendonly yes`", base.server, base.version);
         say(
