@@ -219,7 +219,7 @@ async fn do_jobs(shared: Arc<Shared>, mut jobs: UnboundedReceiver<Job>) {
                 (Job::LookUp(_), None) => {}
                 (Job::LoadScript(member, body), _) => scripts::load(&member, &[body]).await,
                 (Job::Multiplex(link), _) => {
-                    link.thread.spawn(Box::pin(sockets::multiplex(shared, link.clone())))
+                    link.thread.spawn(Box::pin(sockets::multiplex(shared, link.clone())));
                 }
             }
         };

@@ -30,7 +30,7 @@ pub(crate) struct Link {
     pub(crate) written_at: Moment,
     /// When its socket last took bytes.
     pub(crate) sent_at: Moment,
-    pub(crate) admission: Option<Admission>,
+    pub(crate) admission: Option<Box<Admission>>,
 }
 
 /// The server has run a plain command of a client with these settings.

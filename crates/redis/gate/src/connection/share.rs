@@ -85,8 +85,11 @@ impl Connection {
     pub(super) fn note_admitted(&mut self, by: Member) {
         let Some(link) = self.links.to(by) else { return };
         if link.admission.as_ref().is_none_or(|known| !Arc::ptr_eq(&known.settings, &link.settings)) {
-            link.admission =
-                Some(Admission { settings: link.settings.clone(), at: self.turn.now, links: [None, None] });
+            link.admission = Some(Box::new(Admission {
+                settings: link.settings.clone(),
+                at: self.turn.now,
+                links: [None, None],
+            }));
         }
     }
 
