@@ -15,8 +15,9 @@ pub(super) fn time(text: &str) -> Result<WallTime, String> {
     let whole = if text.contains(':') { text.to_owned() } else { format!("{text}T00:00:00") };
     let with_offset =
         whole.parse::<jiff::Timestamp>().ok().and_then(|at| u64::try_from(at.as_microsecond()).ok());
+    let in_utc = |seconds| humantime::parse_rfc3339_weak(&format!("{whole}{seconds}")).ok();
     let since_1970 =
-        humantime::parse_rfc3339_weak(&whole).ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+        ["", ":00"].into_iter().find_map(in_utc).and_then(|at| at.duration_since(UNIX_EPOCH).ok());
     let remedy =
         "write a duration such as 90d, a date such as 2026-04-01, or a time such as 2026-04-01T12:00:00Z";
     with_offset

@@ -120,13 +120,13 @@ async fn plan(
 
 /// Waits for the end, and prints what has come back.
 async fn follow(mut restore: v1::Restore, ask: &Ask) -> Result<RestoreReport, Failure> {
-    let (id, bar) = (restore.id, Bar);
+    let (id, bar, group) = (restore.id, Bar, restore.request.clone().unwrap_or_default().group);
     while restore.stage() != v1::RestoreStage::Ended {
         show(&bar, restore.step);
         sleep(Bar::EVERY).await;
         restore = ask.client.admin().get_restore(v1::GetRestoreRequest { id }).await.map_err(|error| {
             Failure::new(Exit::Unknown, format!("restore {id} goes on without this command: {error}"))
-                .remedy("`primacy history GROUP` shows how it ends")
+                .remedy(format!("`primacy history {group}` shows how it ends"))
         })?;
     }
     drop(bar);
@@ -136,7 +136,6 @@ async fn follow(mut restore: v1::Restore, ask: &Ask) -> Result<RestoreReport, Fa
         ask.screen.object(&report)?;
     } else if report.restored_at.is_some() {
         ask.screen.line(&format!("{}\nset aside: {}", report.summary, report.loss_words()))?;
-        let group = &report.group;
         ask.screen.line(&match report.set_aside {
             Some(_) => format!("to undo it: primacy restore {group} --undo {id}"),
             None => format!("the backup has a gap; to see whether it can be undone: primacy restore {group} --undo {id} --dry-run"),
