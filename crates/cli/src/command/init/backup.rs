@@ -65,7 +65,7 @@ impl BackupOptions {
         };
         let key = Keys::new_line().map_err(|error| Failure::failed(error.to_string()))?;
         let mut files = vec![file(KEY_FILE, &key, SECRET)];
-        let texts = [Some(key), login, authority];
+        let texts = [Some(key.as_str()), login.as_deref(), authority.as_deref()];
         for site in sites {
             for (name, text) in HOST_FILES.iter().zip(&texts) {
                 files.extend(text.iter().map(|text| file(&format!("{site}/{name}"), text, SECRET)));
