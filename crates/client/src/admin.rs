@@ -225,7 +225,7 @@ impl Admin {
     /// is down. The node that has just answered then forwards the request.
     async fn locate_leader(&self, policy: RetryPolicy) -> Result<(), ClientError> {
         match policy {
-            RetryPolicy::Read | RetryPolicy::Repeatable => return Ok(()),
+            RetryPolicy::Read | RetryPolicy::Download | RetryPolicy::Repeatable => return Ok(()),
             RetryPolicy::Once => {}
         }
         let status = self.cluster_status(v1::ClusterStatusRequest {}).await?;

@@ -26,6 +26,6 @@ impl Admin {
         let ask = |channel, request| async move {
             BackupsClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX).read_backup(request).await
         };
-        self.unary(RetryPolicy::Read, "backup read", request, ask).await
+        self.unary(RetryPolicy::Download, "backup read", request, ask).await
     }
 }

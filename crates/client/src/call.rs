@@ -25,6 +25,8 @@ use tonic::Status;
 pub(crate) enum RetryPolicy {
     /// It changes nothing.
     Read,
+    /// The same with a large answer. One node is asked at a time, and may take the whole deadline.
+    Download,
     /// Executed twice, it has the same effect as once.
     Repeatable,
     /// It must not be repeated once it may have been executed.
@@ -124,7 +126,7 @@ impl Pool {
                 }
                 let within = match policy {
                     RetryPolicy::Read => left.min(self.settings.attempt_max),
-                    RetryPolicy::Repeatable | RetryPolicy::Once => left,
+                    RetryPolicy::Download | RetryPolicy::Repeatable | RetryPolicy::Once => left,
                 };
                 let question = bounded(within, ask(Arc::clone(&endpoint)));
                 asked.push(async move {
@@ -135,7 +137,10 @@ impl Pool {
             let patience = async {
                 match policy {
                     RetryPolicy::Read if !waiting.is_empty() => sleep(self.settings.hedge_after).await,
-                    RetryPolicy::Read | RetryPolicy::Repeatable | RetryPolicy::Once => {
+                    RetryPolicy::Read
+                    | RetryPolicy::Download
+                    | RetryPolicy::Repeatable
+                    | RetryPolicy::Once => {
                         std::future::pending::<()>().await;
                     }
                 }
@@ -175,7 +180,7 @@ impl Pool {
         let nodes: Vec<String> = self.endpoints().iter().map(|e| e.address().to_owned()).collect();
         let nodes = nodes.join(", ");
         let within = self.settings.deadline;
-        if record.in_doubt && policy != RetryPolicy::Read {
+        if record.in_doubt && !matches!(policy, RetryPolicy::Read | RetryPolicy::Download) {
             let last =
                 record.last_unanswered.or(record.last_answered).map(|f| ClientError::from(f).to_string());
             let last = last.unwrap_or_default();
