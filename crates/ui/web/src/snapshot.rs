@@ -82,8 +82,8 @@ impl Snapshot {
 }
 
 impl GroupView {
-    pub(crate) fn new(mut status: v1::GroupStatus) -> Result<GroupView, WireError> {
-        let spec = status.spec.take().ok_or_else(|| WireError::missing("spec"))?.try_into()?;
+    pub(crate) fn new(status: v1::GroupStatus) -> Result<GroupView, WireError> {
+        let spec = status.spec.clone().ok_or_else(|| WireError::missing("spec"))?.try_into()?;
         Ok(GroupView { spec, gates: status.gates.clone(), status: status.try_into()? })
     }
 
