@@ -11,7 +11,7 @@ const WRITE_AGE_MAX: Duration = Duration::from_secs(1);
 const PING_AGE_MAX: Duration = Duration::from_mins(5);
 const MARKS_MAX: usize = 4_096;
 /// A write whose time is less certain than this is late.
-const LATE_AFTER: Duration = Duration::from_millis(10);
+pub(crate) const LATE_AFTER: Duration = Duration::from_millis(10);
 
 /// When some bytes came.
 #[derive(Clone, Copy)]

@@ -5,7 +5,7 @@ use futures::TryStreamExt;
 use primacy_backup_recorder::{Connection, Options, Recorder, Source, Standby, Status};
 use primacy_backup_store::{Backup, Keys, Location, Pieces, Plan, Store, Versions};
 use primacy_base::{Epoch, GroupName, Lineage, MemberName, Position, WallTime};
-use primacy_testbed::{RedisOptions, RedisServer, Workdir, wait_for};
+use primacy_testbed::{RedisOptions, RedisServer, Workdir, on_loopback, wait_for};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,6 +79,23 @@ impl Group {
             };
             wait_for("the standbys", PATIENCE, has_them).await.unwrap();
         }
+    }
+
+    /// Blocks the only thread, and so the recorder. Returns when the standbys had the writes, and an offset in the last.
+    pub(crate) fn write_in_a_stall(&self, count: usize, value: &str) -> (WallTime, u64) {
+        let address = format!("redis://{}", on_loopback(self.primary().address()));
+        let (mut client, mut pipeline) =
+            (redis::Client::open(address).unwrap().get_connection().unwrap(), redis::pipe());
+        for _ in 1..count {
+            pipeline.set("stalled", value).ignore();
+        }
+        pipeline.cmd("ROLE").set("stalled", value).ignore().cmd("WAIT").arg(2).arg(60_000);
+        let ((_, before, _), standbys): ((String, u64, redis::Value), u8) =
+            pipeline.query(&mut client).unwrap();
+        assert_eq!(standbys, 2);
+        let written = primacy_runtime::wall();
+        std::thread::sleep(Duration::from_millis(30));
+        (written, before + value.len() as u64)
     }
 
     /// A server frees only a part of its backlog with each write.
@@ -208,7 +225,11 @@ pub(crate) async fn until(recorder: &Recorder, what: &str, is: impl Fn(&Status) 
 }
 
 async fn digest(server: &RedisServer) -> String {
-    let asked =
-        async || Ok(redis::cmd("DEBUG").arg("DIGEST").query_async(&mut server.connection().await?).await?);
+    let asked = async || {
+        // DEBUG is also answered while the server loads; DBSIZE is not.
+        let mut connection = server.connection().await?;
+        redis::cmd("DBSIZE").exec_async(&mut connection).await?;
+        Ok(redis::cmd("DEBUG").arg("DIGEST").query_async(&mut connection).await?)
+    };
     wait_for("a digest", PATIENCE, asked).await.unwrap()
 }

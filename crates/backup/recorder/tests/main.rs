@@ -5,10 +5,11 @@ mod group;
 
 use group::{Group, PATIENCE, run, until};
 use primacy_backup_recorder::{Source, Trouble};
-use primacy_backup_store::{Error, Search, Subject};
+use primacy_backup_store::{Backup, Error, Keys, Search, Store, Subject, Versions, stamp};
 use primacy_runtime::wall;
-use primacy_testbed::{redis_8_server, report_missing, valkey_server, wait_for};
+use primacy_testbed::{Minio, redis_8_server, report_missing, valkey_server, wait_for};
 use std::path::PathBuf;
+use std::time::Duration;
 
 const EXPIRING_FIELD: &str = "HSET h f 1; HEXPIRE h 9000 FIELDS 1 f";
 
@@ -71,7 +72,7 @@ async fn promotions_and_changes_of_node(program: Option<PathBuf>, data: &str, se
     let catalogue = group.backup.catalogue().await.unwrap();
     assert_eq!((catalogue.windows().len(), catalogue.bases().len()), (1, 1));
     assert!(catalogue.branches()[0].abandoned_bytes > 0);
-    assert!(group.backup.at(&catalogue, unseen, None).await.unwrap().untimed_until.is_some());
+    assert!(group.backup.at(&catalogue, unseen, None).await.unwrap().untimed_from.is_some());
     for (time, digest) in &moments {
         assert_eq!(group.digest_at(*time).await, *digest, "at {time}");
     }
@@ -101,6 +102,18 @@ async fn promotions_and_changes_of_node(program: Option<PathBuf>, data: &str, se
 async fn values_transactions_and_bases_may_be_larger_than_an_object() {
     let group = Group::start(None).await;
     let recorder = group.record(&[1]).await;
+    // More than the sockets hold.
+    let (mut time, end) = group.write_in_a_stall(200, &"v".repeat(100_000));
+    let (last, catalogue) = (group.moment(&recorder).await.0, group.backup.catalogue().await.unwrap());
+    loop {
+        time = time.after(Duration::from_millis(11)).min(last);
+        let point = group.backup.at(&catalogue, time, None).await.unwrap();
+        if point.position.offset_bytes >= end {
+            break;
+        }
+        assert!(point.untimed_from.is_some() && time < last, "{point:?} lacks writes up to {end}");
+    }
+
     let value = "v".repeat(3 << 20);
     group.write(&format!("SET a {value}{value}; MULTI; SET b {value}; SELECT 1; SET c {value}; EXEC")).await;
     let (time, digest) = group.moment(&recorder).await;
@@ -148,16 +161,24 @@ async fn a_store_that_fails_causes_a_gap_only_when_no_backlog_reaches_back() {
 }
 
 #[tokio::test]
-async fn pings_are_not_uploaded_a_primary_is_not_read_and_an_emptied_store_is_filled_again() {
+async fn pings_are_not_uploaded_a_stall_is_noted_a_primary_is_not_read_and_an_emptied_store_is_filled_again()
+{
     let group = Group::start(None).await;
     let recorder = group.record(&[1]).await;
     group.write("SET a 1").await;
-    let (time, digest) = group.moment(&recorder).await;
-    let (bytes, later) = (recorder.status().stored_bytes, time.after(std::time::Duration::from_secs(3)));
+    let (time, idle) = group.moment(&recorder).await;
+    let (bytes, later) = (recorder.status().stored_bytes, time.after(Duration::from_secs(3)));
     assert_eq!(
         until(&recorder, "pings", |status| status.complete_until > Some(later)).await.stored_bytes,
         bytes
     );
+
+    let (written, _) = group.write_in_a_stall(1, "the first after a pause");
+    let (digest, catalogue) = (group.moment(&recorder).await.1, group.backup.catalogue().await.unwrap());
+    let at = async |time| group.backup.at(&catalogue, time, None).await.unwrap();
+    let stalled = at(written.after(Duration::from_millis(11))).await;
+    assert!(stalled.untimed_from.is_some_and(|from| later < from && from <= stamp(written)), "{stalled:?}");
+    assert_eq!(group.digest_at(later).await, idle);
 
     let attached = group.primary().command_count("psync", "calls").await.unwrap();
     for (source, trouble, words) in [
@@ -185,4 +206,26 @@ async fn pings_are_not_uploaded_a_primary_is_not_read_and_an_emptied_store_is_fi
         status.reading.as_ref().is_some_and(|name| name.as_str() == "m1")
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_bucket_is_filled_and_a_time_without_rights_is_bridged() {
+    let Some(minio) = Minio::start().await.unwrap() else { return };
+    let (mut group, file) = (Group::start(None).await, minio.dir.path().join("s3.toml"));
+    let log_in = |secret| std::fs::write(&file, minio.login(secret)).unwrap();
+    log_in(Minio::SECRET);
+    let store = Store::open(&"s3://plain".parse().unwrap(), Some(&file), Versions::Current).unwrap();
+    group.backup = Backup::new(store, group.backup.group().clone(), Keys::parse(&"a".repeat(64)).unwrap());
+    let recorder = group.record(&[1]).await;
+    log_in("withdrawn");
+    group.write(&format!("SET a {}; INCR n", "v".repeat(5 << 20))).await;
+    until(&recorder, "the refusal", |status| {
+        status.troubles.get(&Trouble::Store).is_some_and(|why| why.contains("SignatureDoesNotMatch"))
+    })
+    .await;
+    log_in(Minio::SECRET);
+    let (time, digest) = group.moment(&recorder).await;
+    assert_eq!(group.digest_at(time).await, digest);
+    let verified = group.backup.verify(&|_, _| {}).await.unwrap();
+    assert_eq!((verified.bases, verified.windows.len(), verified.faults), (1, 1, vec![]));
 }

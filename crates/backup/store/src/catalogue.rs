@@ -51,7 +51,7 @@ pub struct Branch {
     pub from: WallTime,
     /// When its last byte arrived.
     pub until: WallTime,
-    /// Where it leaves an earlier branch.
+    /// Where it leaves an earlier branch of the backup.
     pub fork: Option<Position>,
     /// How much of its end the next primary did not have.
     pub abandoned_bytes: u64,
@@ -201,6 +201,7 @@ impl Catalogue {
             }
         }
         for branch in &mut branches {
+            branch.fork.take_if(|fork| self.spans.iter().all(|span| span.chain().replid != fork.replid));
             branch.abandoned_bytes =
                 branch.end.offset_bytes.saturating_sub(self.kept_until(&branch.end.replid));
         }

@@ -2,11 +2,14 @@
 
 use crate::catalogue::Span;
 use crate::routes::Routes;
-use crate::{Backup, Base, Catalogue, Error, Fault, Result, Segment, Timing};
+use crate::{Backup, Base, Catalogue, Error, Fault, Mark, Result, Segment, Timing};
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use primacy_base::{Position, WallTime};
 use std::collections::BTreeSet;
+
+/// How many segments are read to find where a late stretch begins.
+const LATE_SEGMENTS_MAX: usize = 32;
 
 /// A state of the data. It never lies inside a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -15,21 +18,21 @@ pub struct Point {
     pub position: Position,
     /// When the recorder saw that state.
     pub time: WallTime,
-    /// The next writes were read late, at this time. Some of them may have happened before the wanted moment.
-    pub untimed_until: Option<WallTime>,
+    /// The writes after this time were read late. Some from before the wanted moment may be left out.
+    pub untimed_from: Option<WallTime>,
 }
 
 impl Base {
     /// The state that it holds.
     pub fn point(&self) -> Point {
-        Point { position: self.position.clone(), time: self.time, untimed_until: None }
+        Point { position: self.position.clone(), time: self.time, untimed_from: None }
     }
 }
 
 impl Segment {
     /// The state at its last mark.
     pub fn end_point(&self) -> Point {
-        Point { position: self.chain.position(self.end), time: self.until, untimed_until: None }
+        Point { position: self.chain.position(self.end), time: self.until, untimed_from: None }
     }
 }
 
@@ -88,7 +91,8 @@ impl Backup {
                     && (parent.last.until..from).contains(&wanted)
                     && is_meant(&parent.chain().replid)
                 {
-                    between_chains.push(Point { untimed_until: Some(from), ..parent.last.end_point() });
+                    between_chains
+                        .push(Point { untimed_from: Some(parent.last.until), ..parent.last.end_point() });
                 }
             }
             if points.is_empty() {
@@ -96,25 +100,66 @@ impl Backup {
             }
             let exact =
                 catalogue.bases.iter().filter(|base| base.time == wanted && is_meant(&base.position.replid));
-            points.extend(exact.map(Base::point));
+            for base in exact {
+                if points.iter().all(|point| point.position.replid != base.position.replid) {
+                    points.push(base.point());
+                }
+            }
             let branches: BTreeSet<_> = points.iter().map(|point| point.position.replid.clone()).collect();
             if branches.len() > 1 {
                 return Err(Error::Ambiguous { wanted, branches: branches.into_iter().collect() });
             }
             let best = points
                 .into_iter()
-                .max_by_key(|point| (point.position.offset_bytes, point.untimed_until.is_none()));
+                .max_by_key(|point| (point.position.offset_bytes, point.untimed_from.is_none()));
             let mut point = best.ok_or_else(|| catalogue.unreachable(wanted))?;
             // A base may be ahead of the stream that had arrived by then.
             for base in catalogue.bases.iter().filter(|base| base.time <= wanted) {
                 if base.position.replid == point.position.replid
                     && base.position.offset_bytes > point.position.offset_bytes
                 {
-                    point = Point { untimed_until: point.untimed_until, ..base.point() };
+                    point = Point { untimed_from: point.untimed_from, ..base.point() };
                 }
+            }
+            if point.untimed_from.is_some() {
+                point.untimed_from = Some(self.complete_until(catalogue, &point, wanted).await?);
             }
             Ok(point)
         })
+    }
+
+    /// A time up to which a point has all writes: that of its last live mark, or else that of its base.
+    async fn complete_until(
+        &self,
+        catalogue: &Catalogue,
+        point: &Point,
+        wanted: WallTime,
+    ) -> Result<WallTime> {
+        let earlier = &catalogue.bases[..catalogue.bases.partition_point(|base| base.time <= wanted)];
+        let route = Routes::new(&catalogue.spans, earlier).to(&point.position);
+        let Some(route) = route else { return Ok(WallTime::default()) };
+        let mut reads = 0..LATE_SEGMENTS_MAX;
+        for (index, offsets) in route.legs {
+            let (span, end) = (&catalogue.spans[index], offsets.end);
+            let mut time = point.time.min(span.last.until);
+            while time > span.first().from.max(route.base.time)
+                && reads.next().is_some()
+                && let Some(segment) = self
+                    .walk(span, move |segment| segment.until >= time || segment.end > end)
+                    .try_next()
+                    .await?
+                && let Ok(content) = self.segment(&segment).await
+            {
+                let is_live = |mark: &&Mark| {
+                    mark.timing == Timing::Live && mark.time <= time && mark.offset_bytes <= end
+                };
+                if let Some(mark) = content.header.marks.iter().rfind(is_live) {
+                    return Ok(mark.time);
+                }
+                time = segment.from;
+            }
+        }
+        Ok(route.base.time.min(point.time))
     }
 
     async fn within(&self, catalogue: &Catalogue, span: &Span, wanted: WallTime) -> Result<Point> {
@@ -126,13 +171,10 @@ impl Backup {
             .map_err(|error| error.reaching(catalogue.last_up_to(segment.from)))?;
         let marks = &content.header.marks;
         let next = marks.partition_point(|mark| mark.time <= wanted).max(1);
-        let late = marks[next..].iter().take_while(|mark| mark.timing == Timing::Late).last();
         let mark = marks[next - 1];
-        let late = match mark.timing {
-            Timing::Live => late.filter(|_| mark.time < wanted),
-            Timing::Late => late.or((next == marks.len()).then_some(&mark)),
-        };
+        let is_exact = marks.get(next).is_some_and(|next| next.timing == Timing::Live)
+            || (mark.timing == Timing::Live && mark.time == wanted);
         let position = span.chain().position(mark.offset_bytes);
-        Ok(Point { position, time: mark.time, untimed_until: late.map(|mark| mark.time) })
+        Ok(Point { position, time: mark.time, untimed_from: (!is_exact).then_some(mark.time) })
     }
 }

@@ -3,87 +3,74 @@
 use crate::history::{Recording, in_store, ms, restore_at};
 use anyhow::ensure;
 use futures::{StreamExt, stream};
+use http_body_util::BodyExt;
 use object_store::aws::{AwsAuthorizer, AwsCredential};
 use object_store::client::HttpRequestBody;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use primacy_backup_store::{Backup, Error, Pruning, Result, Store, Versions};
 use primacy_runtime::{Task, spawn, wall};
-use primacy_testbed::{
-    Process, ProcessSpec, Workdir, minio_server, on_loopback, ports, report_missing, wait_for,
-};
+use primacy_testbed::{Minio, Workdir, on_loopback, wait_for};
 use primacy_tls::issue::Authority;
 use primacy_tls::pem;
+use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-const USER: &str = "tester";
-const SECRET: &str = "secret-of-the-test";
+const PATIENCE: Duration = Duration::from_mins(2);
 const PREFIX: &str = "/vault/env=test/features";
 const LOCK: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
                     <Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
 
-struct Minio {
-    process: Process,
-    address: String,
-    dir: Workdir,
-}
+/// MinIO with the locked bucket `vault`.
+struct Vault(Minio);
 
-impl Minio {
-    async fn start() -> Option<Minio> {
-        let Some(program) = minio_server() else {
-            report_missing("MinIO", "run scripts/setup");
-            return None;
-        };
-        let (dir, address) = (Workdir::create().unwrap(), format!("127.0.0.1:{}", ports::free().unwrap()));
-        let env = [
-            ("ROOT_USER", USER),
-            ("ROOT_PASSWORD", SECRET),
-            ("UPDATE", "off"),
-            ("BROWSER", "off"),
-            ("CALLHOME_ENABLE", "off"),
-        ];
-        let spec = ProcessSpec {
-            name: "minio".into(),
-            program,
-            args: ["server", "--quiet", "--certs-dir", "certs", "--address", &address, "data"]
-                .map(Into::into)
-                .into(),
-            env: env.map(|(name, value)| (format!("MINIO_{name}"), value.to_owned())).into(),
-            dir: dir.path().into(),
-            log: dir.path().join("minio.log"),
-        };
-        let minio = Minio { process: Process::start(&spec).unwrap(), address, dir };
-        wait_for("a bucket", Duration::from_mins(2), || minio.request("PUT", "/vault", "")).await.unwrap();
-        minio.request("PUT", "/vault?object-lock=", LOCK).await.unwrap();
-        Some(minio)
+impl Vault {
+    async fn start() -> Option<Vault> {
+        let vault = Vault(Minio::start().await.unwrap()?);
+        wait_for("a bucket", PATIENCE, || vault.request("PUT", "/vault", "")).await.unwrap();
+        vault.request("PUT", "/vault?object-lock=", LOCK).await.unwrap();
+        Some(vault)
     }
 
     /// What another client of the bucket does.
-    async fn request(&self, method: &str, target: &str, body: &str) -> anyhow::Result<()> {
+    async fn request(&self, method: &str, target: &str, body: &str) -> anyhow::Result<String> {
         let target = target.replace("env=", "env%3D");
         let request =
-            hyper::Request::builder().method(method).uri(format!("http://{}{target}", self.address));
+            hyper::Request::builder().method(method).uri(format!("http://{}{target}", self.0.address));
         let request =
             request.header("x-amz-bucket-object-lock-enabled", "true").header("content-length", body.len());
-        let mut request = request.body(HttpRequestBody::from(body.to_owned()))?;
-        let credential = AwsCredential { key_id: USER.into(), secret_key: SECRET.into(), token: None };
-        AwsAuthorizer::new(&credential, "s3", "us-east-1").try_authorize(&mut request, None)?;
-        request.headers_mut().insert("host", self.address.parse()?);
+        let (service, kind) =
+            if target == "/" { ("sts", "application/x-www-form-urlencoded") } else { ("s3", "text/xml") };
+        let mut request =
+            request.header("content-type", kind).body(HttpRequestBody::from(body.to_owned()))?;
+        let credential =
+            AwsCredential { key_id: Minio::USER.into(), secret_key: Minio::SECRET.into(), token: None };
+        AwsAuthorizer::new(&credential, service, "us-east-1").try_authorize(&mut request, None)?;
+        request.headers_mut().insert("host", self.0.address.parse()?);
         *request.uri_mut() = target.parse()?;
-        let stream = hyper_util::rt::TokioIo::new(TcpStream::connect(on_loopback(&self.address)).await?);
+        let stream = hyper_util::rt::TokioIo::new(TcpStream::connect(on_loopback(&self.0.address)).await?);
         let (mut sender, driver) = hyper::client::conn::http1::handshake(stream).await?;
         let _driver = spawn(driver);
-        let status = sender.send_request(request).await?.status();
-        ensure!(status.is_success(), "{method} {target}: {status}");
-        Ok(())
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        let body = String::from_utf8(body.collect().await?.to_bytes().into())?;
+        ensure!(head.status.is_success(), "{method} {target}: {body}");
+        Ok(body)
     }
 
-    fn login(&self, secret: &str) -> String {
-        format!(
-            "endpoint = 'http://{}'\naccess_key_id = '{USER}'\nsecret_access_key = '{secret}'\n",
-            self.address
-        )
+    /// A file of credentials that have only these rights.
+    async fn login_for(&self, actions: &[&str]) -> String {
+        let rule = json!({ "Effect": "Allow", "Action": actions, "Resource": ["arn:aws:s3:::*"] });
+        let policy = json!({ "Version": "2012-10-17", "Statement": [rule] }).to_string();
+        let form = format!(
+            "Action=AssumeRole&Version=2011-06-15&Policy={}",
+            utf8_percent_encode(&policy, NON_ALPHANUMERIC)
+        );
+        let answer = wait_for("a login", PATIENCE, || self.request("POST", "/", &form)).await.unwrap();
+        let field = |name: &str| answer.split(['<', '>']).skip_while(|word| *word != name).nth(1).unwrap();
+        let login = self.0.login(field("SecretAccessKey")).replace(Minio::USER, field("AccessKeyId"));
+        format!("{login}session_token = '{}'\n", field("SessionToken"))
     }
 
     /// A port with TLS in front of the server. Its authority is in `ca.crt`.
@@ -94,14 +81,14 @@ impl Minio {
             .unwrap()
             .issue("s3", &["127.0.0.1".into()], wall(), day / 2)
             .unwrap();
-        std::fs::write(self.dir.path().join("ca.crt"), ca.certificate).unwrap();
+        std::fs::write(self.0.dir.path().join("ca.crt"), ca.certificate).unwrap();
         let (chain, key) =
             (pem::certificates("", own.certificate.as_bytes()), pem::private_key(own.key.as_bytes()));
         let config = rustls::ServerConfig::builder()
             .with_no_client_auth()
             .with_single_cert(chain.unwrap(), key.unwrap());
         let (acceptor, server) =
-            (tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap())), self.address.clone());
+            (tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap())), self.0.address.clone());
         serve(move |client| {
             let (accepted, server) = (acceptor.accept(client), TcpStream::connect(server.clone()));
             async { tokio::io::copy_bidirectional(&mut accepted.await?, &mut server.await?).await.map(drop) }
@@ -124,15 +111,23 @@ where
     (address, task)
 }
 
-/// Answers the first line of each request with a status and a body.
+/// Answers the head of each request with a status and a body.
 async fn serve_http(answer: fn(&str) -> (u16, &'static str)) -> (String, Task<()>) {
     serve(move |client| async move {
         let mut lines = BufReader::new(client).lines();
-        let (status, body) = answer(&lines.next_line().await?.unwrap_or_default());
-        while lines.next_line().await?.is_some_and(|line| !line.is_empty()) {}
-        let head =
-            format!("HTTP/1.1 {status} -\r\nconnection: close\r\ncontent-length: {}\r\n\r\n", body.len());
-        lines.into_inner().write_all((head + body).as_bytes()).await
+        let mut request = String::new();
+        while let Some(line) = lines.next_line().await?.filter(|line| !line.is_empty()) {
+            request += &line;
+        }
+        let (status, body) = answer(&request);
+        let head = format!(
+            "HTTP/1.1 {status} -\r\netag: 1\r\nconnection: close\r\ncontent-length: {}\r\n\r\n",
+            body.len()
+        );
+        let mut client = lines.into_inner();
+        client.write_all((head + body).as_bytes()).await?;
+        // Closing with an unread body would reset the connection.
+        tokio::io::copy(&mut client, &mut tokio::io::sink()).await.map(drop)
     })
     .await
 }
@@ -145,14 +140,18 @@ fn open(dir: &Workdir, credentials: &str, versions: Versions) -> Result<Backup> 
 
 #[tokio::test]
 async fn a_locked_bucket_takes_a_backup_and_gives_back_what_was_hidden() {
-    let Some(minio) = Minio::start().await else { return };
-    let backup = open(&minio.dir, &minio.login("outdated"), Versions::Current).unwrap();
+    let Some(vault) = Vault::start().await else { return };
+    let backup = open(&vault.0.dir, &vault.0.login("outdated"), Versions::Current).unwrap();
     let said = backup.catalogue().await.unwrap_err().to_string();
     assert!(said.contains("SignatureDoesNotMatch") && !said.contains("outdated"), "{said}");
-    // This renews the file under the open store.
-    let hidden = open(&minio.dir, &minio.login(SECRET), Versions::Hidden).unwrap();
+    // This renews the file under the open store. The rights are those of the manual.
+    let allow = async |actions: &[&str]| {
+        open(&vault.0.dir, &vault.login_for(actions).await, Versions::Hidden).unwrap()
+    };
+    allow(&["s3:PutObject", "s3:GetObject", "s3:ListBucket"]).await;
     let (id, same_id) = tokio::try_join!(backup.store_id(), backup.store_id()).unwrap();
     assert_eq!(id, same_id);
+    backup.check_writing().await.unwrap();
 
     let mut chain = Recording::start(&backup).await;
     chain.write(&[(10, "SET a 1")]).await;
@@ -161,40 +160,50 @@ async fn a_locked_bucket_takes_a_backup_and_gives_back_what_was_hidden() {
     chain.write(&[(20, &format!("SET a {large}"))]).await;
     let base = chain.base(25).await;
     let last = chain.write(&[(30, "SET a 3")]).await;
-    let pruned = backup.prune(Duration::from_secs(1), ms(9_000), Pruning::Delete).await.unwrap();
+    let prune = || backup.prune(Duration::from_secs(1), ms(9_000), Pruning::Delete);
+    let said = prune().await.unwrap_err().to_string();
+    assert!(said.contains("cannot delete") && said.contains("AccessDenied"), "{said}");
+    assert_eq!(restore_at(&backup, 10).await.unwrap(), early);
+    allow(&["s3:DeleteObject", "s3:GetObject", "s3:ListBucket"]).await;
+    assert!(backup.check_writing().await.unwrap_err().to_string().contains("AccessDenied"));
+    let pruned = prune().await.unwrap();
     assert_eq!((pruned.bases, pruned.segments), (1, 2));
     assert!(matches!(restore_at(&backup, 10).await, Err(Error::Unreachable { .. })));
 
-    let (front, _front) = minio.behind_tls().await;
-    let over_tls =
-        minio.login(SECRET).replace(&format!("http://{}", minio.address), &format!("https://{front}"));
-    let untrusted = open(&minio.dir, &over_tls, Versions::Current).unwrap().catalogue().await.unwrap_err();
+    let (front, _front) = vault.behind_tls().await;
+    let over_tls = vault
+        .0
+        .login(Minio::SECRET)
+        .replace(&format!("http://{}", vault.0.address), &format!("https://{front}"));
+    let untrusted = open(&vault.0.dir, &over_tls, Versions::Current).unwrap().catalogue().await.unwrap_err();
     assert!(untrusted.to_string().contains("certificate"), "{untrusted}");
-    let trusted = open(&minio.dir, &(over_tls + "ca_file = 'ca.crt'"), Versions::Current).unwrap();
+    let trusted = open(&vault.0.dir, &(over_tls + "ca_file = 'ca.crt'"), Versions::Current).unwrap();
     assert!(restore_at(&trusted, 30).await.unwrap() == chain.data);
 
-    minio.request("PUT", &format!("{PREFIX}/{last}"), "overwritten").await.unwrap();
+    vault.request("PUT", &format!("{PREFIX}/{last}"), "overwritten").await.unwrap();
     assert_eq!(restore_at(&backup, 30).await.unwrap_err().object(), Some(last.as_str()));
-    minio.request("DELETE", &format!("{PREFIX}/{}", base.name()), "").await.unwrap();
+    vault.request("DELETE", &format!("{PREFIX}/{}", base.name()), "").await.unwrap();
     assert!(matches!(restore_at(&backup, 30).await, Err(Error::Empty { .. })));
+    let hidden =
+        allow(&["s3:GetObject", "s3:ListBucket", "s3:GetObjectVersion", "s3:ListBucketVersions"]).await;
     assert_eq!(restore_at(&hidden, 10).await.unwrap(), early);
     assert!(restore_at(&hidden, 30).await.unwrap() == chain.data);
     assert_eq!(hidden.verify(&|_, _| {}).await.unwrap().faults, []);
 
-    minio.process.kill().unwrap();
+    vault.0.process.kill().unwrap();
     assert!(matches!(backup.catalogue().await, Err(Error::Store { .. })));
 }
 
 #[tokio::test]
 async fn long_hidden_versions_are_listed_over_several_pages() {
-    let Some(minio) = Minio::start().await else { return };
-    let with = |versions| open(&minio.dir, &minio.login(SECRET), versions).unwrap();
+    let Some(vault) = Vault::start().await else { return };
+    let with = |versions| open(&vault.0.dir, &vault.0.login(Minio::SECRET), versions).unwrap();
     let (mut chain, mut targets) = (Recording::start(&with(Versions::Current)).await, vec![]);
     for at in 2..=600 {
         targets.push(format!("{PREFIX}/{}", chain.write(&[(at, "INCR n")]).await));
     }
     stream::iter(&targets)
-        .for_each_concurrent(4, async |target| minio.request("PUT", target, "-").await.unwrap())
+        .for_each_concurrent(4, async |target| drop(vault.request("PUT", target, "-").await.unwrap()))
         .await;
     assert_eq!(restore_at(&with(Versions::Hidden), 600).await.unwrap(), chain.data);
 }
@@ -223,4 +232,22 @@ async fn a_metadata_service_is_asked_only_for_a_role_and_no_secret_is_shown() {
     }
     let said = with("role = 'instance'").unwrap().catalogue().await.unwrap_err().to_string();
     assert!(said.contains("ExpiredToken") && !said.contains("hunter2"), "{said}");
+}
+
+#[tokio::test]
+async fn the_basic_dialect_suits_a_server_without_conditions_and_checksums() {
+    let (address, _server) = serve_http(|request| {
+        let is_modern = request.contains("if-none-match") || request.contains("x-amz-checksum");
+        if is_modern {
+            (400, "<Error><Code>NotImplemented</Code></Error>")
+        } else {
+            (if request.starts_with("PUT") { 200 } else { 404 }, "")
+        }
+    })
+    .await;
+    let dir = Workdir::create().unwrap();
+    let file = format!("endpoint = 'http://{address}'\naccess_key_id = 'a'\nsecret_access_key = 'b'\n");
+    let said = open(&dir, &file, Versions::Current).unwrap().store_id().await.unwrap_err().to_string();
+    assert!(said.contains("NotImplemented"), "{said}");
+    Recording::start(&open(&dir, &(file + "dialect = 'basic'"), Versions::Current).unwrap()).await;
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 async fn a_backup_in_format_1_opens() {
     let backup = in_directory(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/samples/1"), "ab");
     let verified = backup.verify(&|_, _| {}).await.unwrap();
-    assert_eq!((verified.faults, verified.windows), (vec![], vec![Window { from: ms(1), until: ms(40) }]));
+    assert_eq!((verified.faults, verified.windows), (vec![], vec![Window { from: ms(1), until: ms(50) }]));
     assert_eq!(restore_at(&backup, 20).await.unwrap(), encode("SET first 1; SELECT 3; SET a 1; SET a lost"));
     assert_eq!(
         restore_at(&backup, 40).await.unwrap(),

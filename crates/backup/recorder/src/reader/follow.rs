@@ -5,7 +5,7 @@
 
 use super::CLOCK_STEP_MAX;
 use crate::Standby;
-use crate::cutter::{Arrival, Cutter};
+use crate::cutter::{Arrival, Cutter, LATE_AFTER};
 use crate::session::{BUFFER_BYTES_MAX, Session};
 use crate::shared::Shared;
 use crate::uploader::Queue;
@@ -13,7 +13,7 @@ use anyhow::{Result, ensure};
 use futures::FutureExt;
 use primacy_backup_store::Timing;
 use primacy_base::{MemberName, Moment, Position, WallTime};
-use primacy_runtime::{now, sleep, timeout, wall, yield_now};
+use primacy_runtime::{Task, now, sleep, spawn, timeout, wall, yield_now};
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -21,6 +21,8 @@ const TICK: Duration = Duration::from_millis(100);
 /// For `BUSY_FOR` after each write, the reader looks this often. So the next write has an exact time.
 const BUSY_TICK: Duration = Duration::from_millis(4);
 const BUSY_FOR: Duration = Duration::from_secs(1);
+/// A socket that holds less was not full.
+const SOCKET_BYTES_MIN: usize = 60 << 10;
 /// How often the best standby is asked while another one is read.
 const RETURN_EVERY: Duration = Duration::from_secs(10);
 /// The kernel collects this long, so that a busy stream takes few reads.
@@ -37,8 +39,9 @@ pub(super) struct SlowStore;
 pub(super) struct Link {
     pub(super) standby: Standby,
     session: Session,
-    /// The standby's offset when the link began.
+    /// The standby's offset when the link began, or after the last stall.
     backlog_end: u64,
+    next_backlog_end: Option<Task<Option<u64>>>,
     ping_period: Duration,
     acknowledged_at: Moment,
     heard_at: Moment,
@@ -61,6 +64,10 @@ pub(super) async fn better_standby(shared: &Shared, present: &MemberName) {
     }
 }
 
+async fn offset_of(standby: Standby) -> Option<u64> {
+    Session::open(&standby).await.ok()?.info("replication").await.ok()?.number("master_repl_offset")
+}
+
 impl Link {
     /// The standby had no more than `backlog_end` at `asked_at`.
     pub(super) fn new(
@@ -75,6 +82,7 @@ impl Link {
             standby,
             session,
             backlog_end,
+            next_backlog_end: None,
             ping_period,
             acknowledged_at: began,
             heard_at: began,
@@ -134,11 +142,20 @@ impl Link {
             outcome = self.session.read().now_or_never();
         }
         let (arrived, last, length) = (now(), cutter.last(), self.session.buffer.len());
+        if let Some(answer) = self.next_backlog_end.as_mut().and_then(FutureExt::now_or_never) {
+            (self.backlog_end, self.next_backlog_end) =
+                (answer.ok().flatten().unwrap_or(self.backlog_end), None);
+        }
         // Without pings the standby had lost its primary, and now catches up.
-        let keeps_up =
-            last.offset_bytes >= self.backlog_end && arrived.since(self.heard_at) <= 2 * self.ping_period;
+        let keeps_up = self.next_backlog_end.is_none()
+            && last.offset_bytes >= self.backlog_end
+            && arrived.since(self.heard_at) <= 2 * self.ping_period;
         let emptied = outcome.is_none().then_some(looked_at);
         let arrival = Arrival { after: keeps_up.then_some(self.emptied_at), by: wall(), emptied };
+        // The standby holds what the socket had no room for, so an empty socket does not end such a stall.
+        if keeps_up && length >= SOCKET_BYTES_MIN && arrival.by.since(self.emptied_at) > LATE_AFTER {
+            self.next_backlog_end = Some(spawn(offset_of(self.standby.clone())));
+        }
         self.emptied_at = emptied.unwrap_or(self.emptied_at);
         // A mark without bytes ends a late stretch.
         if (length > 0 || (keeps_up && last.timing == Timing::Late))

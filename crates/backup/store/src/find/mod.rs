@@ -67,6 +67,11 @@ impl Backup {
         search: &'a Search,
     ) -> BoxFuture<'a, Result<Matches>> {
         Box::pin(async move {
+            if let Subject::Command(words) = &search.subject
+                && !(1..=3).contains(&words.split_whitespace().count())
+            {
+                return Err(Error::Config("name a command by its first one to three words".into()));
+            }
             let (since, until) =
                 (search.since.unwrap_or_default(), search.until.unwrap_or(WallTime(u64::MAX)));
             let mut results = Results { limit: search.limit, ..Results::default() };
@@ -268,7 +273,7 @@ impl Visitor for Scan<'_> {
             before: Point {
                 position: self.span.chain().position(command.before),
                 time: self.arrival.start,
-                untimed_until: None,
+                untimed_from: None,
             },
             is_abandoned,
         };
