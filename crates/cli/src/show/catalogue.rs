@@ -50,6 +50,7 @@ pub(crate) struct BackupSearchReport {
     group: String,
     matches: Vec<BackupMatchReport>,
     omitted: u64,
+    backup_until: Option<Stamp>,
     gaps: Vec<BackupGapReport>,
     faults: Vec<String>,
 }
@@ -166,6 +167,7 @@ impl BackupSearchReport {
             group: group.to_string(),
             matches: found.collect(),
             omitted: matches.omitted,
+            backup_until: catalogue.windows().last().map(|window| Stamp(window.until.0)),
             gaps: gaps(&windows(&catalogue.windows())).filter(is_searched).collect(),
             faults: texts(&matches.unreadable),
         }
@@ -198,6 +200,9 @@ impl Display for BackupSearchReport {
             ]
         });
         write_table(f, [left("TIME"), left("MOMENT BEFORE"), right("DB"), left("COMMAND")], rows)?;
+        if let Some(until) = self.backup_until {
+            writeln!(f, "note: the backup ends at {until}")?;
+        }
         for BackupGapReport { after, before } in &self.gaps {
             writeln!(f, "note: the backup has a gap from {after} to {before}")?;
         }

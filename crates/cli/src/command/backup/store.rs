@@ -92,8 +92,10 @@ impl StoreArgs {
         };
         // A refusal of this first request keeps its exit code.
         node.client.admin().list_backup(node.request("")).await.map_err(|error| match error {
-            ClientError::Unreachable { .. } => failure_of(&error)
-                .remedy(format!("name a node that has the store by --endpoints, or {WITHOUT_NODE}")),
+            ClientError::Unreachable { .. } | ClientError::NoLeader { .. } => {
+                Failure { message: reason(&error), ..failure_of(&error) }
+                    .remedy(format!("name a node that has the store by --endpoints, or {WITHOUT_NODE}"))
+            }
             _ => failure_of(&error),
         })?;
         Ok(Backup::remote(group.clone(), Arc::new(node)))
@@ -147,8 +149,13 @@ impl StoreArgs {
         if let Some((_, store)) = stores.into_iter().find(|(name, _)| *name == text) {
             return Ok(store.clone());
         }
-        let absolute =
-            std::fs::canonicalize(text).map_or_else(|_| text.clone(), |path| path.display().to_string());
+        let absolute = match std::fs::canonicalize(text) {
+            Ok(path) => path.display().to_string(),
+            Err(_) if text.starts_with('/') || text.contains("://") => text.clone(),
+            Err(_) => {
+                return Err(Failure::usage(format!("{text} is no directory, and no store of --config")));
+            }
+        };
         Ok(BackupStore {
             location: absolute.parse().map_err(failure)?,
             credentials_file: None,
@@ -190,7 +197,12 @@ impl Objects for ThroughNode {
 }
 
 fn unread(error: &ClientError) -> Error {
-    Error::Store { action: "read the backup through a node".to_owned(), reason: error.to_string() }
+    Error::Store { action: "read the backup through a node".to_owned(), reason: reason(error) }
+}
+
+/// Reading needs no leader. The client reports every node that cannot serve as the lack of one.
+fn reason(error: &ClientError) -> String {
+    if let ClientError::NoLeader { detail } = error { detail.clone() } else { error.to_string() }
 }
 
 pub(super) fn failure(error: Error) -> Failure {
