@@ -49,6 +49,7 @@ mod tests {
     fn a_time_is_a_duration_a_date_or_a_date_with_a_time() {
         assert_eq!(time("1970-01-02"), Ok(WallTime(86_400_000_000)));
         assert_eq!(time("1970-01-01T00:01:00Z"), Ok(WallTime(60_000_000)));
+        assert_eq!(time("1970-01-01 00:01"), Ok(WallTime(60_000_000)));
         assert_eq!(time("1970-01-01T01:01:00+01:00"), Ok(WallTime(60_000_000)));
         assert!(time("1d").is_ok_and(|at| WallTime(now_us()).since(at).as_secs() / 3_600 == 24));
         assert!(time("2026-13-01").is_err_and(|remedy| remedy.contains("2026-04-01")));
