@@ -104,7 +104,13 @@ async fn a_swap_restores_all_but_the_epoch_counts_its_loss_and_can_be_undone() {
     on_each(&Kind::ALL, async |group| {
         let functions = |n| format!("{}; {}", library("f", n), library("primacy_epoch", n));
         group.primary.run(&format!("{}; SET a old; SELECT 15; SET b old; FLUSHALL", functions(1))).await;
-        group.primary.run(&format!("{}; SET a new; SELECT 4; INCR c; INCR c", functions(2))).await;
+        group
+            .primary
+            .run(&format!(
+                "{}; SET a new; SELECT 4; INCR c; INCR c; HINCRBY primacy:canary path 1",
+                functions(2)
+            ))
+            .await;
         let (recipe, node, id) = (group.before("FLUSHALL").await, Node::of(&group), new_id());
         assert_eq!(node.restore(&group, &recipe, id, Undo::Required).await.unwrap(), 2);
         let later = set_aside(&recipe, &Selection::All, id).await.unwrap().commands;
