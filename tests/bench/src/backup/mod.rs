@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, ensure};
-use primacy_testbed::{Deployment, RedisServer, Workdir, wait_for};
+use primacy_testbed::{Deployment, RedisAddress, RedisServer, Workdir, wait_for};
 use serde_json::Value;
 
 use crate::fault::{FailoverSystem, PrimacyDeployment, options};
@@ -17,7 +17,7 @@ use crate::progress;
 use crate::redis_benchmark::{BenchmarkLoad, set};
 use crate::usage::{cpu_time, resident_bytes};
 
-const DEADLINE: Duration = Duration::from_mins(3);
+const DEADLINE: Duration = Duration::from_secs(90);
 const SAMPLE_EVERY: Duration = Duration::from_millis(10);
 const MIB: f64 = (1 << 20) as f64;
 
@@ -57,7 +57,10 @@ impl BackedUp {
         let primary = primary_of(self.deployment()).await?;
         let end = primary.replication().await?.offset_bytes;
         wait_for("the backup to catch up", DEADLINE, async || {
-            redis::cmd("INCR").arg("bench:mark").exec_async(&mut primary.connection().await?).await?;
+            redis::cmd("INCR")
+                .arg("bench:mark")
+                .exec_async(&mut RedisAddress::new(primary.address()).connect().await?)
+                .await?;
             ensure!(
                 segments(&self.folder().join("stream"))?.iter().any(|(stored, _)| *stored > end),
                 "it lags"
@@ -122,7 +125,8 @@ struct Usage {
 impl Usage {
     async fn measure(&mut self, deployment: &Deployment, sets: BenchmarkLoad) -> Result<()> {
         let primary = primary_of(deployment).await?;
-        let (mut connection, before) = (primary.connection().await?, cpu_time(primary.process().pid())?);
+        let (mut connection, before) =
+            (RedisAddress::new(primary.address()).connect().await?, cpu_time(primary.process().pid())?);
         let sums = sampling(async { set(None, primary.address(), sets).await.map(drop) }, async || {
             let asked = SystemTime::now();
             let (_, offset, _): (String, u64, redis::Value) =

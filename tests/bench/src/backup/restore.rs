@@ -113,13 +113,18 @@ pub(crate) async fn large(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
 }
 
 async fn keys_of(server: &RedisServer) -> Result<u64> {
-    let count = async || Ok(redis::cmd("DBSIZE").query_async(&mut server.connection().await?).await?);
+    let count = async || {
+        Ok(redis::cmd("DBSIZE")
+            .query_async(&mut RedisAddress::new(server.address()).connect().await?)
+            .await?)
+    };
     wait_for("the server to have loaded", DEADLINE, count).await
 }
 
 /// Writes values that compress like JSON, no faster than the standbys take them.
 async fn fill(primary: &RedisServer, megabytes: Range<u64>) -> Result<()> {
-    let (mut connection, random) = (primary.connection().await?, RandomState::new());
+    let (mut connection, random) =
+        (RedisAddress::new(primary.address()).connect().await?, RandomState::new());
     let mut values = vec![String::new(); DIFFERENT_VALUES as usize];
     for (number, value) in values.iter_mut().enumerate() {
         for field in 0..40 {
