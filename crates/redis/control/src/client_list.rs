@@ -4,6 +4,7 @@ use crate::link::{Link, NAME_PREFIX, Session, log_in};
 use crate::{CommandInfo, Links, Server, info, reply};
 use futures::future::BoxFuture;
 use primacy_core::direct_clients::{ClientList, ListedClient, Usage};
+use primacy_core::restore::RESTORE_USER;
 use primacy_core::{CollectOrdered, GroupName, MemberSpec};
 use primacy_runtime::now;
 use std::collections::BTreeMap;
@@ -25,6 +26,9 @@ pub struct ClientLister {
     link: Arc<Link>,
     session: Option<Session>,
     commands: BTreeMap<String, CommandInfo>,
+    /// Whether the last list had a connection of a restore, and before how many lists one may have written.
+    is_restoring: bool,
+    restore_looks: u64,
 }
 
 impl ClientLister {
@@ -35,6 +39,8 @@ impl ClientLister {
             link: links.link(group, &member.name, &member.address),
             session: None,
             commands: BTreeMap::new(),
+            is_restoring: false,
+            restore_looks: 0,
         }
     }
 
@@ -54,7 +60,11 @@ impl ClientLister {
             let answers = session.ask_until(&questions, now().after(WITHIN)).await.ok()?;
             self.session = Some(session);
             let [clients, calls] = &answers[..] else { return None };
-            let clients = reply::text(clients)?.lines().filter_map(|line| self.client(line)).collect();
+            let clients = reply::text(clients)?;
+            let is_restoring = clients.contains(&format!(" name={RESTORE_USER}"));
+            let was_restoring = std::mem::replace(&mut self.is_restoring, is_restoring);
+            self.restore_looks += u64::from(is_restoring || was_restoring);
+            let clients = clients.lines().filter_map(|line| self.client(line)).collect();
             let calls = reply::text(calls)?;
             let is_opaque = |name: &str| {
                 SCRIPTS.contains(&name)
@@ -62,7 +72,11 @@ impl ClientLister {
                     || self.commands.get(name).is_none_or(|info| info.is_of_module && !info.is_read_only)
             };
             let writes = sum(calls, |name| self.commands.get(name).is_some_and(CommandInfo::is_counted));
-            Some(ClientList { clients, writes, opaque_calls: sum(calls, is_opaque) })
+            Some(ClientList {
+                clients,
+                writes,
+                opaque_calls: sum(calls, is_opaque).saturating_add(self.restore_looks),
+            })
         })
     }
 
