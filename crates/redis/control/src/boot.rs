@@ -67,10 +67,14 @@ impl BootWatch {
 
 /// The verdict on the files of a member, which must also have the passwords that work now.
 async fn look(server: &info::Server, link: &Link) -> (BootFence, LocalFacts) {
-    let claim = claim_of(server, link.address());
-    let limit = primacy_runtime::blocking(move || cgroup::memory_limit(Path::new("/proc"), locate(&claim)?));
-    let mut local = LocalFacts { container_bytes: limit.await.ok().flatten(), log_at_start: None };
-    let files = match load(server, link.address()).await {
+    let (claim, path) = (claim_of(server, link.address()), PathBuf::from(&server.config_file));
+    let read = primacy_runtime::blocking(move || {
+        let limit = locate(&claim).and_then(|pid| cgroup::memory_limit(Path::new("/proc"), pid));
+        (limit, read_files(&claim, &path))
+    });
+    let (container_bytes, files) = read.await.unwrap_or_else(|_| (None, Err(unreadable())));
+    let mut local = LocalFacts { container_bytes, log_at_start: None };
+    let files = match files {
         Ok((files, _)) => files,
         Err(verdict) => return (verdict, local),
     };
@@ -116,33 +120,38 @@ pub(crate) async fn look_and_date(server: &info::Server, address: &Address) -> (
 /// # Errors
 /// The verdict, if it has no file or its files cannot be read here.
 pub(crate) async fn load(server: &info::Server, address: &Address) -> Result<(Files, bool), BootFence> {
-    if server.config_file.is_empty() {
+    let (claim, path) = (claim_of(server, address), PathBuf::from(&server.config_file));
+    primacy_runtime::blocking(move || read_files(&claim, &path)).await.unwrap_or_else(|_| Err(unreadable()))
+}
+
+fn unreadable() -> BootFence {
+    BootFence::Unproven { why: "reading its configuration failed".to_owned() }
+}
+
+fn read_files(claim: &Claim, path: &Path) -> Result<(Files, bool), BootFence> {
+    if path.as_os_str().is_empty() {
         return Err(open(
             "it was started without a configuration file, so nothing fences it after a restart",
         ));
     }
-    let claim = claim_of(server, address);
-    let path = PathBuf::from(&server.config_file);
-    let loaded = primacy_runtime::blocking(move || {
-        if !runs_here(&claim) {
-            let place = if is_here(&claim.address) {
-                "in another container: the server does not run in the PID namespace of the node"
-            } else {
-                "on another host, or in another container"
-            };
-            return Err(format!("its configuration {} is {place}", path.display()));
-        }
-        let runs_for = age_of(claim.pid).unwrap_or(Duration::MAX);
-        let older = Cell::new(true);
-        let read_and_date = |path: &Path| {
-            let age = std::fs::metadata(path).and_then(|about| about.modified()).map(|at| at.elapsed());
-            older.set(older.get() && age.is_ok_and(|age| age.is_ok_and(|age| age >= runs_for)));
-            files::read(path)
+    if !runs_here(claim) {
+        let place = if is_here(&claim.address) {
+            "in another container: the server does not run in the PID namespace of the node"
+        } else {
+            "on another host, or in another container"
         };
-        Files::load(&path, &read_and_date).map(|files| (files, older.get()))
-    });
-    let loaded = loaded.await.unwrap_or_else(|_| Err("reading its configuration failed".to_owned()));
-    loaded.map_err(|why| BootFence::Unproven { why })
+        return Err(BootFence::Unproven { why: format!("its configuration {} is {place}", path.display()) });
+    }
+    let runs_for = age_of(claim.pid).unwrap_or(Duration::MAX);
+    let older = Cell::new(true);
+    let read_and_date = |path: &Path| {
+        let age = std::fs::metadata(path).and_then(|about| about.modified()).map(|at| at.elapsed());
+        older.set(older.get() && age.is_ok_and(|age| age.is_ok_and(|age| age >= runs_for)));
+        files::read(path)
+    };
+    Files::load(path, &read_and_date)
+        .map(|files| (files, older.get()))
+        .map_err(|why| BootFence::Unproven { why })
 }
 
 /// Whether a command changed a setting since the server started. `commands` is its `INFO commandstats`.

@@ -28,6 +28,8 @@ const LEADER_PAUSE: Duration = Duration::from_millis(750);
 const FOLLOWER_PAUSE: Duration = Duration::from_secs(2);
 /// The pause is at least this for each user on each member.
 const PAUSE_PER_USER: Duration = Duration::from_millis(3);
+/// Waking another thread takes longer than the work on so many users of all members.
+const FEW_USERS_MAX: usize = 32;
 /// A request waits so long for a reading. After that the last one counts.
 const REQUEST_WITHIN: Duration = Duration::from_secs(3);
 
@@ -119,12 +121,12 @@ impl SiteServices {
         let name = &group.spec.name;
         let control_user = access_for(&self.latest().redis, name).username;
         let (mut next, group) = (readings.clone(), group.clone());
-        // Many users take long, and the threads of the runtime also renew leases and carry out failovers.
-        let compared = blocking(move || {
+        let users = count_users(&fresh).max(count_users(readings.last()));
+        let compared = work_on_users(users, move || {
             let comparison = next.take_in(&group, fresh, control_user.as_deref(), now());
             (next, comparison.map(Arc::new))
         });
-        let Ok((next, comparison)) = compared.await else { return };
+        let Some((next, comparison)) = compared.await else { return };
         *readings = next;
         let before = self.cluster_view.note_comparison(name, comparison.as_ref());
         if let Some((before, after)) = before.zip(comparison).filter(|_| self.consensus.has_authority()) {
@@ -145,6 +147,18 @@ impl SiteServices {
         }
         join_all(reads).await.into_iter().flatten().collect_ordered()
     }
+}
+
+pub(super) fn count_users(profiles: &Profiles) -> usize {
+    profiles.values().map(|profile| profile.users.by_name.len() + profile.names_only.len()).sum()
+}
+
+/// Many users take long, and the threads of the runtime also renew leases and carry out failovers.
+pub(super) async fn work_on_users<T: Send + 'static>(
+    users: usize,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
+    if users <= FEW_USERS_MAX { Some(work()) } else { blocking(work).await.ok() }
 }
 
 fn warn_of_promotion(group: &GroupName, before: &Comparison, after: &Comparison) {

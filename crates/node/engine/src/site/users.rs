@@ -7,6 +7,7 @@ mod passwords;
 pub(super) use passwords::PasswordUpkeep;
 
 use super::SiteServices;
+use super::comparisons::{count_users, work_on_users};
 use crate::credentials::access_for;
 use futures::future::{BoxFuture, join_all};
 use primacy_core::compare::Profiles;
@@ -104,7 +105,6 @@ impl SiteServices {
         !report.changes.is_empty()
     }
 
-    /// Many users take long, and the threads of the runtime also renew leases.
     async fn plan_copies(
         &self,
         group: &Group,
@@ -114,10 +114,11 @@ impl SiteServices {
     ) -> Vec<MemberChanges> {
         let nodes: Vec<_> =
             self.consensus.membership().nodes.into_iter().map(|(id, node)| (id, node.site)).collect();
+        let count = count_users(profiles);
         let (group, profiles, at) = (group.clone(), profiles.clone(), wall());
         let plan =
             move || Some(users::copy(&memory.circumstances(&group, &nodes, &control_user, at)?, &profiles));
-        blocking(plan).await.ok().flatten().unwrap_or_default()
+        work_on_users(count, plan).await.flatten().unwrap_or_default()
     }
 
     /// It may act while this node holds the quorum lease, and the group is as it was before the reading.
