@@ -123,11 +123,7 @@ impl MemberSocket {
 impl Driver {
     fn poll(&mut self, cx: &mut Context<'_>, client: &mut Socket) -> Poll<Next> {
         for _ in 0..TURNS_MAX {
-            // To its end, so that the connection knows of a client that has left before it sends a waiting request.
-            while self.connection.wants_requests()
-                && client.poll_read(cx, |read| self.connection.take_requests(read)).is_ready()
-                && self.connection.is_stalled()
-            {}
+            let has_read = self.read_client(cx, client);
             self.connection.begin_turn(now());
             self.read_members(cx);
             self.connection.advance();
@@ -143,6 +139,7 @@ impl Driver {
                     return Poll::Pending;
                 }
                 Next::Close => return Poll::Ready(Next::Close),
+                Next::Wait(_) if has_read && self.read_client(cx, client) => {}
                 Next::Wait(until) if !has_new_socket && written < WRITE_BYTES_MAX => {
                     ready!(self.alarm.poll(cx, until));
                 }
@@ -150,6 +147,19 @@ impl Driver {
             }
         }
         Poll::Ready(Next::Turn)
+    }
+
+    /// Returns whether it has read.
+    fn read_client(&mut self, cx: &mut Context<'_>, client: &mut Socket) -> bool {
+        let mut has_read = false;
+        // To its end, so that the connection knows of a client that has left before it sends a waiting request.
+        while (!has_read || self.connection.is_stalled())
+            && self.connection.wants_requests()
+            && client.poll_read(cx, |read| self.connection.take_requests(read)).is_ready()
+        {
+            has_read = true;
+        }
+        has_read
     }
 
     fn read_members(&mut self, cx: &mut Context<'_>) {

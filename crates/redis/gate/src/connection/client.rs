@@ -100,7 +100,7 @@ impl Connection {
 
     /// No bytes: the client has closed its side, or is gone.
     pub(crate) fn take_requests(&mut self, read: &[u8]) {
-        self.turn.repeat();
+        self.turn.has_new_requests = true;
         if read.is_empty() {
             (self.client.presence, self.client.unread) = (Presence::Leaving, Vec::new());
             return self.keep_share_ahead();

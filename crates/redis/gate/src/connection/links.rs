@@ -332,12 +332,12 @@ impl Connection {
     }
 
     /// Lets a member's `timeout` count the requests on shared links, and the primary's also the reads at the standby. An
-    /// empty line needs no right, and gets no reply.
+    /// empty line needs no right, and gets no reply. A server would not end a client whose command it has paused.
     pub(super) fn show_activity(&mut self) {
         let Some(active_at) = self.links.to(self.sent_to).map(|link| link.written_at) else { return };
         for member in [Member::Primary, self.sent_to] {
             if let Some(link) = self.links.to(member)
-                && active_at > link.sent_at
+                && (active_at > link.sent_at || self.sharer.share.is_some())
                 && link.unsent.is_empty()
                 && self.turn.has_come(link.sent_at.after(SHOW_ACTIVITY_EVERY))
             {

@@ -9,6 +9,7 @@
 //! 1. It gives the client's bytes to [`Connection::take_requests`], and then calls [`Connection::begin_turn`].
 //! 2. It reports what the sockets of the [`Connection::links`] have done, and calls [`Connection::advance`].
 //! 3. It opens and closes sockets so that they match the links, writes, and calls [`Connection::end_turn`].
+//!    If it has read from the client, it reads again before it waits.
 
 mod client;
 mod end;
@@ -125,6 +126,8 @@ struct Turn {
     /// That of the view.
     version: u64,
     next: Next,
+    /// They cause another turn, unless a shared link to the primary takes them.
+    has_new_requests: bool,
     /// The counted commands that it has sent.
     writes: usize,
     waker: Waker,
@@ -158,7 +161,14 @@ impl Connection {
     ) -> Connection {
         shared.clients.lock().open(id, from, waker.clone(), now);
         Connection {
-            turn: Turn { now, version: shared.version(), next: Next::Wait(None), writes: 0, waker },
+            turn: Turn {
+                now,
+                version: shared.version(),
+                next: Next::Wait(None),
+                has_new_requests: false,
+                writes: 0,
+                waker,
+            },
             view: shared.view(),
             identity: Identity::new(id, &shared),
             shared,
@@ -226,6 +236,9 @@ impl Connection {
             self.shared.note_stopped(&self.view, self.identity.id);
         }
         self.count_memory();
+        if std::mem::take(&mut self.turn.has_new_requests) {
+            self.turn.repeat();
+        }
         let next = std::mem::replace(&mut self.turn.next, Next::Wait(None));
         let is_over = self.view.is_ended || (self.life == Life::Flushing && self.released().is_empty());
         if is_over { Next::Close } else { next }

@@ -111,6 +111,7 @@ impl Connection {
                 .links
                 .open()
                 .is_some_and(|open| open.restoration.is_empty() && self.turn.has_come(open.resumes_at));
+        let mut reads = [0; ReadReason::ALL.len()];
         while let Some(class) =
             self.client.waiting.front().map(|next| next.class).filter(|_| self.life == Life::Open)
         {
@@ -138,13 +139,16 @@ impl Connection {
             self.client.waits_since = None;
             before_write = before_write.and_then(|count: usize| count.checked_sub(1));
             if let Some(reason) = reason.filter(|_| class.kind == Kind::Read) {
-                add(&self.shared.reads[reason as usize], 1);
+                reads[reason as usize] += 1;
             }
             if is_for_standby {
                 self.enqueue(Member::Standby, None, request);
             } else {
                 self.send_to_primary(request, probe);
             }
+        }
+        for (total, count) in self.shared.reads.iter().zip(reads).filter(|(_, count)| *count > 0) {
+            add(total, count);
         }
         if may_share {
             self.share_sent();

@@ -120,6 +120,7 @@ impl Connection {
             self.shared.clients.lock().note_shared_link(self.identity.id, link);
         }
         self.sharer.share = Some(share);
+        self.turn.has_new_requests &= self.sent_to == Member::Standby;
     }
 
     fn offer(&mut self, kind: Kind, is_probed: bool) -> Option<Share> {

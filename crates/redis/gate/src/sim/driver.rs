@@ -110,17 +110,7 @@ pub(super) async fn multiplex(node: Rc<Node>, link: Arc<SharedLink>) {
 
 impl Driver {
     fn turn(&mut self) -> Next {
-        while self.connection.wants_requests()
-            && let Some(segment) = self.client.read()
-        {
-            trace!("d{} from client: {}", self.dialogue, printable(&segment.bytes));
-            self.connection.take_requests(&segment.bytes);
-            self.node.group.history.borrow_mut().dialogues[self.dialogue].end_read_at =
-                segment.bytes.is_empty().then(now);
-            if !self.connection.is_stalled() {
-                break;
-            }
-        }
+        let has_read = self.read_client();
         self.connection.begin_turn(now());
         self.read_members();
         self.connection.advance();
@@ -130,9 +120,25 @@ impl Driver {
             self.connection.note_delivered(written);
         }
         match self.connection.end_turn() {
+            Next::Wait(_) if has_read && self.read_client() => Next::Turn,
             Next::Wait(until) if has_new_socket || until.is_some_and(has_come) => Next::Turn,
             next => next,
         }
+    }
+
+    fn read_client(&mut self) -> bool {
+        let mut has_read = false;
+        while (!has_read || self.connection.is_stalled())
+            && self.connection.wants_requests()
+            && let Some(segment) = self.client.read()
+        {
+            trace!("d{} from client: {}", self.dialogue, printable(&segment.bytes));
+            self.connection.take_requests(&segment.bytes);
+            self.node.group.history.borrow_mut().dialogues[self.dialogue].end_read_at =
+                segment.bytes.is_empty().then(now);
+            has_read = true;
+        }
+        has_read
     }
 
     fn read_members(&mut self) {

@@ -29,6 +29,7 @@ enum Fault {
     StalledCopy,
     Refusals,
     PausedWrites,
+    Evictions,
     KilledClients,
     RestartedStandby,
 }
@@ -75,7 +76,7 @@ impl Leader<'_> {
             inject(pick(&STALLS), if one_in(30) { ms(16_000) } else { up_to(ms(4_000)) }).await;
         }
         if self.group.setup == Setup::Shared && one_in(2) {
-            inject(pick(&[Fault::PausedWrites, Fault::KilledClients]), up_to(ms(9_000))).await;
+            inject(pick(&[Fault::PausedWrites, Fault::Evictions]), up_to(ms(9_000))).await;
         }
         match below(8) {
             0 => self.switch_over().await,
@@ -108,9 +109,13 @@ impl Leader<'_> {
                 group.member(primary).lift_fence();
             }
             Fault::PausedWrites => {
-                group.member(primary).paused_until = end;
+                group.member(primary).paused_until = end.after(PAUSE);
                 sleep(time).await;
+                // No order is promised in which the connections go on.
+                group.member(primary).peers.values().rev().for_each(|peer| peer.wake());
+                group.member(primary).lift_fence();
             }
+            Fault::Evictions => group.member(site).evicts_until = end,
             Fault::RestartedStandby => {
                 group.member(1 - primary).kill();
                 sleep(time).await;

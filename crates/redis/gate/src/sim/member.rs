@@ -26,6 +26,8 @@ pub(super) struct Member {
     /// By `min-replicas-to-write`.
     pub(super) is_fenced: bool,
     pub(super) paused_until: Moment,
+    /// Until then it closes some shared links instead of sending their replies.
+    pub(super) evicts_until: Moment,
     pub(super) frozen_until: Moment,
     /// Where its scans begin.
     pub(super) first_key: usize,
@@ -205,6 +207,9 @@ impl Member {
                 };
                 (peer.state.blocked_until, peer.state.stream_read) = (None, None);
                 peer.send(&reply);
+            }
+            if peer.state.is_shared && now() < self.evicts_until && !peer.output.is_empty() && one_in(2) {
+                return false;
             }
             peer.flush();
             let Some(segment) = peer.socket.read() else { return true };
