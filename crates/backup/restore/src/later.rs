@@ -49,7 +49,7 @@ enum Author {
 /// Those up to the newest moment of the backup. Fails if a gap lies between.
 pub fn later_writes<'a>(recipe: &'a Recipe, selection: &'a Selection) -> BoxFuture<'a, Result<LaterWrites>> {
     Box::pin(async move {
-        let catalogue = recipe.backup.catalogue().await?;
+        let catalogue = recipe.catalogue().await?;
         count(recipe, selection, &catalogue, &catalogue.latest()?).await
     })
 }
@@ -61,7 +61,7 @@ pub fn set_aside<'a>(
     id: RestoreId,
 ) -> BoxFuture<'a, Result<LaterWrites>> {
     Box::pin(async move {
-        let (mut catalogue, mut searched_until) = (recipe.backup.catalogue().await?, None);
+        let (mut catalogue, mut searched_until) = (recipe.catalogue().await?, None);
         for _ in 0..STORED_WITHIN.as_millis() / LOOK_EVERY.as_millis() {
             if let Some(end) = mark_of(&recipe.backup, &catalogue, id, Mark::End, searched_until).await? {
                 return count(recipe, selection, &catalogue, &Point { time: end.time, ..end.before }).await;

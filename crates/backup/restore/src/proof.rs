@@ -31,7 +31,8 @@ pub fn prove<'a>(backup: &'a Backup, scratch: &'a Scratch) -> BoxFuture<'a, Resu
         let mut alone = catalogue.plan(&next.point())?;
         // Two bases of an idle group may have one position.
         alone.base = next;
-        let (replayed, alone) = (Recipe::of(backup, plan).await?, Recipe::of(backup, alone).await?);
+        let (replayed, alone) =
+            (Recipe::of(backup, &catalogue, plan).await?, Recipe::of(backup, &catalogue, alone).await?);
         let (mut scratch, progress) = (scratch.open(&alone).await?, Progress::default());
         let server = &mut scratch.connection;
         let _feed = feed::feed(server, &replayed, &progress).await?;

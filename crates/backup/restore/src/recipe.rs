@@ -38,6 +38,8 @@ pub struct Recipe {
     /// Set if the writes from this time on were recorded late, so that some from before `time` may be left out.
     pub untimed_from: Option<WallTime>,
     pub(crate) backup: Backup,
+    /// As it was when the moment was found.
+    catalogue: Catalogue,
     /// The objects that could not be read.
     damaged: Vec<String>,
 }
@@ -65,7 +67,7 @@ impl Recipe {
                     })?)
                 }
             };
-            let recipe = match Recipe::of(backup, catalogue.plan(&point)?).await {
+            let recipe = match Recipe::of(backup, &catalogue, catalogue.plan(&point)?).await {
                 Ok(recipe) => recipe,
                 Err(error) => Recipe::avoiding(backup, &point, vec![], error).await?,
             };
@@ -78,7 +80,7 @@ impl Recipe {
         self.base.rdb_bytes + self.plan.stream_bytes()
     }
 
-    pub(crate) async fn of(backup: &Backup, plan: Plan) -> Result<Recipe> {
+    pub(crate) async fn of(backup: &Backup, catalogue: &Catalogue, plan: Plan) -> Result<Recipe> {
         let base = backup.base_info(&plan.base).await?;
         Ok(Recipe {
             time: plan.point.time,
@@ -86,6 +88,7 @@ impl Recipe {
             plan,
             base,
             backup: backup.clone(),
+            catalogue: catalogue.clone(),
             damaged: vec![],
         })
     }
@@ -93,6 +96,13 @@ impl Recipe {
     /// The same moment without the object that has caused the error: an older base may do. Otherwise the error.
     pub(crate) async fn after(&self, error: Error) -> Result<Recipe> {
         Recipe::avoiding(&self.backup, &self.plan.point, self.damaged.clone(), error).await
+    }
+
+    /// What the store has now. Only the newest folders are listed again.
+    pub(crate) async fn catalogue(&self) -> Result<Catalogue> {
+        let mut catalogue = self.catalogue.clone();
+        self.backup.refresh(&mut catalogue).await?;
+        Ok(catalogue)
     }
 
     pub(crate) fn base_chunks(&self) -> Chunks {
@@ -115,9 +125,10 @@ impl Recipe {
                 return Err(error);
             };
             damaged.push(name);
-            let Ok(plan) = backup.catalogue_without(&damaged).await?.plan(point) else { return Err(error) };
+            let catalogue = backup.catalogue_without(&damaged).await?;
+            let Ok(plan) = catalogue.plan(point) else { return Err(error) };
             tracing::warn!(%error, "the restore goes on with other objects");
-            match Recipe::of(backup, plan).await {
+            match Recipe::of(backup, &catalogue, plan).await {
                 Ok(recipe) => return Ok(Recipe { damaged, ..recipe }),
                 Err(next) => error = next,
             }

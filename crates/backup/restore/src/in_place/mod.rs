@@ -294,7 +294,7 @@ impl<'a> InPlace<'a> {
     }
 
     async fn stored_beyond(&self, info: &Info) -> Result<()> {
-        let (mut catalogue, mut stored, mut moved_at) = (self.recipe.backup.catalogue().await?, None, now());
+        let (mut catalogue, mut stored, mut moved_at) = (self.recipe.catalogue().await?, None, now());
         while now().since(moved_at) < STORED_WITHIN {
             self.recipe.backup.refresh(&mut catalogue).await?;
             let latest = catalogue.latest()?.position;
