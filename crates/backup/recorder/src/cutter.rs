@@ -45,6 +45,10 @@ impl Cutter {
     pub(crate) fn push(&mut self, bytes: &[u8], now: Moment, arrival: Arrival) -> Result<u64, Malformed> {
         let (last, was_whole) = (self.last(), self.unfinished_bytes() == 0);
         let writes = self.commands.read(bytes)?;
+        // Doubling would leave blocks of every size with the allocator, and end above the size of a segment.
+        if self.bytes.len() + bytes.len() > BUFFER_BYTES_MAX {
+            self.bytes.reserve_exact(PAYLOAD_BYTES_MAX.saturating_sub(self.bytes.len()));
+        }
         self.bytes.extend_from_slice(bytes);
         self.written_at = self.written_at.or((writes > 0).then_some(now));
         let (offset_bytes, database) = self.commands.boundary();
