@@ -4,7 +4,7 @@ use crate::Standby;
 use crate::session::{BUFFER_BYTES_MAX, Info, Session};
 use crate::shared::Shared;
 use anyhow::{Context, Result};
-use primacy_backup_store::{Base, BaseInfo, BaseWriter, PAYLOAD_BYTES_MAX};
+use primacy_backup_store::{Base, BaseInfo, BaseWriter, PAYLOAD_BYTES_MAX, buffer_capacity};
 use primacy_base::Position;
 use primacy_runtime::{timeout, wall};
 use std::time::Duration;
@@ -82,7 +82,7 @@ impl End {
 
     /// Empty behind the end.
     async fn next_part(&mut self, session: &mut Session) -> Result<Vec<u8>> {
-        let mut part = Vec::with_capacity(PAYLOAD_BYTES_MAX);
+        let mut part = Vec::with_capacity(buffer_capacity(PAYLOAD_BYTES_MAX));
         while !matches!(self, End::After(0)) && part.len() + BUFFER_BYTES_MAX <= PAYLOAD_BYTES_MAX {
             let length = match self {
                 End::After(left) => {

@@ -1,7 +1,9 @@
 //! Stamps the stream, and cuts it into segments. It has no clock and no socket.
 
 use crate::session::BUFFER_BYTES_MAX;
-use primacy_backup_store::{Commands, Cut, Malformed, Mark, PAYLOAD_BYTES_MAX, Timing, stamp};
+use primacy_backup_store::{
+    Commands, Cut, Malformed, Mark, PAYLOAD_BYTES_MAX, Timing, buffer_capacity, stamp,
+};
 use primacy_base::{Moment, WallTime};
 use std::time::Duration;
 
@@ -45,9 +47,9 @@ impl Cutter {
     pub(crate) fn push(&mut self, bytes: &[u8], now: Moment, arrival: Arrival) -> Result<u64, Malformed> {
         let (last, was_whole) = (self.last(), self.unfinished_bytes() == 0);
         let writes = self.commands.read(bytes)?;
-        // Doubling would leave blocks of every size with the allocator, and end above the size of a segment.
+        // Doubling would leave blocks of every size with the allocator.
         if self.bytes.len() + bytes.len() > BUFFER_BYTES_MAX {
-            self.bytes.reserve_exact(PAYLOAD_BYTES_MAX.saturating_sub(self.bytes.len()));
+            self.bytes.reserve_exact(buffer_capacity(PAYLOAD_BYTES_MAX) - self.bytes.len());
         }
         self.bytes.extend_from_slice(bytes);
         self.written_at = self.written_at.or((writes > 0).then_some(now));

@@ -29,7 +29,9 @@ pub use catalogue::{Branch, Catalogue, Window};
 pub use commands::{Commands, Malformed};
 pub use error::{Error, Fault, Result};
 pub use find::{Found, Matches, Search, Subject};
-pub use format::{Base, BaseInfo, Mark, OBJECT_BYTES_MAX, PAYLOAD_BYTES_MAX, Segment, Timing};
+pub use format::{
+    Base, BaseInfo, Mark, OBJECT_BYTES_MAX, PAYLOAD_BYTES_MAX, Segment, Timing, buffer_capacity,
+};
 pub use keys::{KeyId, Keys};
 pub use moment::Point;
 pub use prune::{Pruned, Pruning};

@@ -1,15 +1,19 @@
 //! What is inside the encryption: one zstd frame with a line of JSON, and then the payload.
 
-use super::{OBJECT_BYTES_MAX, envelope, hex};
+use super::{OBJECT_BYTES_MAX, buffer_capacity, envelope, hex};
 use crate::Fault;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use primacy_base::WallTime;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use std::io::{self, Write};
+use zstd::zstd_safe::{CCtx, CParameter};
 
 /// Higher levels gain less than a tenth.
 const LEVEL: i32 = 1;
+/// The last compressor, for the next object. New ones would leave a megabyte with each thread.
+static COMPRESSOR: Mutex<Option<CCtx<'static>>> = Mutex::new(None);
 
 /// A place between two transactions of the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,11 +104,16 @@ pub(crate) fn pack(header: &Header, payload: &[u8]) -> io::Result<Vec<u8>> {
     if bound > OBJECT_BYTES_MAX {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
-    let mut encoder = zstd::Encoder::new(Vec::with_capacity(bound), LEVEL)?;
+    let mut compressor = COMPRESSOR.lock().take().unwrap_or_default();
+    let mut encoder =
+        zstd::Encoder::with_context(Vec::with_capacity(buffer_capacity(bound)), &mut compressor);
+    encoder.set_parameter(CParameter::CompressionLevel(LEVEL))?;
     encoder.set_pledged_src_size(Some(length as u64))?;
     encoder.write_all(&line)?;
     encoder.write_all(payload)?;
-    encoder.finish()
+    let packed = encoder.finish()?;
+    *COMPRESSOR.lock() = Some(compressor);
+    Ok(packed)
 }
 
 pub(crate) fn unpack(packed: &[u8]) -> Result<Content, Fault> {

@@ -15,6 +15,13 @@ pub const PAYLOAD_BYTES_MAX: usize = 4 << 20;
 /// The limit for an object with its header, compressed or not.
 pub const OBJECT_BYTES_MAX: usize = 5 << 20;
 
+/// The capacity to ask for, so that a large buffer goes back to the system when it is dropped.
+///
+/// glibc keeps freed blocks of up to 32 MiB for each thread. Pages that are never touched take no memory.
+pub fn buffer_capacity(bytes: usize) -> usize {
+    if bytes < 512 << 10 { bytes } else { bytes.max(33 << 20) }
+}
+
 pub(crate) fn hex(bytes: &[u8]) -> String {
     let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
     digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
