@@ -4,8 +4,10 @@ use super::{BackedUp, windows};
 use crate::harness::{self, BINARY, GROUP};
 use crate::remedy;
 use primacy_testbed::{Minio, Workdir};
+use primacy_wan::{Wan, WanOptions};
 use std::fs;
 use std::process::Command;
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -30,8 +32,13 @@ async fn read_only(mut client: TcpStream, server: String) -> std::io::Result<()>
     client.read_to_end(&mut request).await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn the_backup_outlasts_a_bucket_that_hangs_and_a_node_that_may_only_read() {
+/// The name of a bucket does not tell where its server is. So this runs in a network without a route to the outside.
+#[test]
+fn the_backup_outlasts_a_bucket_that_hangs_and_a_node_that_may_only_read() {
+    Wan::run(&WanOptions::with_rtt(Duration::ZERO), async |_wan| record_into_a_bucket().await).unwrap();
+}
+
+async fn record_into_a_bucket() {
     let Some(minio) = Minio::start().await.unwrap() else { return };
     let (file, login) = (minio.dir.path().join("s3.toml"), minio.login(Minio::SECRET));
     fs::write(&file, &login).unwrap();

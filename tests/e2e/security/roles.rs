@@ -23,8 +23,10 @@ enum Who {
 }
 
 /// The least caller of each route.
-const ROUTES: [(Who, &str); 7] = [
-    (Who::Viewer, "Series/ReadSeries Admin/Clients"),
+const ROUTES: [(Who, &str); 9] = [
+    (Who::Viewer, "Series/ReadSeries Admin/Clients Restores/GetRestore"),
+    (Who::Admin, "Restores/PlanRestore Restores/StartRestore Restores/CancelRestore"),
+    (Who::Node, "Restores/PlanRestoreHere Restores/ReportRestore"),
     (Who::Node, "Series/CopySeries Site/ReportBackups Site/RecordRead"),
     (Who::Plain, "/primary/{group} /standby/{group} /ready/{group} /healthz /readyz"),
     (
