@@ -11,9 +11,10 @@ use primacy_testbed::{
     Deployment, Minio, RedisAddress, RedisOptions, RedisServer, on_loopback, ports, report_missing,
     valkey_server, wait_for,
 };
+use primacy_wan::{Wan, WanOptions};
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -282,8 +283,13 @@ async fn ask_bucket(minio: &Minio, method: &str, path: &str) -> anyhow::Result<S
     Ok(String::from_utf8(output.stdout)?)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn long_a_restore_reads_the_bases_that_were_deleted_in_a_bucket_with_versions() {
+/// The name of a bucket does not tell where its server is, so the test has a network of its own.
+#[test]
+fn long_a_restore_reads_the_bases_that_were_deleted_in_a_bucket_with_versions() {
+    Wan::run(&WanOptions::with_rtt(Duration::ZERO), async |_wan| read_hidden_versions().await).unwrap();
+}
+
+async fn read_hidden_versions() {
     let Some(minio) = Minio::start().await.unwrap() else { return };
     wait_for("a bucket", PATIENCE, || ask_bucket(&minio, "PUT", "")).await.unwrap();
     let file = minio.dir.path().join("s3.toml").display().to_string();
