@@ -27,9 +27,14 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
             Some(_) => Err(Failure::failed("the restore had happened already")),
         };
     }
-    let reach = catch_up(ask, &args.group, args.time()).await?;
+    let mut reach = catch_up(ask, &args.group, args.time()).await?;
+    let untimed_command = args.before.as_ref().filter(|_| args.at.is_none());
+    // The lag after a failover is no reason to refuse.
+    if reach == Reach::Behind && untimed_command.is_some() {
+        reach = catch_up(ask, &args.group, None).await?;
+    }
     let plan = plan(request(&args, reach, ask).await?, &args, ask).await?;
-    if let (Reach::Behind, Some(command), None) = (reach, &args.before, args.at) {
+    if let (Reach::Behind, Some(command)) = (reach, untimed_command) {
         let message = format!("the backup is behind, so it may lack the {command} that you mean");
         let remedy = format!(
             "repeat this when it has caught up, or add --at {} for the one that it has",
@@ -138,7 +143,7 @@ async fn follow(mut restore: v1::Restore, ask: &Ask) -> Result<RestoreReport, Fa
         ask.screen.line(&format!("{}\nset aside: {}", report.summary, report.loss_words()))?;
         ask.screen.line(&match report.set_aside {
             Some(_) => format!("to undo it: primacy restore {group} --undo {id}"),
-            None => format!("the backup has a gap; to see whether it can be undone: primacy restore {group} --undo {id} --dry-run"),
+            None => format!("to see whether it can be undone: primacy restore {group} --undo {id} --dry-run"),
         })?;
     }
     Ok(report)
