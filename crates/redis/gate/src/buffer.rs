@@ -30,12 +30,17 @@ impl Buffer {
     }
 
     pub(crate) fn drop_first(&mut self, count: usize) {
+        self.consume(count);
+        if self.bytes.is_empty() && self.bytes.capacity() > IDLE_BYTES_MAX {
+            self.bytes = Vec::new();
+        }
+    }
+
+    /// The same, and it keeps its memory.
+    pub(crate) fn consume(&mut self, count: usize) {
         self.taken += count;
         if self.taken >= self.bytes.len() / 2 {
             self.bytes.drain(..std::mem::take(&mut self.taken));
-        }
-        if self.bytes.is_empty() && self.bytes.capacity() > IDLE_BYTES_MAX {
-            self.bytes = Vec::new();
         }
     }
 }

@@ -263,7 +263,7 @@ impl Connection {
         if ends_probes || class.blocks || class.is_login() || class.verb == Some(Verb::Quit) {
             self.send_probe(probe);
         }
-        if self.may_ask_for_replicas(class) && !self.count_writes(class) {
+        if self.may_ask_for_replicas(class) && !self.count_writes(&request) {
             return self.cut(Life::Closing);
         }
         if class.blocks {
@@ -324,16 +324,16 @@ impl Connection {
     /// Whether this is `WAIT`, or the last request before one that the gate could not prepare.
     fn may_ask_for_replicas(&self, class: Class) -> bool {
         let is_wait = |class: Class| class.verb == Some(Verb::Wait);
-        let has_shared = || self.links.open().is_some_and(|open| open.writes == Writes::Shared);
+        let lacks_writes = || self.links.open().is_some_and(|open| open.writes != Writes::Counted);
         let queued =
             || self.client.waiting.iter().map(|next| next.class).take_while(|it| it.verb != Some(Verb::Exec));
         is_wait(class)
-            || (class.kind == Kind::Raw && has_shared())
-            || (class.verb == Some(Verb::Multi) && has_shared() && queued().any(is_wait))
+            || (class.kind == Kind::Raw && lacks_writes())
+            || (class.verb == Some(Verb::Multi) && lacks_writes() && queued().any(is_wait))
     }
 
-    /// Makes `WAIT` count the writes that took another link. Returns false if this request would miss shared ones.
-    fn count_writes(&mut self, class: Class) -> bool {
+    /// Makes `WAIT` count the writes that took another link. Returns false if this request may miss shared ones.
+    fn count_writes(&mut self, request: &Request) -> bool {
         self.sharer.pause_until(self.turn.now.after(share::PAUSE));
         let allows_own = self.session.outlook.allows_probe() && !self.links.is_inside_request();
         let Some(open) = self.links.open_mut().filter(|open| open.writes != Writes::Counted) else {
@@ -341,7 +341,7 @@ impl Connection {
         };
         let has_shared = open.writes == Writes::Shared;
         if !allows_own {
-            return !has_shared || class.verb != Some(Verb::Wait);
+            return !(has_shared && may_hold_wait(&request.bytes));
         }
         open.writes = Writes::Counted;
         // `WAIT` counts from the last command; from Redis 7.2 on, from the last one that was replicated.
@@ -390,4 +390,9 @@ impl Connection {
             self.sent.push_back(request);
         }
     }
+}
+
+/// Whether these bytes have the name of `WAIT`, or end with its beginning.
+fn may_hold_wait(bytes: &[u8]) -> bool {
+    (0..bytes.len()).any(|at| bytes[at..].iter().zip(b"wait").all(|(byte, of)| byte.eq_ignore_ascii_case(of)))
 }

@@ -115,7 +115,7 @@ impl Multiplexer {
 
     /// Notes that the socket has taken so many of the unsent bytes.
     pub(crate) fn note_sent(&mut self, count: usize) {
-        self.link.unsent.drop_first(count);
+        self.link.unsent.consume(count);
         add(&self.shared.counters.sent_bytes, count);
     }
 
@@ -180,8 +180,11 @@ impl Multiplexer {
     }
 
     fn send(&mut self, batch: PendingBatch, requests: &mut Buffer) {
+        if self.link.unsent.is_empty() {
+            std::mem::swap(&mut self.link.unsent, requests);
+        }
         self.link.send(requests, self.now);
-        requests.drop_first(batch.request_bytes);
+        requests.consume(requests.len());
         if batch.is_probed {
             self.link.send(ROLE, self.now);
         }

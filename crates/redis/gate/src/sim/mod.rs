@@ -94,6 +94,7 @@ fn rare_seeds_hold_the_invariants() {
         [18_413, 23_383, 57_972, 68_990, 70_318, 80_593, 84_017, 93_439, 95_948].into_iter(),
         Setup::Unshared,
     );
+    check([1_568].into_iter(), Setup::Shared);
 }
 
 fn check(seeds: impl Iterator<Item = u64>, setup: Setup) {

@@ -4,6 +4,7 @@ use super::always;
 use crate::client::{CLOSED, eventually};
 use crate::scene::{NEAR, Scene, ask};
 use primacy_testbed::{redis_8_server, report_missing, valkey_server};
+use tokio::io::AsyncWriteExt;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wait_counts_shared_writes_and_no_touch_holds_on_the_newest_servers() {
@@ -13,6 +14,8 @@ async fn wait_counts_shared_writes_and_no_touch_holds_on_the_newest_servers() {
         }
         let scene = Scene::start_with(always(NEAR), program).await;
         wait_counts_a_shared_write(&scene).await;
+        wait_in_a_transaction_misses_no_shared_write(&scene).await;
+        a_malformed_write_is_not_shared(&scene).await;
         writes_that_wait_could_not_count_are_not_shared(&scene).await;
         no_touch_holds(&scene).await;
     }
@@ -33,6 +36,27 @@ async fn wait_counts_a_shared_write(scene: &Scene) {
         was_shared
     })
     .await;
+}
+
+async fn wait_in_a_transaction_misses_no_shared_write(scene: &Scene) {
+    let mut client = scene.sharer("PING").await;
+    assert_eq!(ask(&scene.primary, "SET a 1; WAIT 1 0").await, "OK; 1");
+    scene.standby.freeze().unwrap();
+    scene.share(&mut client, "SET a 1", "OK").await;
+    assert_eq!(client.ask("MULTI; WAIT 1 0; EXEC").await, "OK; QUEUED; [0]");
+    scene.standby.thaw().unwrap();
+    let mut stepwise = scene.sharer("PING").await;
+    assert_eq!([stepwise.ask("MULTI").await, stepwise.ask("WAIT 1 0").await], ["OK", CLOSED]);
+}
+
+async fn a_malformed_write_is_not_shared(scene: &Scene) {
+    for request in ["*2\r\n$3\r\nDEL\r\n$1\r\nb..", "*2\r\n$3\r\nDEL\r\n$01\r\nb\r\n", "DEL \"b\r\n"] {
+        let mut client = scene.sharer("PING").await;
+        let before = scene.shared();
+        client.stream.write_all(request.as_bytes()).await.unwrap();
+        client.reply().await;
+        assert_eq!(scene.shared(), before, "{request:?}");
+    }
 }
 
 async fn writes_that_wait_could_not_count_are_not_shared(scene: &Scene) {
@@ -89,7 +113,11 @@ async fn timeout_and_kill_end_a_client_and_a_busy_one_stays() {
     let scene = Scene::start(always(NEAR)).await;
     let mut busy = scene.sharer("PING").await;
     let id = busy.ask("CLIENT ID").await;
-    let mut idle = scene.sharer("PING").await;
+    let mut paused = scene.sharer("PING").await;
+    ask(&scene.primary, "CLIENT PAUSE 60000 WRITE").await;
+    paused.send("SET b 1").await;
+    let mut idle = scene.client().await;
+    scene.share(&mut idle, "GET a", "nil").await;
     ask(&scene.primary, "CONFIG SET timeout 4").await;
     eventually("the timeout", async || {
         scene.share(&mut busy, "GET a", "nil").await;
@@ -97,7 +125,8 @@ async fn timeout_and_kill_end_a_client_and_a_busy_one_stays() {
     })
     .await;
     assert_eq!(idle.reply().await, CLOSED);
-    ask(&scene.primary, "CONFIG SET timeout 0").await;
+    ask(&scene.primary, "CONFIG SET timeout 0; CLIENT UNPAUSE").await;
+    assert_eq!(paused.reply().await, "OK");
     let mut other = scene.sharer("PING").await;
     assert_eq!(other.ask(&format!("CLIENT KILL ID {id}")).await, "1");
     eventually("the end of the killed client", async || busy.ask("GET a").await == CLOSED).await;
