@@ -130,7 +130,7 @@ impl Scene {
         let Setup { is_far, holds_replies, local_reads, wait_max, on_missed_messages, sharing } = setup;
         let options = RedisGateOptions {
             name: "shop".to_owned(),
-            connections_max: 100,
+            connections_max: 300,
             local_reads,
             wait_max,
             on_missed_messages,

@@ -74,6 +74,7 @@ async fn no_write_overtakes_the_shared_write_of_a_client_that_has_left() {
             let (mut later, mut leaving) = (scene.sharer(greeting).await, scene.sharer("PING").await);
             ask(&scene.primary, "CLIENT PAUSE 60000 WRITE").await;
             let was_shared = scene.send_unanswered(&mut leaving, "SET a old").await;
+            scene.wait_blocked(1).await;
             drop(leaving);
             assert!(later.is_silent().await);
             scene.send_unanswered(&mut later, write).await;

@@ -109,13 +109,15 @@ impl Counters {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_gate_shares_while_it_is_busy_unless_that_is_switched_off() {
+    /// One request of each makes the gate busy, also on a slow machine.
+    const CLIENTS: usize = 250;
     let scene = Scene::start(NEAR).await;
     let mut alone = scene.client().await;
     for count in 1..=300 {
         assert_eq!(alone.ask("INCR a").await, count.to_string());
     }
     assert_eq!(scene.shared(), 0);
-    let mut counters = Counters::connect(&scene, 90).await;
+    let mut counters = Counters::connect(&scene, CLIENTS).await;
     eventually("batches of several requests", async || {
         counters.round().await;
         scene.shared() > scene.gate.shared_total(SharedCount::Batches)
@@ -127,9 +129,10 @@ async fn a_gate_shares_while_it_is_busy_unless_that_is_switched_off() {
     })
     .await;
 
+    counters.clients.clear();
     let scene = Scene::start(Setup { sharing: Sharing::Never, ..NEAR }).await;
-    let mut unshared = Counters::connect(&scene, 90).await;
-    for _ in 0..counters.rounds + 10 {
+    let mut unshared = Counters::connect(&scene, CLIENTS).await;
+    for _ in 0..counters.rounds + 3 {
         unshared.round().await;
     }
     assert_eq!(scene.shared(), 0);
