@@ -259,7 +259,9 @@ pub(crate) fn bend_view(defect: Option<Defect>, state: &State, view: &View) -> O
             }
             Some(bent)
         }
-        Defect::ShortLeasesNotAwaited => intent().map(|_| View { granted: BTreeMap::new(), ..view.clone() }),
+        Defect::ShortLeasesNotAwaited if state.groups.values().all(Group::is_fenced_by_gates) => {
+            intent().map(|_| View { granted: BTreeMap::new(), ..view.clone() })
+        }
         Defect::LongLeaseForgotten => Some(View { long_granted: BTreeMap::new(), ..view.clone() }),
         _ => None,
     }

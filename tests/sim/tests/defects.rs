@@ -89,7 +89,7 @@ fn long_staged_incidents_find_their_defects() {
         (Family::Gates, Defect::SealNotAwaited, "sealed_before_proven"),
         (Family::Gates, Defect::ShortLeasesNotAwaited, "lease_exclusivity"),
         (Family::Gates, Defect::LongLeaseForgotten, "lease_exclusivity"),
-        (Family::Gates, Defect::DegradedGatesFence, "lease_exclusivity"),
+        (Family::Gates, Defect::DegradedGatesFence, "acknowledged_survives"),
     ] {
         let span = Span { from: 0, seeds: family.seeds(), jobs: 1, violations_max: 1, within: None };
         let found =

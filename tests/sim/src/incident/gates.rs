@@ -7,8 +7,6 @@ use crate::setup::{ClientSetup, Setup};
 use primacy_core::{Durability, Entrance, OnNoSite};
 
 pub(super) const SEEDS: u64 = 320;
-/// `down_after`, and the round trips up to the promotion.
-const REPLACED_WITHIN_US: u64 = 1_700_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Variant {
@@ -40,7 +38,7 @@ pub(super) fn setup(seed: u64) -> Setup {
             (setup.spec.down_after_ms, setup.faults[0].act) = (1_000, silence);
             setup.apply_lag.fill(0);
             setup.disk.fill(1_500);
-            setup.incident = Some(Incident::LostSite { replaced_by: at + REPLACED_WITHIN_US });
+            setup.incident = Some(Incident::LostSite { at });
         }
         Stall => {
             let (found_us, n) = (setup.spec.down_after_ms * 1_000, dice.index(setup.nodes.len()));

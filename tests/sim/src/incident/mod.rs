@@ -73,7 +73,7 @@ impl Family {
 pub(crate) enum Incident {
     Restart(restart::Restart),
     Flapping(flapping::Flapping),
-    LostSite { replaced_by: u64 },
+    LostSite { at: u64 },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,12 +4,15 @@
 //!
 //! `one_writer`: the old primary may accept writes after the promotion, but no client is told so.
 //!
-//! `replaced_in_time`: a lost site is not waited out.
+//! `replaced_in_time`: a lost site is not waited out. If the leader is lost with it, the time counts from the election.
 
 use crate::incident::Incident;
 use crate::setup::node_number;
 use crate::world::World;
 use primacy_core::{Group, Proof};
+
+/// `down_after` or a short lease, and the round trips up to the promotion.
+const REPLACED_WITHIN_US: u64 = 1_700_000;
 
 /// A proof was committed.
 pub(crate) fn proven(world: &mut World, proof: &Proof) {
@@ -27,11 +30,12 @@ pub(crate) fn promoted(world: &mut World, replaced: u64, proof: Option<&Proof>) 
     if matches!(proof, Some(Proof::Sealed { .. })) {
         world.truth.behind_gates.insert(replaced, world.now);
     }
-    if let Some(Incident::LostSite { replaced_by }) = world.setup.incident
-        && world.now > replaced_by
-    {
-        let text = format!("the promotion is {} us late, by the proof {proof:?}", world.now - replaced_by);
-        world.violate("replaced_in_time", text);
+    let Some(Incident::LostSite { at }) = world.setup.incident else { return };
+    let led_us =
+        |n: usize| Some(world.clock(n).0 - world.nodes[n].leader_state.as_ref()?.view.leading_since.0);
+    let took_us = (0..world.nodes.len()).filter_map(led_us).fold(world.now.saturating_sub(at), u64::min);
+    if took_us > REPLACED_WITHIN_US {
+        world.violate("replaced_in_time", format!("the promotion took {took_us} us, by the proof {proof:?}"));
     }
 }
 
