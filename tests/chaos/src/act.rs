@@ -292,7 +292,7 @@ impl ActRun {
         }
         let (direct, mut gated) = clients.ledgers();
         if world.setting.entrance == Entrance::Gate {
-            gated = gated.by_process();
+            gated = gated.by_run_id();
             if let Err(error) = world.d.wait_fenced_by_gates(converges::BOUND).await {
                 self.violations.push(Violation::new("converges", format!("{error:#}")));
             }

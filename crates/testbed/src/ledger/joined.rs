@@ -12,9 +12,10 @@ impl Ledger {
         Ledger { members: Vec::new(), runs: Vec::new(), writers: Vec::new(), strays: Vec::new(), ..self }
     }
 
-    /// Counts each process as a member of its own, whichever gate led to it. So overlaps show without direct writers.
+    /// Counts each run id as a member of its own, whichever gate led to it. With [lineages](crate::load::RunId::Lineage),
+    /// overlaps then show without direct writers.
     #[must_use]
-    pub fn by_process(mut self) -> Ledger {
+    pub fn by_run_id(mut self) -> Ledger {
         self.members = self.runs.iter().map(|run| run.run_id.clone()).collect();
         for (member, run) in (0..).zip(&mut self.runs) {
             run.member = member;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use redis::aio::MultiplexedConnection;
 use redis::{Cmd, RedisError};
 
-use super::Target;
+use super::{RunId, Target};
 use crate::redis_address::{Credentials, RedisAddress};
 use crate::redis_server::info_fields;
 
@@ -37,7 +37,7 @@ pub(super) struct Links {
     credentials: Option<Credentials>,
     connect_timeout: Duration,
     response_timeout: Duration,
-    through_gate: bool,
+    through_gate: Option<RunId>,
 }
 
 impl Links {
@@ -46,11 +46,11 @@ impl Links {
         connect_timeout: Duration,
         response_timeout: Duration,
     ) -> Self {
-        Self { open: BTreeMap::new(), credentials, connect_timeout, response_timeout, through_gate: false }
+        Self { open: BTreeMap::new(), credentials, connect_timeout, response_timeout, through_gate: None }
     }
 
     /// See [`super::LoadOptions::through_gate`].
-    pub(super) fn through_gate(self, through_gate: bool) -> Self {
+    pub(super) fn through_gate(self, through_gate: Option<RunId>) -> Self {
         Self { through_gate, ..self }
     }
 
@@ -84,12 +84,16 @@ impl Links {
             return Err(std::io::Error::from(std::io::ErrorKind::NotConnected).into());
         };
         let sent = Instant::now();
-        if self.through_gate {
+        if let Some(run_id) = self.through_gate {
+            let (section, field) = match run_id {
+                RunId::Process => ("server", "run_id"),
+                RunId::Lineage => ("replication", "master_replid"),
+            };
             // One process executes all of a transaction.
             let mut both = redis::pipe();
-            both.atomic().add_command(command.clone()).ignore().cmd("INFO").arg("server");
+            both.atomic().add_command(command.clone()).ignore().cmd("INFO").arg(section);
             let (info,): (String,) = both.query_async(&mut open.connection).await?;
-            open.run_id = info_fields(&info).remove("run_id").unwrap_or_default();
+            open.run_id = info_fields(&info).remove(field).unwrap_or_default();
         } else {
             command.query_async::<()>(&mut open.connection).await?;
         }
@@ -99,7 +103,7 @@ impl Links {
     async fn open(&self, address: &str) -> Result<OpenConnection, RedisError> {
         let address = RedisAddress { address: address.to_owned(), credentials: self.credentials.clone() };
         let mut connection = address.connect_within(self.connect_timeout, self.response_timeout).await?;
-        if self.through_gate {
+        if self.through_gate.is_some() {
             // Each record asks for the run id.
             return Ok(OpenConnection { connection, run_id: String::new() });
         }

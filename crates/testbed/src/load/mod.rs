@@ -55,12 +55,23 @@ pub struct LoadOptions {
     /// Whether the writers ask with each record which process executes it. A connection through a gate outlives
     /// a change of primary, so the process that answered first may not be the one that acknowledges.
     pub through_gate: bool,
+    /// What these writers record as the run id.
+    pub run_id: RunId,
     /// Members that each get a direct writer, which keeps trying to write to that member.
     pub strays: Vec<Target>,
     /// Pause of a direct writer between two attempts.
     pub stray_pace: Duration,
     /// How long a direct writer waits for a connection or an answer.
     pub stray_timeout: Duration,
+}
+
+/// What tells the primaries behind a gate apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RunId {
+    /// The id of the process, which direct writers record too.
+    Process,
+    /// The replication id, which changes with each promotion.
+    Lineage,
 }
 
 impl Default for LoadOptions {
@@ -77,6 +88,7 @@ impl Default for LoadOptions {
             key_prefix: "load".to_owned(),
             credentials: None,
             through_gate: false,
+            run_id: RunId::Process,
             strays: Vec::new(),
             stray_pace: Duration::from_millis(2),
             stray_timeout: Duration::from_millis(100),

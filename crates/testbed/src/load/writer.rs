@@ -15,7 +15,7 @@ pub(super) async fn run(
     until: Instant,
 ) {
     let links = Links::new(options.credentials.clone(), options.connect_timeout, options.response_timeout)
-        .through_gate(options.through_gate);
+        .through_gate(options.through_gate.then_some(options.run_id));
     let mut writer =
         Writer { index, options, recorder: recorder.clone(), locate, until, links, primary: None };
     for n in 1..=writer.options.records_max {

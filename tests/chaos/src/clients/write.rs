@@ -8,10 +8,12 @@ use anyhow::{Context, Result};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use primacy_client::Client;
+use primacy_testbed::load::RunId;
 use primacy_testbed::{Load, LoadOptions, Locate, Target};
 
 use crate::fault::SITES;
 use crate::history::Level;
+use crate::schedule::Entrance;
 use crate::world::{AddressBook, GROUP, NodeAddresses, World};
 
 const WRITERS: u16 = 3;
@@ -46,10 +48,19 @@ pub(super) fn direct(world: &World) -> Result<Load> {
 }
 
 pub(super) fn gated(world: &World) -> Result<Load> {
+    // Without direct writers, no refusal shows that a process was demoted before it was promoted again.
+    let run_id = match world.setting.entrance {
+        Entrance::Direct => RunId::Process,
+        Entrance::Gate => RunId::Lineage,
+    };
     // A gate sends each write over the WAN, and each reply waits for the witness or for another site.
     // These writers give up before a gate does, and try the next one. The clients in `levels` wait.
-    let options =
-        LoadOptions { response_timeout: Duration::from_secs(3), through_gate: true, ..options("gated") };
+    let options = LoadOptions {
+        response_timeout: Duration::from_secs(3),
+        through_gate: true,
+        run_id,
+        ..options("gated")
+    };
     Load::start(options, GateLocate { address_book: world.address_book.clone() })
 }
 
