@@ -9,10 +9,11 @@ import unittest
 import urllib.request
 
 from common import Writer, manual_commands, package, sh, wait_for
-from release import CHART, UNPLANNED_PAUSE_MAX_S, VALKEY, Release, add_volumes
+from release import CHART, UNPLANNED_PAUSE_MAX_S, VALKEY, Release, add_volumes, alone
 
 
 class ThreeClusters(unittest.TestCase):
+    @alone
     def test_three_releases_with_separate_addresses(self):
         sites = {site: Release(site) for site in ("east", "north", "west")}
         files = self.enterContext(tempfile.TemporaryDirectory())
