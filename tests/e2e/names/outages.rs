@@ -175,8 +175,16 @@ fn released_standbys_follow_names_while_a_node_has_version_0_4() {
             pods.start_node(n, BINARY);
             pods.settled_at(name).await;
         }
-        for (leader, primary) in [(2, 2), (3, 0)] {
-            pods.ok(&format!("cluster transfer --to {leader}")).await;
+        for (leader, primary) in [(2_u64, 2), (3, 0)] {
+            wait_for("that leader", PATIENCE, async || {
+                let status: Value = serde_json::from_str(&pods.cli("status -o json").await?)?;
+                if status["leader"]["id"] != leader {
+                    pods.cli(&format!("cluster transfer --to {leader}")).await?;
+                }
+                Ok(())
+            })
+            .await
+            .unwrap();
             pods.switch_to(primary).await;
             pods.settled_at(name).await;
         }
