@@ -342,6 +342,7 @@ impl Connection {
                 && self.turn.has_come(link.sent_at.after(SHOW_ACTIVITY_EVERY))
             {
                 link.unsent.append(b"\r\n");
+                self.turn.repeat();
             }
         }
     }
