@@ -77,6 +77,10 @@ impl<'a> Batches<'a> {
                 } else {
                     self.large.push(key);
                 }
+                // Small members cost the target much more time than their bytes tell.
+                if !batch.commands.is_empty() {
+                    break;
+                }
             } else if let Some(keys) = self.scan.next(source).await? {
                 self.ask(source, keys).await?;
             } else {
