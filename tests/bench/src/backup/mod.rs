@@ -114,7 +114,7 @@ fn memory(deployment: &Deployment) -> Result<Vec<u64>> {
     deployment.cluster.nodes().iter().map(|node| resident_bytes(node.process().pid())).collect()
 }
 
-/// What one primary and its nodes do under load.
+/// What one primary and one node do under load.
 #[derive(Default)]
 struct Usage {
     cpu_us: Vec<f64>,
@@ -123,21 +123,21 @@ struct Usage {
 }
 
 impl Usage {
-    async fn measure(&mut self, deployment: &Deployment, sets: BenchmarkLoad) -> Result<()> {
+    async fn measure(&mut self, deployment: &Deployment, node: u64, sets: BenchmarkLoad) -> Result<()> {
         let primary = primary_of(deployment).await?;
         let (mut connection, before) =
             (RedisAddress::new(primary.address()).connect().await?, cpu_time(primary.process().pid())?);
-        let sums = sampling(async { set(None, primary.address(), sets).await.map(drop) }, async || {
+        let sizes = sampling(async { set(None, primary.address(), sets).await.map(drop) }, async || {
             let asked = SystemTime::now();
             let (_, offset, _): (String, u64, redis::Value) =
                 redis::cmd("ROLE").query_async(&mut connection).await?;
             self.offsets.push((offset, asked));
-            Ok(memory(deployment)?.iter().sum::<u64>())
+            resident_bytes(deployment.cluster.node(node)?.process().pid())
         })
         .await?;
         let spent = cpu_time(primary.process().pid())?.saturating_sub(before);
         self.cpu_us.push(spent.as_secs_f64() * 1e6 / f64::from(sets.requests));
-        self.memory_mib.extend(sums.iter().max().map(|bytes| *bytes as f64 / MIB));
+        self.memory_mib.extend(sizes.iter().max().map(|bytes| *bytes as f64 / MIB));
         Ok(())
     }
 }
@@ -145,17 +145,20 @@ impl Usage {
 pub(crate) async fn cost(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     let ours = BackedUp::start(binary).await?;
     let peer = PrimacyDeployment::start(binary, &[]).await?;
+    // The memory of the node with the witness varies by more than the backup takes.
+    let status: Value = ours.deployment().cli(["status", "-o", "json"]).await?.success()?.json()?;
+    let node = status["groups"][0]["backup"]["node"].as_u64().context("no node records")?;
     let sets = BenchmarkLoad { clients: 50, pipeline: 16, requests: plan.benchmark.pipelined };
     let (mut with, mut without) = (Usage::default(), Usage::default());
     // A difference of 3 % shows only in many rounds.
     for _ in 0..plan.benchmark.rounds.pow(2) {
-        with.measure(ours.deployment(), sets).await?;
+        with.measure(ours.deployment(), node, sets).await?;
         ours.wait_stored().await?;
-        without.measure(&peer.deployment, sets).await?;
+        without.measure(&peer.deployment, node, sets).await?;
     }
     // Under a light load a segment takes longest to close.
     let (mut light, requests) = (Usage::default(), 3 * plan.benchmark.single);
-    light.measure(ours.deployment(), BenchmarkLoad { clients: 1, pipeline: 1, requests }).await?;
+    light.measure(ours.deployment(), node, BenchmarkLoad { clients: 1, pipeline: 1, requests }).await?;
     ours.wait_stored().await?;
     let stored = segments(&ours.folder().join("stream"))?;
     let lag = |(offset, at): &(u64, SystemTime)| {
@@ -189,7 +192,7 @@ pub(crate) async fn cost(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
         .beside("without", without.cpu_us),
         Figure::of(
             "backup.memory",
-            "memory that the backup adds to the nodes",
+            "memory that the backup adds to its node",
             "MiB",
             added,
             Goal::MaxAtMost(32.0),
