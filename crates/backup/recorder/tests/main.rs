@@ -166,12 +166,15 @@ async fn pings_are_not_uploaded_a_stall_is_noted_a_primary_is_not_read_and_an_em
     let group = Group::start(None).await;
     let recorder = group.record(&[1]).await;
     group.write("SET a 1").await;
-    let (time, idle) = group.moment(&recorder).await;
-    let (bytes, later) = (recorder.status().stored_bytes, time.after(Duration::from_secs(3)));
-    assert_eq!(
-        until(&recorder, "pings", |status| status.complete_until > Some(later)).await.stored_bytes,
-        bytes
-    );
+    // A server that stalls makes the recorder connect again, and store what it has.
+    let only_pings = async || {
+        let idle = group.moment(&recorder).await.1;
+        let (bytes, later) = (recorder.status().stored_bytes, wall().after(Duration::from_secs(3)));
+        let status = until(&recorder, "pings", |status| status.complete_until > Some(later)).await;
+        anyhow::ensure!(status.stored_bytes == bytes, "pings were uploaded");
+        Ok((idle, later))
+    };
+    let (idle, later) = wait_for("three seconds without an upload", PATIENCE, only_pings).await.unwrap();
 
     let (written, _) = group.write_in_a_stall(1, "the first after a pause");
     let (digest, catalogue) = (group.moment(&recorder).await.1, group.backup.catalogue().await.unwrap());
