@@ -49,7 +49,7 @@ enum State {
     Setting {
         since: Moment,
         unanswered: VecDeque<Setting>,
-        scanner: Scanner,
+        scanner: Box<Scanner>,
     },
     Ready,
     /// The client has left, and the server gets the end behind the unsent bytes.
@@ -131,7 +131,7 @@ impl Link {
         if unanswered.is_empty() {
             return Fit::Ready;
         }
-        self.state = State::Setting { since: at, unanswered, scanner: Scanner::default() };
+        self.state = State::Setting { since: at, unanswered, scanner: Box::default() };
         Fit::PendingSince(at)
     }
 
