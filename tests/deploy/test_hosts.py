@@ -14,6 +14,8 @@ from common import IMAGES, Writer, manual_commands, package, released, sh, wait_
 HOSTS = {"east": "10.0.0.1", "north": "10.0.1.1", "west": "10.0.2.1"}
 SITES = ",".join(f"{site}={address}" for site, address in HOSTS.items())
 AS_NODE = "--as-node /etc/primacy/node.toml"
+TIMED_OUT = 124
+STATE = "systemctl list-jobs; ps axf; journalctl -n 60; tail -n 40 /var/log/redis/*.log"
 DEB = package("primacy_*.deb")
 
 
@@ -24,7 +26,10 @@ def setUpModule():
 
 
 def on(host, command, check=True):
-    return sh(f"podman exec -i -w /root {host} bash -e", check, input=command)
+    done = sh(f"podman exec -i -w /root {host} timeout 150 bash -e", check=False, input=command)
+    assert done.returncode != TIMED_OUT, f"{command} hangs on {host}\n{on(host, STATE, check=False).stdout}"
+    assert not check or done.returncode == 0, f"{command} fails on {host}\n{done.stdout}{done.stderr}"
+    return done
 
 
 def new_host(host):
