@@ -69,6 +69,8 @@ pub(crate) struct State {
     pub(crate) stored: Option<Position>,
     /// The last time at which the standby had no more than is stored.
     pub(crate) current_at: Option<WallTime>,
+    /// Once this position is stored, that is such a time. A node that stalls all the time has no live marks.
+    pub(crate) current_with: Option<(Position, WallTime)>,
     pub(crate) chain_began_at: Moment,
     pub(crate) catalogue: Option<Catalogue>,
     /// When the listing began that gave the catalogue; none if another is due.

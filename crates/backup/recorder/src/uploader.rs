@@ -97,9 +97,12 @@ async fn store(shared: &Shared, writer: &mut ChainWriter, cut: Cut) -> Segment {
 fn note(shared: &Shared, segment: Segment, live: Option<Mark>) {
     let mut state = shared.state.lock();
     let end = segment.end_point();
+    let reached = state.current_with.take_if(|(position, _)| {
+        position.replid == end.position.replid && position.offset_bytes <= end.position.offset_bytes
+    });
     state.stored = Some(end.position.clone());
     state.tip = Some((end.position, end.time));
-    state.current_at = live.map(|mark| mark.time).or(state.current_at);
+    state.current_at = live.map(|mark| mark.time).or(state.current_at).max(reached.map(|(_, time)| time));
     if let Some(unlisted) = &mut state.unlisted {
         unlisted.push(segment.clone());
     }

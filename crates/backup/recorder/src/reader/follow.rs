@@ -41,7 +41,9 @@ pub(super) struct Link {
     session: Session,
     /// The standby's offset when the link began, or after the last stall.
     backlog_end: u64,
-    next_backlog_end: Option<Task<Option<u64>>>,
+    /// The standby had no more than that by then.
+    asked_at: WallTime,
+    next_backlog_end: Option<Task<Option<(u64, WallTime)>>>,
     ping_period: Duration,
     acknowledged_at: Moment,
     heard_at: Moment,
@@ -64,8 +66,9 @@ pub(super) async fn better_standby(shared: &Shared, present: &MemberName) {
     }
 }
 
-async fn offset_of(standby: Standby) -> Option<u64> {
-    Session::open(&standby).await.ok()?.info("replication").await.ok()?.number("master_repl_offset")
+async fn offset_of(standby: Standby) -> Option<(u64, WallTime)> {
+    let (mut session, asked_at) = (Session::open(&standby).await.ok()?, wall());
+    Some((session.info("replication").await.ok()?.number("master_repl_offset")?, asked_at))
 }
 
 impl Link {
@@ -82,6 +85,7 @@ impl Link {
             standby,
             session,
             backlog_end,
+            asked_at,
             next_backlog_end: None,
             ping_period,
             acknowledged_at: began,
@@ -114,6 +118,10 @@ impl Link {
                 self.hand_over(queue, cutter).await?;
             }
             let last = cutter.last();
+            if last.timing == Timing::Late {
+                let position = || Position { replid: replid.to_owned(), offset_bytes: self.backlog_end };
+                shared.state.lock().current_with.get_or_insert_with(|| (position(), self.asked_at));
+            }
             if !cutter.has_writes() && queue.is_empty() {
                 let mut state = shared.state.lock();
                 state.stored = Some(Position { replid: replid.to_owned(), offset_bytes: last.offset_bytes });
@@ -143,8 +151,9 @@ impl Link {
         }
         let (arrived, last, length) = (now(), cutter.last(), self.session.buffer.len());
         if let Some(answer) = self.next_backlog_end.as_mut().and_then(FutureExt::now_or_never) {
-            (self.backlog_end, self.next_backlog_end) =
-                (answer.ok().flatten().unwrap_or(self.backlog_end), None);
+            self.next_backlog_end = None;
+            (self.backlog_end, self.asked_at) =
+                answer.ok().flatten().unwrap_or((self.backlog_end, self.asked_at));
         }
         // Without pings the standby had lost its primary, and now catches up.
         let keeps_up = self.next_backlog_end.is_none()

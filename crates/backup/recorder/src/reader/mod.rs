@@ -217,7 +217,7 @@ impl Reader {
             Mark { offset_bytes, time, timing: Timing::Late, database: end.and_then(|end| end.database) };
         {
             let mut state = self.shared.state.lock();
-            (state.chain_began_at, state.flush_through) = (now(), None);
+            (state.chain_began_at, state.flush_through, state.current_with) = (now(), None, None);
             state.current_at =
                 state.current_at.or(timely.filter(|end| end.timing == Timing::Live).map(|end| end.time));
         }
