@@ -207,6 +207,7 @@ class Hosts(unittest.TestCase):
             on(host, "NEW=new-app\n" + manual_commands("passwords.md", "On each host, in any order"))
             on(host, "echo new-nodes >/etc/primacy/redis.password")
             wait_for("the server's file", lambda host=host: on(host, "grep new-app /etc/redis/primacy.conf"))
+            wait_for("its memory", lambda host=host: on(host, "grep new-nodes /var/lib/primacy/passwords"))
             on(host, "systemctl restart redis-server primacy")
             whole(primacy)
         wait_for_logins(servers, [*new, app], [nodes])

@@ -51,7 +51,11 @@ pub(super) fn replace(file: &Path, text: &str, mode: u32) -> Result<String, Fail
     let new = file.with_added_extension(format!("{}.new", std::process::id()));
     let written = fill(&new, text.as_bytes(), mode).and_then(|opened| {
         if let Ok(before) = file.metadata() {
-            fchown(&opened, Some(before.uid()), Some(before.gid()))?;
+            // The unit of a node forbids this call, even where it changes nothing.
+            let created = opened.metadata()?;
+            if (created.uid(), created.gid()) != (before.uid(), before.gid()) {
+                fchown(&opened, Some(before.uid()), Some(before.gid()))?;
+            }
         }
         opened.sync_all()?;
         fs::rename(&new, file)
