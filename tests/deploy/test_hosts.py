@@ -179,6 +179,13 @@ class Hosts(unittest.TestCase):
             wait_for("a read", lambda: writer.gate.scard(writer.key)), len(writer.acknowledged)
         )
 
+        # A server that writes its first append-only file ignores the signal to stop.
+        control = "redis-cli -e --user primacy --pass $(cat /etc/primacy/redis.password) config set"
+        on("west", f"{control} appendonly no rdb-key-save-delay 3000000; {control} appendonly yes")
+        on("west", f"{control} rdb-key-save-delay 0; systemctl restart redis-server")
+        on("west", "grep 'Writing initial AOF' /var/log/redis/*.log")
+        whole(primacy)
+
         sh("podman update --memory 1g --memory-swap 1g north")
         follow_remedy("memory_unbounded")
         on("north", f"grep -x 'maxmemory {496 << 20}' /etc/redis/redis.conf")

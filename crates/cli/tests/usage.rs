@@ -205,7 +205,7 @@ fn the_drop_in_may_run_its_command_and_lets_the_server_save() {
     let (code, out, err) =
         run(&[&["redis-conf", "--systemd", "-f", groups.to_str().unwrap()], &member[..]].concat());
     assert_eq!((code, err.as_str()), (0, ""));
-    let value = |key: &str| out.lines().rev().find_map(|line| line.strip_prefix(key)).unwrap();
+    let value = |key: &str| out.lines().find_map(|line| line.strip_prefix(key)).unwrap();
     let (program, arguments) = value("ExecStop=-").split_once(' ').unwrap();
     assert!(arguments.starts_with("switchover features --from east-a"), "{arguments}");
     assert!(out.contains("With [tls] the command needs the role operator"), "{out}");

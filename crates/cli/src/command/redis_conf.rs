@@ -231,6 +231,8 @@ After=primacy.service
 [Service]
 ExecStop=
 {stop}
+# A server ignores the signal while it writes its first append-only file, as after a full copy.
+ExecStop=-+/bin/sh -c 'while kill ${{MAINPID}} 2>/dev/null; do sleep 1; done'
 # The server saves its data then, and must not be killed while it does.
 TimeoutStopSec=infinity
 "
