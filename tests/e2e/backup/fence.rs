@@ -5,6 +5,7 @@ use crate::harness::PATIENCE;
 use crate::remedy;
 use anyhow::ensure;
 use primacy_testbed::{RedisServer, wait_for};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -51,7 +52,8 @@ async fn without_a_standby_the_backup_falls_behind_and_leaves_the_primary_alone(
     .unwrap();
     let copies = member(&primary).info_field("sync_full").await.unwrap();
     for name in &standbys {
-        member(name).kill().unwrap();
+        // A server waits ten seconds for a replica that does not acknowledge its offset.
+        assert!(member(name).process().terminate(Duration::from_secs(9)).await.unwrap().success());
     }
     b.write("SET alone 1").await;
     let behind = remedy::finding(&b.deployment, "backup_behind").await;
