@@ -103,7 +103,7 @@ impl Link {
         cutter: &mut Cutter,
     ) -> Result<Infallible> {
         loop {
-            self.acknowledge().await?;
+            self.acknowledge(cutter.last().offset_bytes).await?;
             let wants_flush =
                 shared.state.lock().flush_through.take_if(|at| *at <= cutter.last().offset_bytes).is_some();
             let arrival = self.receive(cutter).await?;
@@ -187,16 +187,18 @@ impl Link {
         let began = now();
         while timeout(TICK, queue.take_from(cutter)).await.is_err() {
             ensure!(now().since(began) < STALL_MAX, SlowStore);
-            self.acknowledge().await?;
+            self.acknowledge(cutter.last().offset_bytes).await?;
         }
         Ok(())
     }
 
-    /// Keeps the link alive. The offset 0 confirms no data.
-    async fn acknowledge(&mut self) -> Result<()> {
+    /// Keeps the link alive. A server that stops waits until each replica has its offset.
+    ///
+    /// No `WAIT` counts it: a promotion changes the replication id, and closes the link.
+    async fn acknowledge(&mut self, offset_bytes: u64) -> Result<()> {
         if now().since(self.acknowledged_at) >= ACK_EVERY {
             self.acknowledged_at = now();
-            self.session.send(&["REPLCONF", "ACK", "0"]).await?;
+            self.session.send(&["REPLCONF", "ACK", &offset_bytes.to_string()]).await?;
         }
         Ok(())
     }
