@@ -40,6 +40,7 @@ pub(super) async fn promote_the_source(b: &BackedUp) {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_standby_the_backup_falls_behind_and_leaves_the_primary_alone() {
     let mut b = BackedUp::start().await;
+    b.wait("the last base", |backup| backup["proven"] == true).await;
     let primary = b.deployment.wait_settled(PATIENCE).await.unwrap().member.unwrap();
     let standbys: Vec<_> =
         ["east-a", "north-a", "west-a"].into_iter().filter(|name| *name != primary).collect();
