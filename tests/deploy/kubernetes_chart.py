@@ -13,7 +13,7 @@ from pathlib import Path
 import redis
 
 from common import Writer, package, released, sh, wait_for
-from release import CHART, UNPLANNED_PAUSE_MAX_S, VALKEY, Release
+from release import CHART, UNPLANNED_PAUSE_MAX_S, VALKEY, Release, alone
 
 RELEASED = "9a95119"
 
@@ -68,6 +68,7 @@ class EarlierChart(OwnRelease):
         named = self.client(26379).sentinel_masters()["features"]["port"]
         return self.durability(), settings["appendonly"], int(settings["maxmemory"]), named
 
+    @alone
     def test_an_upgrade_keeps_what_is_in_force_and_its_warnings_lead_to_the_defaults(self):
         release = self.release = Release("earlier")
         self.import_image("localhost/primacy:0.4.0", released() / "primacy")
