@@ -62,10 +62,10 @@ class Release:
         add_volumes(3, storage_class)
 
     def kubectl(self, words):
-        return sh(f"kubectl -n {self.namespace} {words}")
+        return sh(f"nice kubectl -n {self.namespace} {words}")
 
     def helm(self, words):
-        return sh(f"helm -n {self.namespace} {words}")
+        return sh(f"nice helm -n {self.namespace} {words}")
 
     def install(self, options=""):
         flags = f"--install --create-namespace --reset-values {VALKEY}"
