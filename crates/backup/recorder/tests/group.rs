@@ -83,9 +83,8 @@ impl Group {
 
     /// Blocks the only thread, and so the recorder. Returns when the standbys had the writes, and an offset in the last.
     pub(crate) fn write_in_a_stall(&self, count: usize, value: &str) -> (WallTime, u64) {
-        let address = format!("redis://{}", on_loopback(self.primary().address()));
-        let (mut client, mut pipeline) =
-            (redis::Client::open(address).unwrap().get_connection().unwrap(), redis::pipe());
+        let client = redis::Client::open(format!("redis://{}", on_loopback(self.primary().address())));
+        let (mut client, mut pipeline) = (client.unwrap().get_connection().unwrap(), redis::pipe());
         for _ in 1..count {
             pipeline.set("stalled", value).ignore();
         }

@@ -1,6 +1,6 @@
 //! The way from a base to a position.
 //!
-//! A replication id and an offset name one state of the data, whoever recorded it. So a span continues any other that
+//! A replication id and an offset name one state of the data, whichever node recorded it. So a span continues any other that
 //! holds its start. Offsets alone never join two spans: the backup may be ahead of a new primary.
 
 use crate::catalogue::Span;

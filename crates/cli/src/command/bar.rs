@@ -16,7 +16,8 @@ impl Bar {
     pub(super) fn show(&self, phase: &str, done: u64, total: u64) {
         match (done.min(total) * 100).checked_div(total) {
             Some(percent) => {
-                draw(&format!("{phase} [{:WIDTH$}] {percent} %", "#".repeat(WIDTH * percent as usize / 100)))
+                let filled = "#".repeat(WIDTH * percent as usize / 100);
+                draw(&format!("{phase} [{filled:WIDTH$}] {percent} %"));
             }
             None => draw(&format!("{phase} ...")),
         }
