@@ -83,7 +83,7 @@ impl Group {
 
     /// Blocks the only thread, and so the recorder. Returns when the standbys had the writes, and an offset in the last.
     pub(crate) fn write_in_a_stall(&self, count: usize, value: &str) -> (WallTime, u64) {
-        let client = redis::Client::open(format!("redis://{}", on_loopback(self.primary().address())));
+        let client = redis::Client::open(on_loopback(format!("redis://{}", self.primary().address())));
         let (mut client, mut pipeline) = (client.unwrap().get_connection().unwrap(), redis::pipe());
         for _ in 1..count {
             pipeline.set("stalled", value).ignore();
