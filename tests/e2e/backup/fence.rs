@@ -14,11 +14,7 @@ pub(super) async fn has_reader(server: &RedisServer) -> bool {
     info.values().any(|value| value.contains("ip=primacy-backup,"))
 }
 
-/// Promotes the standby of the backup under two more readers that have frozen: one before its `PSYNC`, and one after it.
-pub(super) async fn promote_the_source(b: &BackedUp) {
-    let source = b.wait_stored().await["source"].as_str().unwrap().to_owned();
-    let server = b.deployment.group.member(&source).unwrap();
-    let mut before = server.connection().await.unwrap();
+async fn attach_reader(server: &RedisServer) -> TcpStream {
     let at = server.replication().await.unwrap();
     let mut attached = TcpStream::connect(server.address()).await.unwrap();
     attached.write_all(b"AUTH primacy secret\r\n").await.unwrap();
@@ -27,6 +23,15 @@ pub(super) async fn promote_the_source(b: &BackedUp) {
     let mut answer = [0; b"+CONTINUE".len()];
     attached.read_exact(&mut answer).await.unwrap();
     assert_eq!(&answer, b"+CONTINUE");
+    attached
+}
+
+/// Promotes the standby of the backup under two more readers that have frozen: one before its `PSYNC`, and one after it.
+pub(super) async fn promote_the_source(b: &BackedUp) {
+    let source = b.wait_stored().await["source"].as_str().unwrap().to_owned();
+    let server = b.deployment.group.member(&source).unwrap();
+    let mut before = server.connection().await.unwrap();
+    let attached = attach_reader(server).await;
     // It acknowledges, so that only the promotion can end its connection.
     let dropped = wait_for("the attached reader to be dropped", 2 * PATIENCE, async || {
         ensure!(attached.try_write(b"REPLCONF ACK 0\r\n").is_err(), "it is attached");
@@ -53,6 +58,7 @@ async fn without_a_standby_the_backup_falls_behind_and_leaves_the_primary_alone(
     .unwrap();
     let copies = member(&primary).info_field("sync_full").await.unwrap();
     for name in &standbys {
+        let _frozen = attach_reader(member(name)).await;
         // A server waits ten seconds for a replica that does not acknowledge its offset.
         assert!(member(name).process().terminate(Duration::from_secs(9)).await.unwrap().success());
     }

@@ -23,7 +23,7 @@ pub(super) async fn perform(attempt: &Attempt<'_>, primary: &Address, evict: boo
     commands.speak_like(primary, &attempt.link.access());
     commands.add(&["REPLICAOF", &primary.host, &primary.port.to_string()]);
     commands.add(&["CLIENT", "UNPAUSE"]);
-    commands.set(BACKLOG_TTL, BACKLOG_FOR_EVER);
+    commands.set(BACKLOG_TTL, BACKLOG_FOR_EVER).exit_at_once();
     commands.ping();
     commands.get(MIN_REPLICAS);
     commands.info("replication");

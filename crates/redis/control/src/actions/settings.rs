@@ -66,9 +66,9 @@ impl Commands {
     }
 
     /// Makes the server exit at once on `SHUTDOWN`. It would otherwise refuse writes for up to ten seconds,
-    /// until every replica has acknowledged everything, which a witness never does. Servers before 7.0 exit
-    /// at once and have no such setting.
-    fn exit_at_once(&mut self) -> &mut Self {
+    /// until every replica has acknowledged everything, which a witness never does. Nor does the reader of a backup
+    /// while it gets a base, or is frozen. Servers before 7.0 exit at once and have no such setting.
+    pub(super) fn exit_at_once(&mut self) -> &mut Self {
         self.set_where_known(SHUTDOWN_TIMEOUT, "0")
     }
 
