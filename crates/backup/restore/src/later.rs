@@ -4,9 +4,9 @@ use crate::commands::{Command, Commands};
 use crate::error::{Error, Result};
 use crate::in_place::Mark;
 use crate::recipe::mark_of;
-use crate::{Recipe, RestoreId, Selection, marks};
+use crate::{Moment, Recipe, RestoreId, RestoreOutcome, Selection, marks};
 use futures::future::BoxFuture;
-use primacy_backup_store::{Catalogue, Point};
+use primacy_backup_store::{Backup, Catalogue, Point};
 use primacy_base::WallTime;
 use primacy_runtime::sleep;
 use std::collections::BTreeMap;
@@ -28,6 +28,8 @@ pub struct LaterWrites {
     pub until: WallTime,
     /// The spare databases to which an application has written during the copy. A swap moves these writes along.
     pub shared_databases: Vec<u32>,
+    /// The first of them, also if its copies were removed since.
+    first_shared: Option<u32>,
 }
 
 struct Counter<'a> {
@@ -61,17 +63,47 @@ pub fn set_aside<'a>(
     id: RestoreId,
 ) -> BoxFuture<'a, Result<LaterWrites>> {
     Box::pin(async move {
-        let (mut catalogue, mut searched_until) = (recipe.catalogue().await?, None);
-        for _ in 0..STORED_WITHIN.as_millis() / LOOK_EVERY.as_millis() {
-            if let Some(end) = mark_of(&recipe.backup, &catalogue, id, Mark::End, searched_until).await? {
-                return count(recipe, selection, &catalogue, &Point { time: end.time, ..end.before }).await;
-            }
-            searched_until = Some(catalogue.latest()?.time);
-            sleep(LOOK_EVERY).await;
-            recipe.backup.refresh(&mut catalogue).await?;
-        }
-        Err(Error::Failed("the backup has not recorded the restore".to_owned()))
+        let (catalogue, end) =
+            wait_for_mark(&recipe.backup, recipe.catalogue().await?, id, Mark::End).await?;
+        count(recipe, selection, &catalogue, &end).await
     })
+}
+
+/// A spare database to which an application has written while that restore had copies in it. The backup needs only the
+/// time of the restore itself.
+pub fn shared_database(
+    backup: &Backup,
+    id: RestoreId,
+    outcome: RestoreOutcome,
+) -> BoxFuture<'_, Result<Option<u32>>> {
+    Box::pin(async move {
+        let mark = match outcome {
+            RestoreOutcome::Restored(_) => Mark::End,
+            RestoreOutcome::CopiesRemoved => Mark::Removal,
+            RestoreOutcome::NoCopies => return Ok(None),
+        };
+        let (catalogue, end) = wait_for_mark(backup, backup.catalogue().await?, id, mark).await?;
+        let start = Recipe::find(backup, &Moment::At(id.0, None)).await?;
+        Ok(count(&start, &Selection::All, &catalogue, &end).await?.first_shared)
+    })
+}
+
+async fn wait_for_mark(
+    backup: &Backup,
+    mut catalogue: Catalogue,
+    id: RestoreId,
+    mark: Mark,
+) -> Result<(Catalogue, Point)> {
+    let mut searched_until = None;
+    for _ in 0..STORED_WITHIN.as_millis() / LOOK_EVERY.as_millis() {
+        if let Some(found) = mark_of(backup, &catalogue, id, mark, searched_until).await? {
+            return Ok((catalogue, Point { time: found.time, ..found.before }));
+        }
+        searched_until = Some(catalogue.latest()?.time);
+        sleep(LOOK_EVERY).await;
+        backup.refresh(&mut catalogue).await?;
+    }
+    Err(Error::Failed("the backup has not recorded the restore".to_owned()))
 }
 
 async fn count(
@@ -126,6 +158,7 @@ impl Counter<'_> {
             if ["DEL", "UNLINK", "HDEL"].contains(&name.as_str()) {
                 return;
             }
+            self.later.first_shared.get_or_insert(self.database);
             if !self.later.shared_databases.contains(&self.database) {
                 self.later.shared_databases.push(self.database);
             }

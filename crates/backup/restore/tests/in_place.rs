@@ -3,8 +3,8 @@
 use crate::common::{Kind, PATIENCE, Recorded, Server, library, on_each, refusal};
 use futures::future::BoxFuture;
 use primacy_backup_restore::{
-    Check, Cluster, Endpoint, Error, InPlace, Members, Moment, Phase, Progress, Recipe, RestoreId, Selection,
-    Undo, abandon, forget, set_aside,
+    Check, Cluster, Endpoint, Error, InPlace, Members, Moment, Phase, Progress, Recipe, RestoreId,
+    RestoreOutcome, Selection, Undo, abandon, forget, set_aside, shared_database,
 };
 use primacy_testbed::wait_for;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -139,13 +139,16 @@ async fn a_frozen_attempt_swaps_nothing_after_its_successor() {
     let (group, recipe) = flushed().await;
     let (frozen, id) = (Node::stopping(&group), new_id());
     let successor = frozen.while_stopped(async {
-        assert_eq!(abandon(id, &Node::of(&group)).await.unwrap(), None);
+        group.primary.run("SELECT 15; SET a mine").await;
+        let outcome = abandon(id, &Node::of(&group)).await.unwrap();
+        assert_eq!(outcome, RestoreOutcome::CopiesRemoved);
+        assert_eq!(shared_database(&group.backup, id, outcome).await.unwrap(), Some(15));
         group.primary.expect("KEYS *; SELECT 15; DBSIZE", "later OK 0").await;
         Node::of(&group).restore(&group, &recipe, id, Undo::Optional).await.unwrap();
         group.primary.run("INCRBY a 10").await;
     });
     assert_eq!(tokio::join!(frozen.restore(&group, &recipe, id, Undo::Optional), successor).0.unwrap(), 2);
-    assert_eq!(abandon(id, &frozen).await.unwrap(), Some(2));
+    assert_eq!(abandon(id, &frozen).await.unwrap(), RestoreOutcome::Restored(2));
     group.primary.expect("MGET a b later", "11 2 nil").await;
 }
 
@@ -225,7 +228,8 @@ async fn a_copy_that_is_disturbed_leaves_nothing_and_takes_nothing() {
     group.primary.run("FLUSHALL").await;
     copy_up_to(12_000, &mut work, progress).await;
     drop(work);
-    assert_eq!(abandon(id, node).await.unwrap(), None);
+    assert_eq!(abandon(id, node).await.unwrap(), RestoreOutcome::CopiesRemoved);
+    assert_eq!(shared_database(&group.backup, id, RestoreOutcome::CopiesRemoved).await.unwrap(), None);
     group.primary.expect("DBSIZE; SELECT 15; DBSIZE", "0 OK 0").await;
 
     // The copy ends before a client would be refused.

@@ -43,6 +43,19 @@ pub(crate) enum Mark {
     Begin,
     /// With the last one.
     End,
+    /// After the copies of an abandoned restore were removed.
+    Removal,
+}
+
+/// How far a restore had come when it was stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestoreOutcome {
+    /// It has happened, with so many keys.
+    Restored(u64),
+    /// Its spare databases were emptied.
+    CopiesRemoved,
+    /// No spare database had copies.
+    NoCopies,
 }
 
 /// The servers of a group, with the login of the nodes.
@@ -104,6 +117,7 @@ impl RestoreId {
             Mark::Probe => "probe",
             Mark::Begin => "begin",
             Mark::End => "end",
+            Mark::Removal => "removal",
         };
         format!("{}{}:{word}", marks::PREFIX, self.0.0)
     }
@@ -314,15 +328,23 @@ impl<'a> InPlace<'a> {
     }
 }
 
-/// Stops all attempts, and removes their copies. Returns the number of keys if the restore has happened. A refusal
-/// names copies that stay.
-pub fn abandon(id: RestoreId, cluster: &dyn Cluster) -> BoxFuture<'_, Result<Option<u64>>> {
+/// Stops all attempts, and removes their copies. A refusal names copies that stay.
+pub fn abandon(id: RestoreId, cluster: &dyn Cluster) -> BoxFuture<'_, Result<RestoreOutcome>> {
     Box::pin(async move {
         let members = cluster.members().await;
         let abandoned = async {
             let mut session = Session::open(&members, cluster).await?;
+            let staging = marks::databases_with(&mut session.writer, marks::STAGING).await?;
             marks::clear_staging(&mut session.writer).await?;
-            session.keys_restored(id).await
+            Ok(match session.keys_restored(id).await? {
+                Some(keys) => RestoreOutcome::Restored(keys),
+                None if staging.is_empty() => RestoreOutcome::NoCopies,
+                None => {
+                    // A full primary refuses the mark. The search for it then fails, and says so.
+                    session.writer.transaction(&id.mark(Mark::Removal)).await.ok();
+                    RestoreOutcome::CopiesRemoved
+                }
+            })
         };
         tokio::select! {
             biased;

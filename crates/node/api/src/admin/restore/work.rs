@@ -4,7 +4,8 @@ use super::{RestoreService, plan};
 use crate::Api;
 use futures::future::BoxFuture;
 use primacy_backup_restore::{
-    Cluster, Endpoint, Error, InPlace, Members, Progress, Recipe, RestoreId, Undo, abandon, forget, set_aside,
+    Cluster, Endpoint, Error, InPlace, Members, Progress, Recipe, RestoreId, RestoreOutcome, Undo, abandon,
+    forget, set_aside, shared_database,
 };
 use primacy_core::restore::{Restore, RestoreStage, RestoredData};
 use primacy_runtime::{Task, sleep, sleep_until, slot_within, spawn, timeout, wall};
@@ -18,6 +19,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 const TIDY_WITHIN: Duration = Duration::from_secs(30);
 /// A node that lacks the store or a scratch server lets a restore move on, until it has moved so often.
 const ATTEMPTS_MAX: u32 = 10;
+const UNKNOWN_SHARING: &str =
+    "it is unknown whether an application wrote to a spare database during the copy";
 
 /// One stage of one restore on this node.
 struct Work {
@@ -113,11 +116,16 @@ impl Work {
     /// No failure is reported before the primary has said that the restore has not happened.
     async fn give_up(&self, why: &str) -> Result<u64, String> {
         match repeated(|| abandon(self.id(), self)).await {
-            Ok(Some(keys)) => Ok(keys),
-            Ok(None) if self.restore.request.keys.is_some() => {
-                Err(format!("{why} (some keys may be restored)"))
-            }
-            Ok(None) => Err(format!("{why} (no data was replaced)")),
+            Ok(RestoreOutcome::Restored(keys)) => Ok(keys),
+            Ok(_) if self.restore.request.keys.is_some() => Err(format!("{why} (some keys may be restored)")),
+            Ok(RestoreOutcome::NoCopies) => Err(format!("{why} (no data was replaced)")),
+            Ok(outcome @ RestoreOutcome::CopiesRemoved) => Err(match self.shared_database(outcome).await {
+                Ok(None) => format!("{why} (no data was replaced)"),
+                Ok(Some(database)) => format!(
+                    "{why}; an application wrote to database {database} during the copy, and these keys were removed with the copies"
+                ),
+                Err(error) => format!("{why} (no data was replaced; {UNKNOWN_SHARING}: {error})"),
+            }),
             Err(Error::Refused { message, .. }) => Err(format!("{why}; {message}")),
             Err(error) => {
                 Err(format!("{why} (the primary does not tell whether data was replaced: {error})"))
@@ -133,20 +141,35 @@ impl Work {
             data.moment = recipe.untimed_from.unwrap_or(recipe.time);
             set_aside(&recipe, &plan::selection(&self.restore.request), self.id()).await
         };
-        match counted.await {
+        let shared = match counted.await {
             Ok(later) => {
-                if let Some(database) = later.shared_databases.first() {
-                    data.flaw = Some(format!(
-                        "an application wrote to database {database} during the copy, and these keys may now be among the restored ones"
-                    ));
-                }
+                let shared = later.shared_databases.first().copied();
                 (data.at, data.set_aside) = (later.until, Some(plan::summary(later)));
+                Ok(shared)
             }
             Err(error) => {
                 tracing::warn!(restore = self.restore.id, %error, "the writes that were set aside are unknown");
+                let has_swapped = self.restore.request.keys.is_none();
+                if has_swapped {
+                    self.shared_database(RestoreOutcome::Restored(keys)).await
+                } else {
+                    Ok(None)
+                }
             }
-        }
+        };
+        data.flaw = match shared {
+            Ok(None) => data.flaw,
+            Ok(Some(database)) => Some(format!(
+                "an application wrote to database {database} during the copy, and these keys may now be among the restored ones"
+            )),
+            Err(error) => data.flaw.or_else(|| Some(format!("{UNKNOWN_SHARING}: {error}"))),
+        };
         data
+    }
+
+    async fn shared_database(&self, outcome: RestoreOutcome) -> Result<Option<u32>, Error> {
+        let (backup, _) = self.api.means_to_restore(&self.restore.request)?;
+        shared_database(&backup, self.id(), outcome).await
     }
 
     async fn recipe(&self) -> Result<Recipe, Error> {
