@@ -1,4 +1,7 @@
 //! Counts the writes that a restore in place sets aside.
+//!
+//! The command of `--before` and the writes of a canary do not count. With `--keys` the count is a bound: the writes
+//! with a matching argument, and those that replace a database.
 
 use crate::commands::{Command, Commands};
 use crate::error::{Error, Result};

@@ -2,6 +2,9 @@
 //!
 //! A name proves nothing. So a base is read whole before anything is removed that it replaces. Pruning can be
 //! interrupted anywhere, and can run beside a recorder and beside another pruning.
+//!
+//! `primacy backup prune` counts the retention from ten minutes after the end of the backup at the latest, so a wrong
+//! clock or a stopped recording does not empty the store.
 
 use crate::format::names::{FOLDER_SEGMENTS, PARTS, WriterId};
 use crate::routes::Routes;

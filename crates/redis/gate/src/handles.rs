@@ -3,6 +3,9 @@
 //! A client may bring such a number back on any connection and at any gate. So the number itself names the epoch of its
 //! server, in its highest digits. A cursor of another epoch begins its scan again, which only repeats keys. An id of another
 //! epoch is that of a connection which this gate has moved, or an error. A number without an epoch passes as it is.
+//!
+//! The last eleven digits of a client id are the server's own. A cursor or an id behind the first 64 MiB of the reply
+//! to `EXEC` closes the connection.
 
 use crate::defect::Defect;
 use crate::reply::find;

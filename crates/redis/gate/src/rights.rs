@@ -1,6 +1,9 @@
 //! Whether the user of a client may run the commands that the gate adds to its connection.
 //!
 //! To try them would fill `ACL LOG` with commands that the application never sent. So the control user looks the rights up.
+//!
+//! Without `ROLE`, and under `CLIENT TRACKING` with `NOLOOP`, each held reply takes a second round trip. Without
+//! `SPUBLISH`, a `WAIT` after a switch gets the count of a new connection from Redis 7.2 on.
 
 use primacy_core::Moment;
 use primacy_redis::Server;

@@ -1,4 +1,8 @@
 //! Primaries, replicas and nodes as Sentinel describes them.
+//!
+//! The fields are those of Sentinel 7.0. `config-epoch` is the epoch, and `failover-timeout` is 0, because there is
+//! no such limit. A standby that is silent, loads its data or has no link is `s_down`, and still counts in
+//! `num-slaves`.
 
 use crate::{NamedGates, Node, Nodes, reversed};
 use primacy_core::view::{MemberRole, MemberStatus, View};

@@ -1,4 +1,9 @@
 //! Fills spare databases of the primary, and swaps them in.
+//!
+//! A database is spare if it is empty and no client has selected it. The restore fails if an application begins to
+//! write there, or if the primary comes within 4 MiB of `maxmemory`. At the swap, tracking clients empty their
+//! caches, a `WATCH` fails, no keyspace event is sent, and a blocked `XREADGROUP` ends if its group did not exist at
+//! that moment.
 
 use super::{Mark, RestoreId};
 use crate::connection::{Connection, cmd, select};

@@ -1,4 +1,6 @@
 //! Which commands a search finds. There may be no server to ask, so the places of keys are listed here.
+//!
+//! The stream has the effects of a script, not its call. Of most commands of modules, only the first argument counts.
 
 use crate::Command;
 use crate::commands::changes_data;

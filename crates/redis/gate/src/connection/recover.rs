@@ -3,6 +3,15 @@
 //! A request was not sent, was answered, or has an unknown outcome. The gate sends again only a read, or a command that
 //! the server itself refused while no later one has run. An unknown outcome closes the connection. The one exception is a
 //! command that was blocked (ADR 0066).
+//!
+//! A switch also closes a connection of which the gate could not keep enough:
+//!
+//! - A request above 8 MiB or a reply above 4 MiB does not end in time, or an open transaction is above 8 MiB. While
+//!   all connections together keep 256 MiB, each may keep 64 KiB, and a request half of that. A request above 1 MiB
+//!   counts as long once it has stalled for 5 s.
+//! - More than 64 MiB wait for a slow client, or as much of its requests has waited for a second.
+//! - The gate only passes its bytes on. That begins with `MONITOR`, `CLIENT REPLY`, `SCRIPT DEBUG`, `SYNC`, an inline
+//!   command with quotes, a login or a subscription inside `MULTI`, or 16 MiB from a client that reads no reply.
 
 use super::held::{Held, Hold};
 use super::links::{SideLink, Upstream};

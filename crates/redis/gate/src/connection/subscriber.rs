@@ -2,6 +2,8 @@
 //!
 //! It reads the old primary to its end, and subscribes at the new one. A barrier must then find that the new primary has
 //! taken no write and no message yet. The leader keeps it so until the gates report that their subscribers have moved.
+//!
+//! The leader waits 500 ms and six round trips. A subscriber that is also in a blocked command cannot move in time.
 
 use super::{Connection, Life, Mode};
 use crate::commands::Verb;
