@@ -5,5 +5,6 @@ mod backup;
 mod certificates;
 mod help;
 mod live;
+mod manual;
 mod reference;
 mod usage;
