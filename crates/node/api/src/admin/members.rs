@@ -142,7 +142,7 @@ fn is_known_and_down(api: &Api, spec: &GroupSpec, member: &MemberSpec) -> bool {
 /// A standby that uses TLS reads a tail only from a node that has a certificate.
 fn without_certificate(redis: &RedisAccess, group: &GroupName) -> Option<Problem> {
     redis.of(group).tls.as_ref().filter(|tls| tls.server.is_none())?;
-    let section = if redis.groups.contains_key(group) { group.as_str() } else { "default" };
+    let (section, _) = redis.section_of(group);
     Some(Problem {
         key: format!("redis.{section}.cert_file"),
         reason: "it is missing in node.toml: standbys that use TLS could not read the tail of a lost primary"
