@@ -11,11 +11,13 @@ use std::collections::BTreeSet;
 pub(super) struct FindingLines<'a> {
     screen: Screen,
     commands: BTreeSet<&'a str>,
+    /// Each Redis Cluster, with the codes that were printed for all its shards.
+    of_shards: BTreeSet<(&'a str, &'a str)>,
 }
 
 impl<'a> FindingLines<'a> {
     pub(super) fn new(screen: Screen) -> Self {
-        FindingLines { screen, commands: BTreeSet::new() }
+        FindingLines { screen, commands: BTreeSet::new(), of_shards: BTreeSet::new() }
     }
 
     pub(super) fn outages(&mut self, report: &'a StatusReport) -> String {
@@ -25,7 +27,7 @@ impl<'a> FindingLines<'a> {
         for status in &report.groups {
             for finding in status.assessment.concerns().filter(|finding| finding.severity == Severity::Outage)
             {
-                text += &self.one(finding, Some(&(status.outage_words() + &view)));
+                text += &self.of_group(status, finding, &(status.outage_words() + &view));
             }
         }
         text
@@ -41,11 +43,24 @@ impl<'a> FindingLines<'a> {
         for severity in [Severity::Risk, Severity::Warning] {
             for status in &report.groups {
                 for finding in status.assessment.concerns().filter(|finding| finding.severity == severity) {
-                    text += &self.one(finding, Some(&status.group.group));
+                    text += &self.of_group(status, finding, &status.group.group);
                 }
             }
         }
         text
+    }
+
+    fn of_group(
+        &mut self,
+        status: &'a GroupStatusReport,
+        finding: &'a FindingReport,
+        subject: &str,
+    ) -> String {
+        let Some(shard) = status.shard.as_ref().filter(|_| finding.is_of_all_shards()) else {
+            return self.one(finding, Some(subject));
+        };
+        let is_new = self.of_shards.insert((&shard.redis_cluster, &finding.code));
+        if is_new { self.one(finding, Some(&shard.redis_cluster)) } else { String::new() }
     }
 
     fn one(&mut self, finding: &'a FindingReport, subject: Option<&str>) -> String {
