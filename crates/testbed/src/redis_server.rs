@@ -131,6 +131,11 @@ impl RedisServer {
         &self.spec.log
     }
 
+    /// Its directory: redis.conf, log and data.
+    pub fn dir(&self) -> &Path {
+        &self.spec.dir
+    }
+
     /// SIGKILL; returns when the process has ended.
     pub fn kill(&self) -> Result<()> {
         self.process.kill()
@@ -163,6 +168,14 @@ impl RedisServer {
     /// A new connection with 5 s for each answer.
     pub async fn connection(&self) -> Result<MultiplexedConnection> {
         self.address.connect().await
+    }
+
+    /// The answer to a command whose words have spaces between them, on a new connection.
+    pub async fn query<T: redis::FromRedisValue>(&self, words: &str) -> Result<T> {
+        let mut command = redis::Cmd::new();
+        command.arg(words.split(' ').collect::<Vec<_>>());
+        let answer = command.query_async(&mut self.connection().await?).await;
+        answer.with_context(|| format!("{words} at {} ({}) failed", self.name, self.address()))
     }
 
     /// All fields of `INFO`.
