@@ -88,7 +88,7 @@ impl Api {
         }
         if !problems.is_empty() || dry_run {
             let weakened = self.consensus.read(|state| approval::needed_for_groups(state, &groups, prune));
-            if let Some(problem) = problems.first().filter(|_| !dry_run) {
+            if let Some(problem) = problems.first().filter(|_| !dry_run && !requester.execution.is_dry()) {
                 self.trail.note_refusal(
                     &requester.caller,
                     operation.action,
