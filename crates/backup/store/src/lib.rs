@@ -34,7 +34,7 @@ pub use format::{
 };
 pub use keys::{KeyId, Keys};
 pub use moment::Point;
-pub use prune::{Pruned, Pruning};
+pub use prune::Pruned;
 pub use read::Pieces;
 pub use routes::Plan;
 pub use store::{Entry, Location, Store, Versions};

@@ -110,12 +110,17 @@ impl Ask {
 
     /// The client for a request that may go without its approval.
     pub(crate) fn client_in(&self, emergency: &Emergency) -> Result<Client, Failure> {
-        let Some(reason) = &emergency.emergency else { return Ok(self.client.clone()) };
-        self.login
-            .builder(&self.login.endpoints, self.timeout)
-            .emergency(reason)
-            .build()
-            .map_err(|error| failure_of(&error))
+        if emergency.emergency.is_none() {
+            return Ok(self.client.clone());
+        }
+        self.client_for(&self.login.endpoints, emergency)
+    }
+
+    /// The same for these nodes.
+    pub(super) fn client_for(&self, endpoints: &[String], emergency: &Emergency) -> Result<Client, Failure> {
+        let builder =
+            emergency.emergency.iter().fold(self.login.builder(endpoints, self.timeout), Builder::emergency);
+        builder.build().map_err(|error| failure_of(&error))
     }
 
     /// A client of one node alone.

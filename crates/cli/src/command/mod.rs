@@ -15,6 +15,7 @@ pub(crate) mod clients;
 pub(crate) mod cluster;
 pub(crate) mod completions;
 pub(crate) mod demo;
+mod dry_run;
 pub(crate) mod failback;
 pub(crate) mod failover;
 pub(crate) mod groups;
@@ -118,7 +119,7 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Evacuate(args) => runs::evacuate(args, &ask()?).await,
         Command::Return(args) => runs::bring_home(args, &ask()?).await,
         Command::Reload(args) => reload::run(&args, global.timeout, screen).await,
-        Command::Man(args) => man::run(&args),
+        Command::Man(args) => man::run(&args, screen),
         Command::Init(args) => init::run(&args, screen),
         Command::Site(command) => Box::pin(site::run(command, global, screen)).await,
         Command::Approve(args) => approve::run(args, &ask()?).await,

@@ -1,3 +1,4 @@
+use super::dry_run::{self, DryRun, Request};
 use super::status::fetch;
 use super::{Ask, ReasonArgs, failure_of, requested_by};
 use crate::exit::Failure;
@@ -20,6 +21,9 @@ pub(crate) struct PauseArgs {
 
     #[command(flatten)]
     asked: ReasonArgs,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(crate) async fn run(args: PauseArgs, ask: &Ask) -> Result<(), Failure> {
@@ -29,6 +33,9 @@ pub(crate) async fn run(args: PauseArgs, ask: &Ask) -> Result<(), Failure> {
         requested_by: requested_by(),
         seen_epoch: None,
     };
+    if args.dry_run.is_set {
+        return dry_run::show_request(Request::Pause(request), ask).await;
+    }
     let answer = ask.client.admin().pause(request).await.map_err(|error| failure_of(&error))?;
     let group = args.group;
     if ask.screen.json() {

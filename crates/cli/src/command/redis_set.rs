@@ -1,4 +1,5 @@
 use super::adoption::usual;
+use super::dry_run::{self, DryRun};
 use super::{Ask, invalid_file};
 use crate::args::Global;
 use crate::exit::Failure;
@@ -35,6 +36,9 @@ pub(crate) struct RedisSetArgs {
     /// The node.toml with the login; by default that of --as-node, of this directory or of /etc/primacy
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(crate) async fn run(args: RedisSetArgs, global: &Global, screen: Screen) -> Result<(), Failure> {
@@ -47,13 +51,15 @@ pub(crate) async fn run(args: RedisSetArgs, global: &Global, screen: Screen) -> 
     for member in spec.members.iter().filter(|_| spec.is_redis()) {
         for setting in args.maxmemory.into_iter().chain(args.appendonly.then_some(LastingSetting::AppendOnly))
         {
-            match setting.set(&member.address, &access, global.timeout).await {
+            match setting.set(&member.address, &access, global.timeout, args.dry_run.execution()).await {
                 Ok(change) => changes.extend(change.map(|change| format!("{}: {change}", member.name))),
                 Err(why) => problems.push(format!("{}: {why}", member.name)),
             }
         }
     }
-    if !changes.is_empty() {
+    if !changes.is_empty() && args.dry_run.is_set {
+        dry_run::show(changes, screen)?;
+    } else if !changes.is_empty() {
         ChangedReport { changes, token: None }.show(screen)?;
     } else if problems.is_empty() {
         return Err(Failure::usage(format!("{} has no Redis server on this host", spec.name))

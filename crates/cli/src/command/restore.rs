@@ -65,7 +65,7 @@ pub(crate) struct RestoreArgs {
     undo: Option<u64>,
 
     /// End the restore in place that is under way
-    #[arg(long, conflicts_with = "dry_run")]
+    #[arg(long)]
     cancel: bool,
 
     /// Restore only the keys that match this pattern of SCAN, and change no other key

@@ -1,3 +1,4 @@
+use super::dry_run::{self, DryRun, Request};
 use super::{Ask, failure_of, requested_by};
 use crate::exit::Failure;
 use crate::show::cluster::DoneReport;
@@ -12,11 +13,17 @@ pub(crate) struct ResumeArgs {
     /// The group
     #[arg(value_name = "GROUP")]
     group: String,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(crate) async fn run(args: ResumeArgs, ask: &Ask) -> Result<(), Failure> {
     let request =
         v1::ResumeRequest { group: args.group.clone(), requested_by: requested_by(), ..Default::default() };
+    if args.dry_run.is_set {
+        return dry_run::show_request(Request::Resume(request), ask).await;
+    }
     let answer = ask.client.admin().resume(request).await.map_err(|error| failure_of(&error))?;
     let group = args.group;
     if ask.screen.json() {

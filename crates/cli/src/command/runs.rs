@@ -18,7 +18,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// standby is broken, the drill fails and changes nothing.
 #[derive(Debug, Args)]
 #[command(after_long_help = "Examples:
-  primacy drill features --rehearse
+  primacy drill features --dry-run
   primacy drill features --reason 'quarterly test'")]
 pub(crate) struct DrillArgs {
     /// The group
@@ -26,8 +26,8 @@ pub(crate) struct DrillArgs {
     group: String,
 
     /// Run every check, and change and record nothing
-    #[arg(long)]
-    rehearse: bool,
+    #[arg(long, alias = "rehearse")]
+    dry_run: bool,
 
     #[command(flatten)]
     asked: ReasonArgs,
@@ -122,7 +122,7 @@ pub(crate) async fn drill(args: DrillArgs, ask: &Ask) -> Result<(), Failure> {
         v1::StartRunRequest {
             kind,
             subject: args.group,
-            dry_run: args.rehearse,
+            dry_run: args.dry_run,
             reason,
             ..Default::default()
         },

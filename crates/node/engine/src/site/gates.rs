@@ -79,6 +79,7 @@ impl Gates {
     pub(crate) async fn replace(
         &self,
         node: &NodeConfig,
+        execution: primacy_core::Execution,
     ) -> Result<(Vec<GroupName>, Vec<Arc<Entrance>>), StartError> {
         let (kept, removed): (Vec<_>, Vec<_>) = self
             .all()
@@ -98,6 +99,9 @@ impl Gates {
                     error,
                 })?));
             }
+        }
+        if execution.is_dry() {
+            return Ok((new().map(|gate| gate.group.clone()).collect(), removed));
         }
         let opened = new().map(|gate| Entrance::open(gate, &listeners)).collect::<Result<Vec<_>, _>>()?;
         let groups = opened.iter().map(|gate| gate.group().clone()).collect();
