@@ -19,6 +19,7 @@ mod dry_run;
 pub(crate) mod failback;
 pub(crate) mod failover;
 pub(crate) mod groups;
+pub(crate) mod help;
 pub(crate) mod history;
 pub(crate) mod import_sentinel;
 pub(crate) mod init;
@@ -120,6 +121,7 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Return(args) => runs::bring_home(args, &ask()?).await,
         Command::Reload(args) => reload::run(&args, global.timeout, screen).await,
         Command::Man(args) => man::run(&args, screen),
+        Command::Help(args) => help::run(&args, screen),
         Command::Init(args) => init::run(&args, screen),
         Command::Site(command) => Box::pin(site::run(command, global, screen)).await,
         Command::Approve(args) => approve::run(args, &ask()?).await,
