@@ -2,8 +2,9 @@
 
 use super::writes::{self, Service};
 use super::{
-    Finding, FindingKind, GROUP_RULES, Remedy, Severity, SiteLoss, Source, Surroundings, WriteAccess, backup,
-    entrance, finding, kafka, objectives, orphans, own_view, restarts, servers, site_loss, standbys,
+    Finding, FindingKind, GROUP_RULES, Remedy, Severity, ShardAssessment, SiteLoss, Source, Surroundings,
+    WriteAccess, backup, entrance, finding, kafka, objectives, orphans, own_view, restarts, servers, shard,
+    site_loss, standbys,
 };
 use crate::backup::{BackupStatus, GroupBackup};
 use crate::record::{Outlook, PresentOutage};
@@ -31,6 +32,8 @@ pub struct GroupAssessment {
     pub outlook: Option<Outlook>,
     /// Set if it has a backup. Only the leader knows how far that reaches.
     pub backup: Option<BackupStatus>,
+    /// Set for a shard of a Redis Cluster.
+    pub shard: Option<ShardAssessment>,
 }
 
 impl GroupAssessment {
@@ -66,6 +69,8 @@ pub(super) fn assemble(
     findings.extend(standbys::findings(facts, group, &following, &findings));
     findings.extend(orphans::findings(facts, &around.orphan_files, group));
     findings.extend(hooks(around, group));
+    let (shard, of_shard) = shard::assess(facts, group);
+    findings.extend(of_shard);
     let backup = GroupBackup::of(facts, group);
     findings.extend(backup.iter().flat_map(|one| backup::findings(one, around, facts.wall)));
     let backup = backup.map(|backup| backup.status(facts.wall));
@@ -90,6 +95,7 @@ pub(super) fn assemble(
         findings,
         outlook,
         backup,
+        shard,
     }
 }
 

@@ -232,6 +232,17 @@ fn refusal(
     if status.is_primary() && status.is_fenced() {
         return Some(Writes::fail(format!("{primary} is fenced"), vec![], None, Certainty::Suspected));
     }
+    if status.condition.shard.as_ref().is_some_and(|shard| shard.is_down) {
+        let remedy = Remedy::repair(format!(
+            "bring the primaries of the other shards back, and let {primary} reach their cluster bus"
+        ));
+        return Some(Writes::fail(
+            format!("{primary} answers CLUSTERDOWN"),
+            vec![remedy],
+            None,
+            Certainty::Suspected,
+        ));
+    }
     if is_seen_by_quorum(group, primary, view, now, |status| status.is_some_and(|s| s.condition.writes_wait))
     {
         let remedy = vec![Remedy::repair(format!(

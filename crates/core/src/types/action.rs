@@ -1,7 +1,7 @@
 //! What the leader does to members, as values. Each action follows from committed state and carries its
 //! epoch.
 
-use super::{Address, Epoch, Estimate, GroupName, Lineage, Loss, MemberName, NodeId, Position};
+use super::{Address, Epoch, Estimate, GroupName, Lineage, Loss, MemberName, NodeId, Position, Slots};
 use crate::tuning::Tuning;
 use std::time::Duration;
 
@@ -123,6 +123,8 @@ pub struct Promotion {
     pub witness: Option<NodeId>,
     /// How long it expires and evicts no key, unless it is opened or follows another member before.
     pub pause: Option<Duration>,
+    /// In a shard: the slots that it must claim. The leader has compared them with those of the other shards.
+    pub slots: Option<Slots>,
 }
 
 /// A member that has become the primary and is still fenced.

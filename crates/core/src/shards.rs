@@ -1,0 +1,148 @@
+//! What differs in a group that is one shard of a Redis Cluster (ADR 0108).
+//!
+//! The problem: Redis owns the slots, and gossip gives them to the highest config epoch. A server deletes the keys of
+//! a slot that it loses. The idea: a promotion must claim exactly the slots that the shard had, and nothing is promised
+//! while those change. Every function here answers for a plain group as if no slots existed.
+//!
+//! This module must not know how a server is promoted, or how logins keep gossip from moving data.
+
+use crate::view::{MemberStatus, MoveDirection, ShardClaim, ShardStatus, SlotMove, View};
+use crate::{Group, GroupName, MemberName, State};
+use std::time::Duration;
+
+/// A resharding opens one slot after the other, and probes see few of them. So a shard's slots count as moving for this
+/// long after each change. By then its standbys have the keys, and know the new owner.
+const SETTLES_AFTER: Duration = Duration::from_secs(2);
+
+impl State {
+    /// The shards of a Redis Cluster, in the order of their names.
+    pub fn shards_of<'a>(&'a self, cluster: &GroupName) -> impl Iterator<Item = &'a Group> + use<'a> {
+        let (prefix, name) = (cluster.clone(), cluster.clone());
+        let alike = self
+            .groups
+            .range(cluster.clone()..)
+            .take_while(move |(group, _)| group.as_str().starts_with(prefix.as_str()));
+        alike
+            .map(|(_, group)| group)
+            .filter(move |group| group.spec.shard().is_some_and(|shard| shard.cluster == name))
+    }
+}
+
+impl ShardClaim {
+    /// Whether its slots or its moves had changed just before this answer.
+    pub(crate) fn is_changing(&self) -> bool {
+        self.changed_at.is_some_and(|changed| self.at.since(changed) < SETTLES_AFTER)
+    }
+}
+
+/// One move of a shard's slots.
+pub(crate) struct ReportedMove<'a> {
+    /// The answer that shows it: the shard's own, or that of the other side.
+    pub(crate) claim: &'a ShardClaim,
+    pub(crate) reported: &'a SlotMove,
+    /// Seen from the shard.
+    pub(crate) direction: MoveDirection,
+    pub(crate) peer_id: &'a str,
+}
+
+/// The moves that the shard's primary has reported last, and those that only the other side knows of.
+pub(crate) fn moves<'a>(group: &'a Group, view: &'a View) -> Vec<ReportedMove<'a>> {
+    let mut found = Vec::new();
+    if let Some(claim) = view.claims.get(&group.spec.name) {
+        for reported in &claim.status.moves {
+            found.push(ReportedMove {
+                claim,
+                reported,
+                direction: reported.direction,
+                peer_id: &reported.peer_id,
+            });
+        }
+    }
+    for (_, claim) in other_claims(group, view) {
+        for reported in claim.status.moves.iter().filter(|one| has_server(group, view, &one.peer_id)) {
+            let direction = match reported.direction {
+                MoveDirection::Out => MoveDirection::In,
+                MoveDirection::In => MoveDirection::Out,
+            };
+            if found.iter().all(|known| known.reported.slots != reported.slots) {
+                found.push(ReportedMove { claim, reported, direction, peer_id: &claim.status.id });
+            }
+        }
+    }
+    found
+}
+
+/// Whether slots of the shard move, or did so when its primary last answered.
+pub(crate) fn slots_move(group: &Group, view: &View) -> bool {
+    view.claims.get(&group.spec.name).is_some_and(ShardClaim::is_changing) || !moves(group, view).is_empty()
+}
+
+/// Why a member is no candidate. An operator may still name it, unless [`why_barred`] has a reason too.
+pub(crate) fn why_unfit(group: &Group, view: &View, status: &MemberStatus) -> Option<String> {
+    why_barred(group, view, status).or_else(|| {
+        let (own, claimed) =
+            (&view.claims.get(&group.spec.name)?.status.slots, &status.condition.shard.as_ref()?.slots);
+        let is_explained = || slots_move(group, view) && !claimed.common(own).is_empty();
+        (own != claimed && !is_explained())
+            .then(|| format!("would claim {}, and the shard has {}", claimed.words(), own.words()))
+    })
+}
+
+/// Why a member must not be promoted, whatever loss an operator accepts for this shard.
+pub(crate) fn why_barred(group: &Group, view: &View, status: &MemberStatus) -> Option<String> {
+    group.spec.shard()?;
+    let Some(shard) = &status.condition.shard else { return Some("does not run in cluster mode".to_owned()) };
+    if shard.known_nodes <= 1 {
+        return Some("knows no other server of the Redis Cluster".to_owned());
+    }
+    let own = view.claims.get(&group.spec.name);
+    other_claims(group, view).find_map(|(name, other)| {
+        if shard.primary_id.as_ref() == Some(&other.status.id) {
+            return Some(format!("is a replica in {name}"));
+        }
+        let mut taken = shard.slots.common(&other.status.slots);
+        // The other primary may have died before it learned of a move.
+        if let Some(own) =
+            own.filter(|own| own.at > other.at && own.status.config_epoch > other.status.config_epoch)
+        {
+            taken = taken.without(&own.status.slots);
+        }
+        (!taken.is_empty())
+            .then(|| format!("would take {} from {name}, which would delete the keys", taken.words()))
+    })
+}
+
+/// Whether a member of the group has that id on the cluster bus.
+pub(crate) fn has_server(group: &Group, view: &View, id: &str) -> bool {
+    last_answers(group, view).any(|shard| shard.id == id)
+}
+
+/// The last answer of a member, also of one that is down.
+pub(crate) fn last_answer<'a>(
+    group: &Group,
+    view: &'a View,
+    member: &MemberName,
+) -> Option<&'a MemberStatus> {
+    let answers = view.of(&group.spec.name, member).filter_map(|(_, _, seen)| seen.last_answer());
+    answers.max_by_key(|(at, _)| *at).map(|(_, status)| &**status)
+}
+
+/// What each member has last reported of the Redis Cluster.
+pub(crate) fn last_answers<'a>(group: &'a Group, view: &'a View) -> impl Iterator<Item = &'a ShardStatus> {
+    group
+        .spec
+        .members
+        .iter()
+        .filter_map(move |member| last_answer(group, view, &member.name)?.condition.shard.as_deref())
+}
+
+fn other_claims<'a>(
+    group: &'a Group,
+    view: &'a View,
+) -> impl Iterator<Item = (&'a GroupName, &'a ShardClaim)> {
+    group.spec.shard().into_iter().flat_map(move |shard| {
+        view.claims
+            .iter()
+            .filter(move |(name, claim)| claim.cluster == shard.cluster && **name != group.spec.name)
+    })
+}
