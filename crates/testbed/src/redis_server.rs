@@ -170,12 +170,9 @@ impl RedisServer {
         self.address.connect().await
     }
 
-    /// The answer to a command whose words have spaces between them, on a new connection.
+    /// See [`RedisAddress::query`].
     pub async fn query<T: redis::FromRedisValue>(&self, words: &str) -> Result<T> {
-        let mut command = redis::Cmd::new();
-        command.arg(words.split(' ').collect::<Vec<_>>());
-        let answer = command.query_async(&mut self.connection().await?).await;
-        answer.with_context(|| format!("{words} at {} ({}) failed", self.name, self.address()))
+        self.address.query(words).await
     }
 
     /// All fields of `INFO`.
