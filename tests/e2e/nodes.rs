@@ -256,7 +256,14 @@ async fn a_node_that_lost_its_disk_is_replaced_at_the_same_address() {
     std::fs::write(&file, text).unwrap();
     d.cluster.node_mut(lost).unwrap().respawn().unwrap();
 
-    ok(&d, &format!("--timeout 30s cluster add 4 --site {site} --address {address}")).await;
+    let add = format!("--timeout 30s cluster add 4 --site {site} --address {address}");
+    for _ in 0..2 {
+        assert!(ok(&d, &format!("{add} --dry-run")).await.contains("would add n4"));
+    }
+    ok(&d, &add).await;
+    for _ in 0..2 {
+        assert!(ok(&d, "--timeout 30s cluster promote 4 --dry-run").await.contains("would make n4 a voter"));
+    }
     wait_for("the new node to catch up", PATIENCE, async || {
         d.cli(["cluster", "promote", "4"]).await?.success()
     })

@@ -3,6 +3,7 @@
 
 mod backup;
 mod certificates;
+mod dry_run;
 mod help;
 mod live;
 mod manual;
