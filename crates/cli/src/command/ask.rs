@@ -8,6 +8,7 @@ use primacy_client::{Builder, Client, ClientError};
 use primacy_config::{NodeConfig, Secret, TlsFiles};
 use primacy_core::{GroupSpec, SiteName};
 use primacy_tls::Pems;
+use primacy_wire::refusal::MISSING_ROLE;
 use primacy_wire::{WireError, v1};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -160,12 +161,14 @@ pub(crate) fn understood<T>(converted: Result<T, WireError>) -> Result<T, Failur
 pub(crate) fn failure_of(error: &ClientError) -> Failure {
     let message = error.to_string();
     match error {
-        ClientError::Refused { rule, message } => Failure::refused(rule, message),
+        ClientError::Refused { rule, message } => {
+            Failure { may_name_no_group: rule == MISSING_ROLE, ..Failure::refused(rule, message) }
+        }
         ClientError::Invalid { field, reason, remedy } => {
             Failure::usage(format!("{field}: {reason}")).remedy(remedy)
         }
         // The message already says what to do.
-        ClientError::NotFound { .. } => Failure::usage(message),
+        ClientError::NotFound { .. } => Failure { may_name_no_group: true, ..Failure::usage(message) },
         ClientError::Other(status) if status.code() == Code::Unimplemented => {
             Failure::failed("the node at that address does not offer this command").remedy(
                 "name the `listen` address of a node by --endpoints, not its `directory`; update older nodes",

@@ -72,9 +72,9 @@ pub(crate) enum BackupCommand {
     },
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct Target {
-    /// The group
+    /// The group, or a Redis Cluster
     #[arg(value_name = "GROUP")]
     group: GroupName,
 
@@ -82,7 +82,7 @@ pub(crate) struct Target {
     store: StoreArgs,
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct FindArgs {
     /// Find the writes of this key
     #[arg(long, value_name = "KEY")]
@@ -124,17 +124,39 @@ pub(crate) struct PruneArgs {
 
 pub(crate) async fn run(command: BackupCommand, global: &Global, screen: Screen) -> Result<(), Failure> {
     match command {
-        BackupCommand::List(Target { group, store }) => {
-            let catalogue = store.open(global, &group).await?.catalogue().await.map_err(failure)?;
-            print(screen, &CatalogueReport::of(&group, &catalogue))?;
-            catalogue.latest().map(drop).map_err(failure)
+        BackupCommand::List(target) => target.each(global, async |one| list(one, global, screen).await).await,
+        BackupCommand::Find(args) => {
+            args.target
+                .each(global, async |target| find(FindArgs { target, ..args.clone() }, global, screen).await)
+                .await
         }
-        BackupCommand::Find(args) => find(args, global, screen).await,
-        BackupCommand::Verify(target) => verify(target, global, screen).await,
+        BackupCommand::Verify(target) => {
+            target.each(global, async |one| verify(one, global, screen).await).await
+        }
         BackupCommand::Prune(args) => prune(args, global, screen).await,
         BackupCommand::Key { file, dry_run } if dry_run.is_set => dry_run::show(foresee_key(&file)?, screen),
         BackupCommand::Key { file, .. } => print(screen, &key(&file)?),
     }
+}
+
+impl Target {
+    async fn each(
+        &self,
+        global: &Global,
+        work: impl AsyncFn(Target) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        self.store
+            .each_shard(global, &self.group, async |group| {
+                work(Target { group, store: self.store.clone() }).await
+            })
+            .await
+    }
+}
+
+async fn list(Target { group, store }: Target, global: &Global, screen: Screen) -> Result<(), Failure> {
+    let catalogue = store.open(global, &group).await?.catalogue().await.map_err(failure)?;
+    print(screen, &CatalogueReport::of(&group, &catalogue))?;
+    catalogue.latest().map(drop).map_err(failure)
 }
 
 async fn find(args: FindArgs, global: &Global, screen: Screen) -> Result<(), Failure> {

@@ -1,9 +1,10 @@
 use super::transition::{TransitionRequest, follow};
-use super::{Ask, Emergency, ReasonArgs, failure_of, requested_by};
+use super::{Ask, Emergency, ReasonArgs, failure_of, requested_by, shards};
 use crate::exit::Failure;
 use clap::Args;
 use futures::StreamExt;
 use primacy_core::check::Rule;
+use primacy_show::vocabulary::Writes;
 use primacy_wire::v1;
 use primacy_wire::v1::transition_progress::News;
 
@@ -13,7 +14,7 @@ use primacy_wire::v1::transition_progress::News;
 /// Use this command in the other cases: the group has failover = "manual", or the loss would be above
 /// `max_loss`. It never promotes a member while the old primary may still accept writes: stop the old primary
 /// first, or declare that its host is off.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy failover features --dry-run
   primacy failover features
@@ -22,7 +23,7 @@ use primacy_wire::v1::transition_progress::News;
 
 Exits with 3 when a rule refuses it (it is named).")]
 pub(crate) struct FailoverArgs {
-    /// The group
+    /// The group, or a Redis Cluster
     #[arg(value_name = "GROUP")]
     group: String,
 
@@ -50,6 +51,17 @@ pub(crate) struct FailoverArgs {
 }
 
 pub(crate) async fn run(args: FailoverArgs, ask: &Ask) -> Result<(), Failure> {
+    shards::each(&args.group, ask, async |group, shard| {
+        if shard.is_some_and(|shard| shard.assessment.writes == Writes::Pass) {
+            return shards::say(ask, "it accepts writes: nothing is moved");
+        }
+        let to = shards::member(shard, args.to.as_deref());
+        run_one(FailoverArgs { group, to, ..args.clone() }, ask).await
+    })
+    .await
+}
+
+async fn run_one(args: FailoverArgs, ask: &Ask) -> Result<(), Failure> {
     let wanted = TransitionRequest { verb: "failover", group: &args.group, dry_run: args.dry_run };
     let request = v1::FailoverRequest {
         group: args.group.clone(),

@@ -41,6 +41,7 @@ pub(crate) mod restore;
 pub(crate) mod resume;
 pub(crate) mod runs;
 pub(crate) mod serve;
+mod shards;
 pub(crate) mod site;
 pub(crate) mod status;
 pub(crate) mod switchover;

@@ -20,7 +20,7 @@ const ONLY_BY_NODE: [&str; 4] = ["again", "allow_data_loss", "reason", "emergenc
 ///
 /// In place, the group serves all the time, the restore goes on without this command, and it can be undone. The other two
 /// ways need only the store and the key.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy restore features --before FLUSHALL --in-place --dry-run
   primacy restore features --at 10m --keys 'user:*' --in-place
@@ -32,7 +32,7 @@ const ONLY_BY_NODE: [&str; 4] = ["again", "allow_data_loss", "reason", "emergenc
 #[command(group = ArgGroup::new("by_node").args(["in_place", "undo", "cancel"]).conflicts_with_all(ONLY_HERE))]
 #[command(group = ArgGroup::new("here").args(["into", "files"]).conflicts_with_all(ONLY_BY_NODE))]
 pub(crate) struct RestoreArgs {
-    /// The group
+    /// The group, or a Redis Cluster
     #[arg(value_name = "GROUP")]
     group: GroupName,
 
@@ -117,14 +117,34 @@ pub(crate) async fn run(args: RestoreArgs, global: &Global, screen: Screen) -> R
             Failure::usage("--at latest goes with neither --before nor --branch").remedy("name a time")
         );
     }
-    if args.into.is_some() || args.files.is_some() {
-        outside::run(&args, global, screen).await
-    } else {
-        in_place::run(args, &Ask::new(global, screen)?).await
-    }
+    args.store
+        .each_shard(global, &args.group, async |group| {
+            let args = if group == args.group { args.clone() } else { args.for_shard(group)? };
+            if args.into.is_some() || args.files.is_some() {
+                outside::run(&args, global, screen).await
+            } else {
+                in_place::run(args, &Ask::new(global, screen)?).await
+            }
+        })
+        .await
 }
 
 impl RestoreArgs {
+    /// The part of one shard in a restore of its Redis Cluster.
+    fn for_shard(&self, group: GroupName) -> Result<RestoreArgs, Failure> {
+        if self.undo.is_some() || self.branch.is_some() {
+            return Err(
+                Failure::usage("a restore and a branch belong to one shard").remedy("name that shard")
+            );
+        }
+        if self.into.is_some() && (self.keys.is_none() || self.prune) {
+            return Err(Failure::usage("each shard would delete the keys of the others from that server")
+                .remedy("give --keys '*' without --prune, or name one shard"));
+        }
+        let files = self.files.as_ref().map(|directory| directory.join(group.as_str()));
+        Ok(RestoreArgs { group, files, ..self.clone() })
+    }
+
     fn time(&self) -> Option<WallTime> {
         match self.at? {
             At::Latest => None,

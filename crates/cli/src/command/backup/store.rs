@@ -1,7 +1,7 @@
 //! The ways from a command to a backup: its flags, a node.toml, or a node.
 
 use crate::args::Global;
-use crate::command::{Ask, failure_of, invalid_file};
+use crate::command::{Ask, failure_of, invalid_file, shards};
 use crate::exit::Failure;
 use crate::screen::Screen;
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 const WITHOUT_NODE: &str = "give --store with --backup-key-file, or --config with a node.toml that has them";
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Without a node")]
 pub(crate) struct StoreArgs {
     /// Take the store and the keys from this node.toml
@@ -75,6 +75,23 @@ impl StoreArgs {
             return Ok(wanted);
         };
         Ok(reach.time(wanted))
+    }
+
+    /// [`shards::each`], if a node is asked. The store knows only groups.
+    pub(crate) async fn each_shard(
+        &self,
+        global: &Global,
+        name: &GroupName,
+        work: impl AsyncFn(GroupName) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        if !self.needs_node() {
+            return Box::pin(work(name.clone())).await;
+        }
+        let ask = Ask::new(global, Screen::stdout(global.output))?;
+        shards::each(name.as_str(), &ask, async |group, _| {
+            Box::pin(work(GroupName::new(group).map_err(|error| Failure::failed(error.to_string()))?)).await
+        })
+        .await
     }
 
     pub(super) async fn open_for(

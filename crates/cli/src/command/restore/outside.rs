@@ -20,7 +20,7 @@ use primacy_core::Address;
 use std::path::PathBuf;
 
 /// The server of `--into`, and the scratch server on this host.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(super) struct ServerArgs {
     /// The user at the server of --into
     #[arg(long, value_name = "NAME", requires = "into_password_file")]
