@@ -33,14 +33,16 @@ impl Reloader {
     ) -> BoxFuture<'_, Result<Vec<&'static str>, String>> {
         Box::pin(async move {
             let (services, before) = (&self.services, self.services.latest());
-            let has_group =
-                |gate: &GateConfig| services.consensus.read(|state| state.groups.contains_key(&gate.group));
+            let has_group = |gate: &GateConfig| {
+                services.consensus.read(|state| state.groups.values().any(|group| gate.names(&group.spec)))
+            };
             let replaces_one = |gate: &GateConfig| {
                 before.gates.iter().any(|old| old.listen == gate.listen && has_group(old))
             };
             if let Some(gate) = config.gates.iter().find(|gate| !has_group(gate) && replaces_one(gate)) {
                 return Err(format!(
-                    "gate.group: there is no group {}; correct the name, or apply that group first",
+                    "gate.{}: there is no group {}; correct the name, or apply that group first",
+                    gate.name_key(),
                     gate.group
                 ));
             }
