@@ -5,6 +5,7 @@
 
 use crate::detect::{Candidate, Health, Verdict};
 use crate::plan::{Context, Origin};
+use crate::view::ReplicationLogin;
 use crate::{Cause, Estimate, Primary, StartTransition, TransitionOutcome, shards};
 
 /// After so many attempts in a row that were rolled back, a standby gets its turn.
@@ -15,8 +16,10 @@ pub(super) fn start(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Op
     c.group.spec.shard().filter(|_| verdict.health == Health::Demoted)?;
     let member = c.group.primary_member().filter(|member| member.priority > 0)?;
     let (_, status) = c.view.freshest(&c.group.spec.name, &member.name)?;
-    let has_everything =
-        status.replid == primary.lineage.start.replid && !status.loading && !status.condition.syncing;
+    // An attempt that was rolled back may have given the same data another replication id.
+    let took_nothing = status.replid == primary.lineage.start.replid
+        || status.condition.shard.as_ref()?.login == ReplicationLogin::None;
+    let has_everything = took_nothing && !status.loading && !status.condition.syncing;
     let failed = c.group.newest_first().take_while(|t| {
         t.epoch > primary.epoch && t.to == member.name && t.outcome == Some(TransitionOutcome::RolledBack)
     });
