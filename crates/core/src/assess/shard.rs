@@ -144,7 +144,7 @@ fn fix(&Facts { state, view, now, .. }: &Facts<'_>, cluster: &GroupName, purpose
     })?;
     let tls = if primary.address.tls { " --tls" } else { "" };
     Some(Remedy::Run {
-        purpose: format!("{purpose}, with the login that you reshard with"),
+        purpose: format!("{purpose}, with --user and REDISCLI_AUTH of a user who may reshard"),
         command: format!("redis-cli{tls} --cluster fix {}", shell_word(&primary.address.authority())),
     })
 }
