@@ -19,13 +19,17 @@ pub(crate) enum Right {
     Role,
     LastEntry,
     Publish,
+    EmptyWrite,
+    ReadOnly,
 }
 
 /// Each [`Right`] with its ACL categories.
-const COMMANDS: [(&str, &[&str]); 3] = [
+const COMMANDS: [(&str, &[&str]); 5] = [
     ("role", &["@admin", "@dangerous", "@fast"]),
     ("xrevrange", &["@read", "@stream", "@slow"]),
     ("spublish", &["@pubsub", "@fast"]),
+    ("function|restore", &["@write", "@scripting", "@slow"]),
+    ("readonly", &["@connection", "@fast"]),
 ];
 
 pub(crate) struct Rights {
@@ -40,7 +44,7 @@ impl Rights {
     pub(crate) fn new(user: &[u8]) -> Rights {
         Rights {
             user: user.into(),
-            allowed: [false, true, true].map(AtomicBool::new),
+            allowed: [false, true, true, true, true].map(AtomicBool::new),
             are_known: AtomicBool::new(false),
             due_us: AtomicU64::new(0),
         }

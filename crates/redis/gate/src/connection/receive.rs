@@ -1,6 +1,7 @@
 //! Reads replies, and pairs them with their requests.
 
 use super::held::{Cover, Hold, ProbedOffset};
+use super::links::Writes;
 use super::replies::Course;
 use super::{Connection, Life, Member, Mode};
 use crate::blocking;
@@ -66,6 +67,7 @@ impl Connection {
     fn take_frames(&mut self, mut read: &[u8], from: Member) -> Result<(), Failure> {
         while !read.is_empty() && self.life == Life::Open {
             if self.mode != Mode::Paired && self.sent.is_empty() && !self.replies.is_inside_reply() {
+                self.check_raw(read)?;
                 self.take_raw(read);
                 break;
             }
@@ -73,7 +75,7 @@ impl Connection {
             let taken;
             (taken, read) = read.split_at(end.unwrap_or(read.len()));
             self.replies.append(taken);
-            if end.is_some() {
+            if end.is_some() && !self.take_unsubscription()? {
                 self.count_frames();
                 self.replies.frame.frames_left -= 1;
                 if self.replies.frame.frames_left == 0
@@ -122,7 +124,15 @@ impl Connection {
                 self.identity.shown_id.inspect(|shown| self.shared.aliases.lock().set(*shown, present));
             }
             Origin::Restore | Origin::Silent => {
-                if let Some(refusal) = reply::refusal(self.replies.collected()) {
+                if let Some(refusal) = self.refusal() {
+                    // It may have been the command that makes `WAIT` count earlier writes.
+                    if let Some(open) = self.links.open_mut() {
+                        open.writes = if request.origin == Origin::Restore {
+                            Writes::Shared
+                        } else {
+                            Writes::OnFormerLink
+                        };
+                    }
                     self.replies.replace_collected(&[]);
                     self.replies.hold(Some(request), Outcome::Failed, Hold::Refused(refusal), self.turn.now);
                 } else if request.origin == Origin::Restore && self.replies.collected().starts_with(b"-") {
@@ -197,7 +207,7 @@ impl Connection {
         let is_in_transaction = self.session.seen.is_in_transaction();
         let is_of_server = !class.is_opaque || is_in_transaction || Defect::ReadsScriptErrors.is_on();
         if outcome == Outcome::Failed && is_of_server {
-            match reply::refusal(reply) {
+            match self.refusal() {
                 Some(refusal) if self.hides(refusal, request) => return Hold::Refused(refusal),
                 Some(_) => return Hold::None,
                 None if is_in_transaction || reply::is_early_error(reply) => return Hold::None,
@@ -224,10 +234,16 @@ impl Connection {
             || (may_be_replaced && self.mode == Mode::Paired && request.part == Part::Whole)
     }
 
-    /// None if a cursor or an id would pass as the server has it.
+    /// None if a cursor, an id or an address would pass as the server has it.
     fn translate_reply(&mut self, request: &Request, outcome: Outcome, from: Member) -> Option<()> {
+        if outcome == Outcome::Failed {
+            self.translate_redirect()?;
+        }
         let (reply, queued) = (self.replies.collected(), self.session.seen.queued_handles());
         let shown = match (request.class.handle, request.class.verb, outcome) {
+            (Some(handle @ Handle::Cluster(_)), _, Outcome::Done) if self.shared.shard.is_some() => {
+                Some(self.translator(from).reply(handle, &request.bytes, reply)?)
+            }
             (Some(handle), ..) => self.translator(from).reply(handle, &request.bytes, reply),
             (None, Some(Verb::Exec), Outcome::Done) if !queued.is_empty() => {
                 Some(self.translator(from).transaction(queued, reply)?)
@@ -258,6 +274,7 @@ impl Connection {
 
     /// After the last such answer, writes the ids into the `XREAD` that follows, for the case that it is sent again.
     fn take_last_entry(&mut self) {
+        let is_refused = self.refusal().is_some();
         let Some(open) = self.links.open_mut() else { return };
         open.last_entries.push(blocking::last_entry(self.replies.collected()));
         let Some(read) = self.sent.front_mut().filter(|next| next.is_of_client()) else { return };
@@ -265,7 +282,7 @@ impl Connection {
         {
             self.client.request_bytes = self.client.request_bytes + bytes.len() - read.bytes.len();
             read.bytes = bytes.into();
-        } else if reply::refusal(self.replies.collected()).is_none() {
+        } else if !is_refused {
             read.part = Part::Final;
         }
     }

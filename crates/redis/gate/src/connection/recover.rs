@@ -110,6 +110,9 @@ impl Connection {
     }
 
     fn ask_primary_instead(&mut self) {
+        if let Some(link) = self.links.to(Member::Standby) {
+            link.is_read_only = false;
+        }
         let count = self.replies.held.len() + self.sent.len();
         self.take_back(|_| true);
         self.client.waiting.iter_mut().take(count).for_each(|request| request.needs_primary = true);
@@ -185,7 +188,7 @@ impl Connection {
             |held: &Held| held.request.as_ref().is_some_and(|request| request.class.is_followed());
         let needs_link = !is_read
             || told.transaction.is_some()
-            || told.is_caching
+            || told.has_prefix
             || self.replies.held.iter().any(changes_session);
         // A subscriber would miss messages between two links.
         let can_change_link = self.can_move()

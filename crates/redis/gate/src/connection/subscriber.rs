@@ -107,7 +107,7 @@ impl Connection {
             return false;
         };
         self.subscriber.go_to(Step::Subscribing { until: self.turn.now.after(MOVES_WITHIN) });
-        is_paused(message_at) && is_successor
+        is_paused(message_at) && is_successor && !self.hears_other_shards()
     }
 
     pub(super) fn follow_subscriber(&mut self) {
