@@ -86,6 +86,9 @@ impl CommandInfo {
 }
 
 impl Server {
+    /// What the protocol calls a primary.
+    pub const PRIMARY_ROLE: &str = "master";
+
     /// Short questions use the member's control connection.
     pub fn new(links: &Links, group: &GroupName, member: &MemberName, address: &Address) -> Server {
         Server { link: links.link(group, member, address), process: Arc::default() }

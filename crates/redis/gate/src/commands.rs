@@ -202,7 +202,7 @@ const KINDS: [(Kind, &str); 6] = [
         "scan sscan hscan zscan touch object memory|usage fcall_ro info role time lastsave pubsub \
          config|get client|info client|list client|trackinginfo client|unpause acl|whoami script|exists function|list module|list \
          slowlog|get slowlog|len cluster|slots cluster|shards cluster|info cluster|nodes cluster|myid \
-         cluster|myshardid cluster|replicas cluster|slaves cluster|keyslot cluster|countkeysinslot cluster|getkeysinslot",
+         cluster|myshardid cluster|replicas cluster|keyslot cluster|countkeysinslot cluster|getkeysinslot",
     ),
     (Kind::Publish, "publish spublish"),
     (Kind::Script, "fcall"),
@@ -225,7 +225,7 @@ const HANDLES: [(Handle, &str); 12] = [
     (Handle::Cluster(Question::Nodes), "cluster|nodes"),
     (Handle::Cluster(Question::Id), "cluster|myid cluster|myshardid"),
     (Handle::Cluster(Question::Info), "cluster|info"),
-    (Handle::Cluster(Question::Replicas), "cluster|replicas cluster|slaves"),
+    (Handle::Cluster(Question::Replicas), "cluster|replicas"),
 ];
 
 /// The commands of a server. No client adds a name, so a simple hash is safe.

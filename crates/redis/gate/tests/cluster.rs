@@ -13,6 +13,7 @@ use primacy_testbed::{
 use std::path::PathBuf;
 use tokio::net::TcpListener;
 
+const ROLE: &str = Server::PRIMARY_ROLE;
 const FENCE: &str = "CONFIG SET min-replicas-to-write 1000; CLIENT PAUSE 60000 WRITE";
 const LIFT: &str = "CONFIG SET min-replicas-to-write 0; CLIENT UNPAUSE";
 
@@ -116,12 +117,12 @@ impl Scene {
         }
         assert_eq!(client.ask("MULTI; CLUSTER SLOTS; EXEC").await, format!("OK; QUEUED; [{slots}]"));
         let shards = [("0 8191", &one, 1), ("8192 16383", &two, 2)].map(|(slots, id, port)| {
-            let rest = "ip gate endpoint gate role master replication-offset 0 health online";
+            let rest = format!("ip gate endpoint gate role {ROLE} replication-offset 0 health online");
             format!("[slots [{slots}] nodes [[id {id} port {port} tls-port {port} {rest}]]]")
         });
         assert_eq!(client.ask("CLUSTER SHARDS").await, format!("[{}]", shards.join(" ")));
         let nodes = format!(
-            "{one} gate:1@1 myself,master - 0 0 1 connected 0-8191\n{two} gate:2@2 master - 0 0 2 connected 8192-16383\n"
+            "{one} gate:1@1 myself,{ROLE} - 0 0 1 connected 0-8191\n{two} gate:2@2 {ROLE} - 0 0 2 connected 8192-16383\n"
         );
         for protocol in [2, 3] {
             client.ask(&format!("HELLO {protocol}")).await;

@@ -2,6 +2,7 @@
 
 use super::Shard;
 use crate::request::words;
+use primacy_redis::Server;
 use primacy_redis::cluster::{ClusterNode, Topology};
 use primacy_resp::{Decoder, Limits, Protocol, Value};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
@@ -82,7 +83,7 @@ impl Shard {
         for shard in shards {
             let ends: Vec<u16> = items(field(shard, "slots")?)?.iter().map(small).collect::<Option<_>>()?;
             let mut servers: Vec<_> = items(field(shard, "nodes")?)?.iter().collect();
-            servers.sort_by_key(|server| field(server, "role").and_then(text) != Some("master"));
+            servers.sort_by_key(|server| field(server, "role").and_then(text) != Some(Server::PRIMARY_ROLE));
             if !ends.is_empty() {
                 owners.push((servers.into_iter().find_map(shard_of), ends.as_chunks::<2>().0.to_vec()));
             }
@@ -95,7 +96,7 @@ impl Shard {
                 ("tls-port", self.port(number)),
                 ("ip", Value::text(host)),
                 ("endpoint", Value::text(host)),
-                ("role", Value::text("master")),
+                ("role", Value::text(Server::PRIMARY_ROLE)),
                 ("replication-offset", Value::Number(0)),
                 ("health", Value::text("online")),
             ]);
@@ -114,7 +115,7 @@ impl Shard {
         });
         let line = |(number, ranges): (u16, Vec<Range>)| {
             let (id, port) = (self.id(number), self.directory.options.port(number));
-            let flags = if number == self.number { "myself,master" } else { "master" };
+            let flags = [if number == self.number { "myself," } else { "" }, Server::PRIMARY_ROLE].concat();
             let range = |[first, last]: Range| {
                 if first == last { format!(" {first}") } else { format!(" {first}-{last}") }
             };

@@ -5,9 +5,9 @@
 //! write and one probe, and collects its replies. Each client takes its [`Share`] of them, and judges them like any others.
 //!
 //! A client uses its own link for a pipeline that mixes reads and writes, or has more than 128 commands or 128 KiB.
-//! It also does while it sends before it has its replies, and for 10 s after `WAIT` or after replies above 64 KiB.
+//! It also does while it sends before it has its replies, and for 10 s after replies above 64 KiB.
 //! Its writes share only if the gate may send `SPUBLISH primacy:wait` before a `WAIT`, which would otherwise miss
-//! them. Where it cannot, as in a `MULTI` that was sent earlier, that `WAIT` closes the connection.
+//! them. A script, or a transaction whose end has not arrived, counts as a `WAIT`. No write shares for 10 s after one.
 //!
 //! What an operator sees:
 //!
