@@ -2,6 +2,7 @@
 
 mod changes;
 mod gossip;
+mod libraries;
 mod slots;
 mod versions;
 
