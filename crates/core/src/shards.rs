@@ -92,6 +92,9 @@ pub(crate) fn why_unfit(group: &Group, view: &View, status: &MemberStatus) -> Op
 pub(crate) fn why_barred(group: &Group, view: &View, status: &MemberStatus) -> Option<String> {
     group.spec.shard()?;
     let Some(shard) = &status.condition.shard else { return Some("does not run in cluster mode".to_owned()) };
+    if status.loading {
+        return Some("is loading its data".to_owned());
+    }
     if shard.known_nodes <= 1 {
         return Some("knows no other server of the Redis Cluster".to_owned());
     }
@@ -114,7 +117,7 @@ pub(crate) fn why_barred(group: &Group, view: &View, status: &MemberStatus) -> O
 
 /// Whether a member of the group has that id on the cluster bus.
 pub(crate) fn has_server(group: &Group, view: &View, id: &str) -> bool {
-    last_answers(group, view).any(|shard| shard.id == id)
+    last_answers(group, view).any(|shard| shard.id == id && !id.is_empty())
 }
 
 /// The last answer of a member, also of one that is down.

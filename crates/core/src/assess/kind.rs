@@ -52,6 +52,7 @@ kinds! {
     SlotsMoving = "slots_moving", Risk, "Slots of the shard move, so it does not switch over, and a failover needs consent.";
     SlotsUnmanaged = "slots_unmanaged", Risk, "Some slots belong to a server that is in no group.";
     ClusterSetting = "cluster_setting", Risk, "A setting lets a Redis Cluster change roles, overwrite data or stop healthy shards.";
+    BusUnreachable = "bus_unreachable", Risk, "A node does not reach the cluster bus of a member, which a failover needs for the last writes.";
     ServesAlone = "serves_alone", Risk, "The group serves from the one site that was left.";
     LostMemberBack = "lost_member_back", Risk, "A server of a lost site is back, and keeps its data until its site has a node.";
     Degraded = "degraded", Risk, "Kafka gates acknowledge records that only one site has.";

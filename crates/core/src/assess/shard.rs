@@ -182,5 +182,18 @@ fn of_member(
         let detail = format!("{name} runs version {}, whose cluster bus is untested: a failover may not get the last writes, which then count as lost", status.version);
         Finding::new(FindingKind::UntestedVersion, detail).remedy(Remedy::repair("run a version that deploy/manual/redis-cluster.md lists"))
     });
-    [settings, login, untested].into_iter().flatten().map(|finding| finding.about(name)).collect()
+    let cut_off = view
+        .current(&group.spec.name, name, now)
+        .filter(|(_, _, seen)| seen.status().is_some_and(|status| status.condition.bus_unreachable));
+    let nodes: Vec<String> = cut_off.map(|(node, ..)| format!("n{node}")).collect();
+    let bus = (!nodes.is_empty()).then(|| {
+        let detail = format!(
+            "the cluster bus of {name} does not answer {}, so a failover to it may lose the last writes",
+            nodes.join(", ")
+        );
+        Finding::new(FindingKind::BusUnreachable, detail).remedy(Remedy::repair(
+            "open that port to the nodes; with tls-cluster, give them a client certificate",
+        ))
+    });
+    [bus, settings, login, untested].into_iter().flatten().map(|finding| finding.about(name)).collect()
 }

@@ -39,6 +39,8 @@ pub struct Condition {
     pub follows_name: bool,
     /// What only a node that sees its process can tell.
     pub local: LocalFacts,
+    /// Whether the node that reports gets no answer on its cluster bus.
+    pub bus_unreachable: bool,
     /// Set if it runs in cluster mode.
     pub shard: Option<Arc<ShardStatus>>,
 }

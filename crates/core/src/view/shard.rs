@@ -19,7 +19,7 @@ pub struct ShardStatus {
     pub moves: Vec<SlotMove>,
     /// The slots that have any owner.
     pub assigned: Slots,
-    /// How many servers it knows, with itself.
+    /// How many servers it knows, with itself; 0 while it loads its data and has not shown its table.
     pub known_nodes: u32,
     /// Whether it answers `CLUSTERDOWN`.
     pub is_down: bool,
@@ -138,7 +138,7 @@ impl MemberStatus {
 
     /// Whether it is a primary on the cluster bus. Such a server answers reads, and can read no tail.
     pub fn is_primary_by_gossip(&self) -> bool {
-        self.condition.shard.as_ref().is_some_and(|shard| shard.primary_id.is_none())
+        self.condition.shard.as_ref().is_some_and(|shard| shard.primary_id.is_none() && shard.known_nodes > 0)
     }
 }
 
@@ -150,7 +150,8 @@ impl View {
         else {
             return;
         };
-        let is_own = answer.run_id == primary.lineage.run_id && answer.is_primary_by_gossip();
+        let is_own =
+            answer.run_id == primary.lineage.run_id && answer.is_primary_by_gossip() && !answer.loading;
         let Some(status) = answer.condition.shard.as_ref().filter(|_| is_own) else { return };
         let claim = self.claims.entry(group.spec.name.clone()).or_insert_with(|| ShardClaim {
             cluster: shard.cluster.clone(),

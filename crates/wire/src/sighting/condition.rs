@@ -46,6 +46,7 @@ impl From<&Condition> for v1::Condition {
             mark_collides: condition.mark_collides,
             process_unseen: condition.process_unseen,
             writes_wait: condition.writes_wait,
+            bus_unreachable: condition.bus_unreachable,
             resources: condition.resources.map(Into::into),
         }
     }
@@ -69,6 +70,7 @@ impl From<v1::Condition> for Condition {
             mark_collides: condition.mark_collides,
             process_unseen: condition.process_unseen,
             writes_wait: condition.writes_wait,
+            bus_unreachable: condition.bus_unreachable,
             resources: condition.resources.map(Into::into),
         }
     }

@@ -110,7 +110,7 @@ fn condition() -> impl Strategy<Value = Condition> {
     let local = (any::<Option<u64>>(), log_at_start)
         .prop_map(|(container_bytes, log_at_start)| LocalFacts { container_bytes, log_at_start });
     (
-        any::<[bool; 6]>(),
+        any::<[bool; 7]>(),
         option::of(obstacle()),
         persistence,
         mark,
@@ -120,7 +120,7 @@ fn condition() -> impl Strategy<Value = Condition> {
     )
         .prop_map(
             |(
-                [syncing, markable, from_disk, mark_collides, process_unseen, writes_wait],
+                [syncing, markable, from_disk, mark_collides, process_unseen, writes_wait, bus_unreachable],
                 obstacle,
                 persistence,
                 mark,
@@ -133,6 +133,7 @@ fn condition() -> impl Strategy<Value = Condition> {
                 mark_collides,
                 process_unseen,
                 writes_wait,
+                bus_unreachable,
                 follows_name: false,
                 resources,
                 syncing,
