@@ -63,10 +63,14 @@ async fn run_one(args: UsersArgs, ask: &Ask) -> Result<(), Failure> {
         .show(ask.screen)
 }
 
-/// A node before version 0.5.0 drops `users` and `backup_store` from a request, also if it only passes it on to the leader.
+/// A node before version 0.5.0 drops `users`, `backup_store` and `shard` from a request, also if it only passes it on to the leader.
 pub(super) async fn check_key(groups: &[GroupSpec], client: &Client) -> Result<(), Failure> {
     let new_key = |group: &GroupSpec| {
-        group.copies_users().then_some("users = \"copy\"").or(group.backup().map(|_| "backup_store"))
+        group
+            .copies_users()
+            .then_some("users = \"copy\"")
+            .or(group.backup().map(|_| "backup_store"))
+            .or(group.shard().map(|_| "[[redis.shard]]"))
     };
     let Some((group, key)) = groups.iter().find_map(|group| Some((group, new_key(group)?))) else {
         return Ok(());

@@ -6,7 +6,7 @@ use primacy_core::assess::{
     Assessment, Finding, FindingKind, GroupAssessment, Source, Surroundings, Writes, assess,
 };
 use primacy_core::backup::BackupStatus;
-use primacy_core::{GroupName, GroupState, Slots, State, TestOutcome};
+use primacy_core::{GroupName, GroupState, State, TestOutcome};
 use primacy_node::telemetry::Gauges;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -113,13 +113,13 @@ impl Counts {
             let Some(group) = state.groups.get(name) else { continue };
             let Some((shard, found)) = group.spec.shard().zip(assessed.shard.as_ref()) else { continue };
             let labels = [("redis_cluster", shard.cluster.as_str()), ("group", name.as_str())];
-            let slots = found.slots.as_ref().map(Slots::count);
+            let slots = found.slots.as_ref().map(|slots| u32::from(slots.count()));
             let served = slots.filter(|_| assessed.writes == Writes::Pass).unwrap_or(0);
             self.add("primacy_redis_cluster_slots_served", &labels[..1], served);
             self.add(
                 "primacy_shard_slots_moving",
                 &labels,
-                found.moves.iter().map(|one| one.slots.count()).sum(),
+                found.moves.iter().map(|one| u32::from(one.slots.count())).sum(),
             );
             if let Some(slots) = slots {
                 self.add("primacy_shard_slots", &labels, slots);

@@ -4,10 +4,10 @@
 //! then `default` loses the rights of a replica. On a server that the nodes control already, only the users
 //! and the login change. That is how a password is changed.
 
-use super::lines::{MASTER_AUTH, MASTER_USER, MIN_REPLICAS};
+use super::lines::{MASTER_AUTH, MASTER_USER, MIN_REPLICAS, SHARD_DEFAULTS};
 use super::server::{ADMIN, LOG_IN, Survey, config_set};
-use super::{Plan, Record, Servers, Step, Work, edits, problem, set_commands, words};
-use crate::conf::replication_user;
+use super::{Plan, Record, Servers, Step, Work, edits, problem, set_commands, shard, words};
+use crate::conf::{replication_user, shard_user};
 use crate::inspect::inspect_beside_sentinel;
 use crate::sentinels::{self, ROLE_COMMANDS};
 use crate::users::{User, hash};
@@ -15,7 +15,7 @@ use crate::{InspectError, TailAccess};
 use futures::future::BoxFuture;
 use primacy_core::users::DEFAULT_USER;
 use primacy_core::view::{BootFence, MemberRole};
-use primacy_core::{Address, CollectOrdered, FencePolicy, GroupSpec};
+use primacy_core::{Address, CollectOrdered, FencePolicy, GroupSpec, MemberName};
 use std::collections::BTreeSet;
 
 /// The leader sets these when it is safe: the first stops writes, the second could end an idle link.
@@ -71,8 +71,18 @@ impl Servers {
                 }
             }
             if adoption.known.is_none() {
-                plan.problems.extend(check_roles(&servers).into_iter().chain(strangers(&servers)));
-                let primary = servers.first().filter(|server| server.replication.is_primary());
+                let (mut problems, mut primary) = (
+                    shard::check_layout(&servers),
+                    servers.first().filter(|server| server.replication.is_primary()),
+                );
+                if self.spec.shard().is_some() {
+                    primary = shard::open_primary(&servers);
+                }
+                if problems.is_empty() {
+                    problems.extend(check_roles(&servers).into_iter().chain(strangers(&servers)));
+                    problems.extend(primary.iter().flat_map(|_| shard::check_data(&servers)));
+                }
+                plan.problems.extend(problems);
                 plan.primary = primary.map(|server| server.member.name.clone());
             }
             if let Err(problem) = self.add_steps(&mut plan, &servers, adoption, record).await {
@@ -115,15 +125,22 @@ impl Servers {
         adoption: &Adoption<'_>,
         record: &mut Record,
     ) -> Result<(), InspectError> {
+        let source = plan.primary.clone();
+        let login = |server: &Survey| self.user_of_link(&server.member.name, source.as_ref());
         for server in servers {
             plan.steps.push(self.users(server, adoption).await?);
         }
-        plan.steps.extend(servers.iter().filter_map(|server| settings(server, adoption)));
+        if let Some(primary) = servers.first().filter(|server| server.node.is_some()) {
+            let admit = servers.iter().filter_map(login).map(|user| words(["ACL", "SETUSER", &user, "on"]));
+            plan.steps.push(Step::new(primary, None, Work::Send(admit.collect()), Work::NOTHING));
+        }
+        plan.steps
+            .extend(servers.iter().filter_map(|server| settings(server, adoption, login(server).as_deref())));
         let lacks_its_user = |server: &Survey| {
             adoption.known.is_none() && server.is_adopted() && follows_the_primary(server, servers)
         };
         for server in servers.iter().filter(|server| server.is_linked() || lacks_its_user(server)) {
-            let user = replication_user(&server.member.name);
+            let Some(user) = login(server) else { continue };
             let field = format!("user={user}");
             if !servers.iter().any(|source| source.replicas.split_whitespace().any(|found| found == field)) {
                 let what = format!("connect to the primary anew, as {user}");
@@ -159,6 +176,14 @@ impl Servers {
         Ok(())
     }
 
+    /// The user as which a member replicates. In a shard the leader gives it, except for the first links to `primary`.
+    fn user_of_link(&self, member: &MemberName, primary: Option<&MemberName>) -> Option<String> {
+        if self.spec.shard().is_none() {
+            return Some(replication_user(member));
+        }
+        primary.filter(|primary| *primary != member).map(|primary| shard_user(member, primary))
+    }
+
     /// Sends all users, so that their rights are the present ones too.
     async fn users(&self, server: &Survey, adoption: &Adoption<'_>) -> Result<Step, InspectError> {
         let (mut work, mut undo, mut changed) = (Vec::new(), Vec::new(), Vec::new());
@@ -185,7 +210,10 @@ impl Servers {
                 |known: &GroupSpec| known.members.iter().any(|m| replication_user(&m.name) == name);
             let stays =
                 adoption.controls(server) && (present.is_some() || adoption.known.is_some_and(is_member));
-            let rules = rules.iter().map(String::as_str).filter(|rule| !(stays && *rule == "on"));
+            let rules = rules
+                .iter()
+                .map(String::as_str)
+                .filter(|rule| !(stays && *rule == "on" || present.is_some() && *rule == "off"));
             work.push(words(["ACL", "SETUSER", name, "resetpass"].into_iter().chain(rules)));
             if present.as_ref().is_none_or(|user| user.hashes != wanted.hashes) {
                 changed.push(name);
@@ -209,16 +237,20 @@ impl Servers {
     }
 }
 
-fn settings(server: &Survey, adoption: &Adoption<'_>) -> Option<Step> {
+fn settings(server: &Survey, adoption: &Adoption<'_>, user: Option<&str>) -> Option<Step> {
     let is_ours = |name: &str| {
         if adoption.controls(server) {
-            [MASTER_USER, MASTER_AUTH].contains(&name)
+            name == MASTER_AUTH
+                || name == MASTER_USER && user.is_some()
+                || SHARD_DEFAULTS.iter().any(|(of, _)| *of == name)
         } else {
             !LEFT_TO_THE_LEADER.contains(&name)
         }
     };
     let change = |(name, present): (&&'static str, &String)| {
-        Some((*name, server.printed.value(name).filter(|wanted| is_ours(name) && wanted != present)?))
+        let wanted =
+            user.filter(|_| *name == MASTER_USER).map(str::to_owned).or_else(|| server.printed.value(name));
+        Some((*name, wanted.filter(|wanted| is_ours(name) && wanted != present)?))
     };
     let changes: Vec<(&str, String)> = server.settings.iter().filter_map(change).collect();
     let names: Vec<&str> = changes.iter().map(|(name, _)| *name).collect();

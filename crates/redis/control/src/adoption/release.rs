@@ -6,7 +6,7 @@
 
 use super::lines::{self, MASTER_AUTH, MASTER_USER, MIN_REPLICAS, TLS_REPLICATION};
 use super::server::{NAME, Survey, config_set};
-use super::{Plan, Record, Servers, Step, Work, edits, problem, set_commands, words};
+use super::{Plan, Record, Servers, Step, Work, edits, problem, set_commands, shard, words};
 use crate::boot::files::{Files, Line};
 use crate::conf::REPLICATION_USER_PREFIX;
 use crate::link::{self, DialError};
@@ -39,7 +39,7 @@ pub(super) struct ReleasedServer {
     pub(super) settings: BTreeMap<&'static str, String>,
     /// The commands of the users that its files define, and of those that get some back.
     pub(super) commands: BTreeMap<String, String>,
-    /// `HOST PORT` of its primary; none for the primary.
+    /// `HOST PORT` of its primary; none for the primary, and in a shard.
     pub(super) source: Option<String>,
 }
 
@@ -57,6 +57,7 @@ impl ReleasedServer {
             MemberRole::Replica { host, port, .. } => Some(format!("{host} {port}")),
             MemberRole::Primary { .. } | MemberRole::Endpoint | MemberRole::Cluster(_) => None,
         };
+        let source = source.filter(|_| server.node.is_none());
         Ok(ReleasedServer { settings: server.settings.clone(), commands, source })
     }
 }
@@ -67,7 +68,11 @@ impl Servers {
         Box::pin(async move {
             let planned = async {
                 let servers = self.survey().await?;
-                self.release(&servers, primary(&servers)?, record).await.map_err(|problem| vec![problem])
+                let (primary, problems) = (primary(&servers)?, shard::check_data(&servers));
+                if !problems.is_empty() {
+                    return Err(problems);
+                }
+                self.release(&servers, primary, record).await.map_err(|problem| vec![problem])
             };
             planned.await.unwrap_or_else(|problems| Plan { problems, ..Plan::default() })
         })
@@ -100,6 +105,8 @@ impl Servers {
                 if let Some(source) = &after.source {
                     let follow = Work::Send(vec![words(["REPLICAOF"].into_iter().chain(source.split(' ')))]);
                     reconnects.push(Step::new(server, None, follow, Work::NOTHING));
+                }
+                if !server.replication.is_primary() {
                     let what = "connect to the primary anew, with that login".to_owned();
                     reconnects.push(Step::new(server, Some(what), Work::Reconnect, Work::NOTHING));
                 }

@@ -1,9 +1,10 @@
 //! Reads one server, and sends it commands. Each step logs in anew, because a step can take away the rights or
 //! the connection of the one before.
 
-use super::lines::{self, ConfLines, MASTER_USER, MIN_REPLICAS, SETTINGS};
+use super::lines::{self, ConfLines, MASTER_USER, MIN_REPLICAS, SETTINGS, SHARD_DEFAULTS};
 use super::{Servers, Words, Work, problem, words};
 use crate::boot::{self, faults::is_nowhere, files::Files};
+use crate::cluster::{ClusterNode, Topology};
 use crate::conf::REPLICATION_USER_PREFIX;
 use crate::link::{self, DialError, Session};
 use crate::reply::{self, RENAMED};
@@ -36,6 +37,8 @@ pub(super) struct Survey {
     pub(super) access: Access,
     pub(super) server: info::Server,
     pub(super) replication: info::Replication,
+    /// Its own line of `CLUSTER NODES`, if the group is a shard.
+    pub(super) node: Option<ClusterNode>,
     /// Those of [`SETTINGS`] that it has.
     pub(super) settings: BTreeMap<&'static str, String>,
     pub(super) requirepass: String,
@@ -111,8 +114,12 @@ impl Servers {
         all.sort_by_key(|survey| !survey.replication.is_primary());
         // The nodes give a standby the IP address of a primary that has a name. No file may keep that address.
         if let [primary, standbys @ ..] = &mut all[..] {
-            for Survey { replication, .. } in standbys {
-                if replication.replid == primary.replication.replid
+            for Survey { replication, node, .. } in standbys {
+                let is_of_shard = node
+                    .as_ref()
+                    .zip(primary.node.as_ref())
+                    .is_some_and(|(own, of)| own.primary.as_ref() == Some(&of.id));
+                if (is_of_shard || replication.replid == primary.replication.replid)
                     && crate::inspect::may_be_ip_of(&replication.role, &primary.member.address)
                     && let MemberRole::Replica { host, .. } = &mut replication.role
                 {
@@ -150,7 +157,9 @@ impl Servers {
         let mut questions = vec![words(["INFO", "server"]), words(["CONFIG", "GET", "requirepass"])];
         questions.extend(["normal", "replica"].map(|kind| words(["CLIENT", "LIST", "TYPE", kind])));
         questions.extend([words(["INFO", "keyspace"]), words(["ACL", "GETUSER", DEFAULT_USER])]);
-        questions.extend(SETTINGS.map(|(name, _)| words(["CONFIG", "GET", name])));
+        let is_shard = self.spec.shard().is_some();
+        let names = [&SETTINGS[..], if is_shard { &SHARD_DEFAULTS[..] } else { &[] }].concat();
+        questions.extend(names.iter().copied().map(|(name, _)| words(["CONFIG", "GET", name])));
         let failed = |why: String| {
             let remedy = if why.contains("unknown command") { RENAMED } else { LOG_IN };
             problem(member, why, remedy)
@@ -161,12 +170,17 @@ impl Servers {
         let [server, requirepass, clients, replicas] =
             [0, 1, 2, 3].map(|at| text(at).unwrap_or_default().to_owned());
         let server = info::Server::parse(&server);
+        let table = if is_shard { Some(topology(&session, self.within).await) } else { None };
+        let table = table.transpose().map_err(|why| {
+            problem(member, why, "a shard needs servers in cluster mode, and a user with all rights")
+        })?;
         Ok(Survey {
+            node: table.map(|table| table.myself),
             member: member.clone(),
             printed: ConfLines::new(printed),
             access: access.clone(),
             replication: self.replication(&session).await.map_err(failed)?,
-            settings: (6..).zip(SETTINGS).filter_map(setting).collect(),
+            settings: (6..).zip(names).filter_map(setting).collect(),
             requirepass,
             default: answers.get(5).and_then(User::of_reply),
             has_keys: text(4).is_some_and(|keyspace| keyspace.contains("keys=")),
@@ -273,6 +287,15 @@ impl Servers {
             Err(why) => Err(why),
         }
     }
+}
+
+pub(super) async fn topology(session: &Session, within: Duration) -> Result<Topology, String> {
+    let answers = send(session, &[words(["CLUSTER", "NODES"])], within).await?;
+    answers
+        .first()
+        .and_then(reply::text)
+        .and_then(Topology::parse)
+        .ok_or_else(|| "CLUSTER NODES has no line of this server".to_owned())
 }
 
 /// Whether `primacy redis-conf` prints that user, or the leader creates it.

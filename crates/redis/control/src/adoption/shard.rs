@@ -1,0 +1,56 @@
+//! What differs for a shard of a Redis Cluster. Gossip points the replicas at their primary, so the logins alone decide
+//! whether data flows. No plan may let a primary that has restarted empty feed its replicas.
+
+use super::lines::MIN_REPLICAS;
+use super::problem;
+use super::server::Survey;
+use crate::InspectError;
+use primacy_core::view::FENCED_MIN_REPLICAS;
+
+/// The primary, unless it has started with the lines of Primacy. The leader then chooses by the data.
+pub(super) fn open_primary(servers: &[Survey]) -> Option<&Survey> {
+    let is_open =
+        |server: &Survey| server.setting(MIN_REPLICAS).parse().is_ok_and(|n: u64| n < FENCED_MIN_REPLICAS);
+    servers.first().filter(|server| server.replication.is_primary() && is_open(server))
+}
+
+/// Checks that the servers are one shard, and that none of its slots moves. `servers` has the primaries first.
+pub(super) fn check_layout(servers: &[Survey]) -> Vec<InspectError> {
+    let check = |server: &Survey| {
+        let node = server.node.as_ref()?;
+        if !node.moving.is_empty() {
+            let remedy = format!(
+                "wait for the end of the resharding, or run: redis-cli --cluster fix {}",
+                server.member.address.authority()
+            );
+            return Some(problem(&server.member, "one of its slots is moving", remedy));
+        }
+        let first = servers[0].node.as_ref().filter(|first| first.is_primary);
+        let is_of_first = first.is_some_and(|first| *node.primary.as_ref().unwrap_or(&node.id) == first.id);
+        (!is_of_first).then(|| {
+            problem(
+                &server.member,
+                "the members are not one primary with its replicas",
+                "list each server under the shard that CLUSTER NODES shows, or move it there by CLUSTER REPLICATE",
+            )
+        })
+    };
+    servers.iter().filter_map(check).collect()
+}
+
+/// The replicas whose keys a new link to the primary would replace by those of another history.
+pub(super) fn check_data(servers: &[Survey]) -> Vec<InspectError> {
+    let Some((primary, replicas)) = servers.split_first().filter(|(first, _)| first.node.is_some()) else {
+        return vec![];
+    };
+    let differs =
+        |server: &&Survey| server.has_keys && server.replication.replid != primary.replication.replid;
+    let refusal = |server: &Survey| {
+        problem(
+            &server.member,
+            format!("nothing shows that its data comes from the primary {}", primary.member.name),
+            "wait until it replicates; `primacy status` or its log says why it does not",
+        )
+    };
+    replicas.iter().filter(differs).map(refusal).collect()
+}
