@@ -22,6 +22,7 @@ mod progress;
 mod proof;
 mod recipe;
 mod scratch;
+mod shard;
 
 pub use connection::Endpoint;
 pub use copy::{KeyCount, Selection};

@@ -14,13 +14,15 @@ pub enum Subject {
     Command(String),
     /// Those that change a key of this name in any database, or replace a whole database.
     Key(Vec<u8>),
+    /// Each `SET` of a key that begins with this text.
+    Mark(String),
 }
 
 impl Subject {
     /// How much of each word the search needs. The added byte tells a longer word from an equal one.
     pub(super) fn word_bytes(&self) -> usize {
         match self {
-            Subject::Command(words) => words.len() + 1,
+            Subject::Command(words) | Subject::Mark(words) => words.len() + 1,
             Subject::Key(key) => key.len() + 1,
             Subject::Destructive => 0,
         }
@@ -48,6 +50,7 @@ impl Subject {
                     )
                 })
             }
+            Subject::Mark(start) => name.eq_ignore_ascii_case(b"SET") && first.starts_with(start.as_bytes()),
             Subject::Key(_) => replaces_database(name),
         }
     }
