@@ -38,7 +38,7 @@ fn cluster(at: Moment) -> Scene {
 fn opens(direction: MoveDirection, peer_id: &str, method: MoveMethod) -> impl FnOnce(&mut ShardStatus) {
     move |status| {
         status.moves =
-            vec![SlotMove { slots: slots(99..=99), direction, peer_id: peer_id.to_owned(), method }]
+            vec![SlotMove { slots: slots(99..=99), direction, peer_id: peer_id.to_owned(), method }];
     }
 }
 
@@ -153,7 +153,7 @@ fn a_primary_that_gossip_has_demoted_is_promoted_again() {
         scene.group.spec.failover = FailoverMode::Manual;
         let table = Some(Arc::new(scene.table("east")));
         scene.answers("east", NOW, |s| {
-            (s.role, s.replid, s.condition.shard) = (role, replid.to_owned(), table)
+            (s.role, s.replid, s.condition.shard) = (role, replid.to_owned(), table);
         });
         assert_eq!(scene.steps(), ["start east -> east (demotion)"]);
         assert_eq!((scene.intent().lost, scene.intent().rescue), (Loss::Exact(0), None));
@@ -166,7 +166,7 @@ fn a_slot_that_no_primary_claims_is_unserved_unless_a_server_in_no_group_has_it(
         let mut scene = cluster(ago(9_000));
         for at in [ago(5_000), NOW] {
             scene.reports("east", at, |status| {
-                (status.slots, status.assigned) = (slots(1..=99), assigned.clone())
+                (status.slots, status.assigned) = (slots(1..=99), assigned.clone());
             });
         }
         scene.reports("west", NOW, west);
