@@ -130,7 +130,7 @@ impl Counter<'_> {
             "SELECT" => self.database = command.selects().unwrap_or(0),
             "MULTI" => self.author = Author::Undecided,
             "EXEC" => self.author = Author::Application,
-            "HINCRBY" if command.word(1) == b"primacy:canary" => {}
+            "HINCRBY" if command.word(1).starts_with(b"primacy:canary") => {}
             "FUNCTION" if command.word(2).starts_with(b"primacy") || marks::is_of_epoch(command.word(3)) => {}
             _ => {
                 let is_mark = command.word(1).starts_with(marks::PREFIX.as_bytes());

@@ -81,7 +81,10 @@ impl Counts {
             let groups = assessment.groups.values().filter(|group| group.state == state);
             counts.add("primacy_groups", &[("state", state.word())], groups.count() as u32);
         }
-        for (name, group) in assessment.groups.iter().filter(|(_, group)| group.has(FindingKind::NoWrites)) {
+        let is_out = |group: &GroupAssessment| {
+            group.has(FindingKind::NoWrites) || group.has(FindingKind::SlotsUnserved)
+        };
+        for (name, group) in assessment.groups.iter().filter(|(_, group)| is_out(group)) {
             counts.add("primacy_group_outage", &[("group", name.as_str()), ("state", group.state.word())], 1);
         }
         // A follower knows less than its leader, and must not contradict it.

@@ -36,9 +36,11 @@ impl Adoption<'_> {
         self.known.is_some_and(|known| known.member(&server.member.name).is_some())
     }
 
-    fn admin_rules(&self) -> Option<Vec<String>> {
-        self.admin_password
-            .map(|password| words(["on", &format!("#{}", hash(password)), "~*", "&*", "+@all"]))
+    fn admin_rules(&self, server: &Survey) -> Option<Vec<String>> {
+        let limit = shard::has_unsafe_migration(server).then_some(shard::NO_MIGRATION);
+        self.admin_password.map(|password| {
+            words(["on", &format!("#{}", hash(password)), "~*", "&*", "+@all"].into_iter().chain(limit))
+        })
     }
 }
 
@@ -55,8 +57,9 @@ impl Servers {
                 Err(problems) => return Plan { problems, ..Plan::default() },
             };
             let mut plan = Plan::default();
-            let admin_line = adoption.admin_rules().map(|rules| format!("user {ADMIN} {}", rules.join(" ")));
             for server in &servers {
+                let admin_line =
+                    adoption.admin_rules(server).map(|rules| format!("user {ADMIN} {}", rules.join(" ")));
                 if !adoption.controls(server) {
                     plan.problems.extend(self.check_server(server, adoption).await.err());
                 }
@@ -100,9 +103,11 @@ impl Servers {
         };
         let group: Vec<Address> = self.spec.members.iter().map(|member| member.address.clone()).collect();
         let tails = TailAccess::any_client();
-        inspect_beside_sentinel(&member.address, &server.access, &group, &tails, self.within)
-            .await
-            .map_err(named)?;
+        let inspection =
+            inspect_beside_sentinel(&member.address, &server.access, &group, &tails, self.within)
+                .await
+                .map_err(named)?;
+        inspection.fits(&self.spec).map_err(|(reason, remedy)| problem(member, reason, remedy))?;
         if let Some(node) =
             server.clients.lines().find_map(crate::Controller::read).filter(|_| adoption.known.is_none())
         {
@@ -153,6 +158,7 @@ impl Servers {
             for user in watching.iter().copied().filter(|user| *user != DEFAULT_USER).chain([DEFAULT_USER]) {
                 plan.steps.extend(limit(server, user, record).await?);
             }
+            shard::deny_migration(server, self.control_user(), record, plan).await?;
         }
         if adoption.known.is_none() {
             plan.steps.extend(servers.iter().rev().flat_map(undo_the_nodes));
@@ -187,7 +193,7 @@ impl Servers {
     /// Sends all users, so that their rights are the present ones too.
     async fn users(&self, server: &Survey, adoption: &Adoption<'_>) -> Result<Step, InspectError> {
         let (mut work, mut undo, mut changed) = (Vec::new(), Vec::new(), Vec::new());
-        let admin = adoption.admin_rules();
+        let admin = adoption.admin_rules(server);
         for (name, rules) in server.printed.users().chain(admin.as_deref().map(|rules| (ADMIN, rules))) {
             let (present, wanted) = (server.user(name).await?, User::of_rules(rules));
             let is_foreign = present.as_ref().is_some_and(|user| user.hashes.is_disjoint(&wanted.hashes));
@@ -263,16 +269,20 @@ fn settings(server: &Survey, adoption: &Adoption<'_>, user: Option<&str>) -> Opt
 async fn limit(server: &Survey, name: &str, record: &mut Record) -> Result<Option<Step>, InspectError> {
     let Some(user) = server.user(name).await? else { return Ok(None) };
     let (rules, what): (Vec<String>, _) = if name == DEFAULT_USER {
-        // A rule that gives a right back is only for a user that had all.
-        let rules =
-            server.printed.denied(&server.server).filter(|r| r.starts_with('-') || user.commands == "+@all");
+        // A rule that gives a right back is only for a user that had it.
+        let had = |rule: &str| {
+            user.commands == "+@all" || rule.starts_with("+cluster|") && user.may_run(&rule[1..], &["@slow"])
+        };
+        let rules = server.printed.denied(&server.server).filter(|rule| rule.starts_with('-') || had(rule));
         (words(rules), "take from the user default the commands that undo a fence".to_owned())
     } else {
         let what = format!("take from Sentinel's user {name} the commands that change a role");
         (ROLE_COMMANDS.map(|command| format!("-{command}")).to_vec(), what)
     };
-    let mut feared =
-        ROLE_COMMANDS.into_iter().chain(["psync", "config|set"].into_iter().filter(|_| name == DEFAULT_USER));
+    let of_shard = server.node.as_ref().map(|_| "cluster|failover");
+    let mut feared = ROLE_COMMANDS
+        .into_iter()
+        .chain(["psync", "config|set"].into_iter().chain(of_shard).filter(|_| name == DEFAULT_USER));
     if !feared.any(|command| user.may(command)) {
         return Ok(None);
     }

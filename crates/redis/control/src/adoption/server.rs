@@ -73,6 +73,18 @@ impl Survey {
         matches!(&self.replication.role, MemberRole::Replica { host, port, .. } if is_nowhere(host, &port.to_string()))
     }
 
+    pub(super) async fn user_names(&self) -> Result<Vec<String>, InspectError> {
+        let answers = send(&self.session, &[words(["ACL", "USERS"])], self.within).await;
+        let answers = answers.map_err(|why| problem(&self.member, why, LOG_IN))?;
+        Ok(answers
+            .iter()
+            .filter_map(reply::items)
+            .flatten()
+            .filter_map(reply::text)
+            .map(str::to_owned)
+            .collect())
+    }
+
     /// A user of the server, if it exists.
     pub(super) async fn user(&self, name: &str) -> Result<Option<User>, InspectError> {
         let answers = send(&self.session, &[words(["ACL", "GETUSER", name])], self.within).await;

@@ -2,10 +2,54 @@
 //! whether data flows. No plan may let a primary that has restarted empty feed its replicas.
 
 use super::lines::MIN_REPLICAS;
-use super::problem;
-use super::server::Survey;
+use super::server::{Survey, is_own};
+use super::{Plan, Record, Step, Work, problem, set_commands, words};
 use crate::InspectError;
+use primacy_core::users::DEFAULT_USER;
 use primacy_core::view::FENCED_MIN_REPLICAS;
+
+/// Other servers refuse this rule, and do not start with it.
+pub(super) const NO_MIGRATION: &str = "-cluster|migration";
+
+/// The atomic migration of Redis 8.4 deletes the keys if its target is fenced, and no setting switches it off.
+pub(super) fn has_unsafe_migration(server: &Survey) -> bool {
+    let version = server.server.redis_version.split('.').map(|number| number.parse().unwrap_or(0_u32));
+    server.node.is_some() && version.ge([8, 4])
+}
+
+/// Takes that migration from the operator's users. `default` loses it with its other rights.
+pub(super) async fn deny_migration(
+    server: &Survey,
+    control: &str,
+    record: &mut Record,
+    plan: &mut Plan,
+) -> Result<(), InspectError> {
+    if !has_unsafe_migration(server) {
+        return Ok(());
+    }
+    for name in
+        server.user_names().await?.iter().filter(|name| *name != DEFAULT_USER && !is_own(name, control))
+    {
+        let Some(user) = server.user(name).await?.filter(|user| user.may(&NO_MIGRATION[1..])) else {
+            continue;
+        };
+        record.note_user(&server.member.address, name, &user.commands);
+        let [work, undo] =
+            [words(["ACL", "SETUSER", name, NO_MIGRATION]), set_commands(name, &user.commands)]
+                .map(|command| Work::Send(vec![command]));
+        plan.steps.push(Step::new(
+            server,
+            Some(format!("take CLUSTER MIGRATION from the user {name}")),
+            work,
+            undo,
+        ));
+        plan.notes.push(format!(
+            "CLUSTER MIGRATION deletes the keys if its target is fenced, so use `redis-cli --cluster`; add {NO_MIGRATION} to \
+             the user {name} in the files of the servers, or it may run that command again after a restart"
+        ));
+    }
+    Ok(())
+}
 
 /// The primary, unless it has started with the lines of Primacy. The leader then chooses by the data.
 pub(super) fn open_primary(servers: &[Survey]) -> Option<&Survey> {
