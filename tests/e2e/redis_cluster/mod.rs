@@ -1,8 +1,10 @@
 //! A stock Redis Cluster of three shards at three sites, which the nodes have adopted. East has two of the primaries.
 
+mod adoption;
 mod changes;
 mod gossip;
 mod libraries;
+mod restore;
 mod slots;
 mod versions;
 
