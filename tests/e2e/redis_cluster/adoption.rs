@@ -5,16 +5,17 @@ use crate::adoption::{edit_as_printed, state_of};
 use crate::harness::PATIENCE;
 use anyhow::ensure;
 use futures::future::join_all;
-use primacy_testbed::{RedisCluster, RedisServer, ShardedDeployment, http, wait_for};
+use primacy_testbed::{RedisCluster, RedisServer, ShardedDeployment, ShardedOptions, http, wait_for};
 use serde_json::{Value, json};
 
 const PASSWORD: &str = "s3cret-app";
 /// A key of slot 0, which is the first that a resharding moves.
 pub const FIRST_KEY: &str = "{3560}first";
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_is_adopted_from_one_address_named_as_a_whole_and_given_back_as_it_was() {
-    let d = start().await;
+pub async fn a_cluster_is_adopted_from_one_address_named_as_a_whole_and_given_back_as_it_was(
+    options: ShardedOptions,
+) {
+    let d = start(options).await;
     let login = RedisCluster::operator();
     let state = || join_all(d.redis.servers().map(|server| state_of(server.address(), &login)));
     let before = state().await;
@@ -32,6 +33,10 @@ async fn a_cluster_is_adopted_from_one_address_named_as_a_whole_and_given_back_a
             &any(&d).query::<String>(&format!("ACL DRYRUN default CLUSTER {command}")).await.unwrap(),
             answer,
         );
+    }
+    // Only Redis 8 knows this command.
+    if let Ok(answer) = any(&d).query::<String>("ACL DRYRUN operator CLUSTER MIGRATION IMPORT 0 0").await {
+        says(&answer, "no permissions");
     }
     is_shown_as_one(&d).await;
     // A second run finds nothing to do, and leaves the logins of the leader alone.
@@ -59,7 +64,7 @@ async fn a_cluster_is_adopted_from_one_address_named_as_a_whole_and_given_back_a
 
 #[tokio::test(flavor = "multi_thread")]
 async fn long_a_shard_comes_and_goes_and_redis_fails_over_by_itself_after_a_release() {
-    let mut d = start().await;
+    let mut d = start(options()).await;
     adopt(&d).await;
     write(&d, 0, &format!("SET {FIRST_KEY} 1")).await;
     for _ in 0..2 {
@@ -123,8 +128,7 @@ pub fn says(text: &str, words: &str) {
 }
 
 /// Two shards, with a password.
-async fn start() -> ShardedDeployment {
-    let mut options = options();
+async fn start(mut options: ShardedOptions) -> ShardedDeployment {
     options.redis.homes = vec![0, 1];
     options.redis.lines =
         vec![format!("requirepass {PASSWORD}\nmasterauth {PASSWORD}\ncluster-node-timeout 12000")];

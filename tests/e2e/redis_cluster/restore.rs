@@ -1,18 +1,22 @@
 //! Each shard has a backup of its own, and gets its keys back from it.
 
 use super::adoption::{FIRST_KEY, move_slot, says, write};
-use super::{CLUSTER, ok, options, primary, refused, status_when, when_possible};
+use super::{CLUSTER, ok, primary, refused, status_when, when_possible};
 use crate::harness::{self, PATIENCE};
 use anyhow::ensure;
-use primacy_testbed::{RedisOptions, RedisServer, ShardedDeployment, key_slot, ports, wait_for};
+use primacy_testbed::{
+    RedisOptions, RedisServer, ShardedDeployment, ShardedOptions, key_slot, ports, wait_for,
+};
 use serde_json::Value;
 
 /// So many members are restored in pieces.
 const LARGE: u64 = 30_000;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn keys_come_back_into_their_shards_or_into_files_unless_their_slots_have_moved() {
-    let (mut options, mut plain) = (options(), harness::options());
+pub async fn keys_come_back_into_their_shards_or_into_files_unless_their_slots_have_moved(
+    mut options: ShardedOptions,
+) {
+    let mut plain = harness::options();
+    plain.member_program.clone_from(&options.redis.program);
     let dir = plain.back_up(&"a".repeat(64)).unwrap();
     (options.cluster.node_toml, options.settings) = (plain.cluster.node_toml, plain.group_settings);
     options.redis.homes = vec![0, 1];
@@ -44,6 +48,7 @@ async fn keys_come_back_into_their_shards_or_into_files_unless_their_slots_have_
     started
         .config
         .push(format!("appendonly yes\ncluster-enabled yes\ncluster-port {}", ports::free().unwrap()));
+    started.program = plain.member_program;
     let server = RedisServer::start(started).await.unwrap();
     assert_eq!(keys_of(&server).await, before[0]);
     says(&refused(&d, &restore("-1", &format!("--into {}", server.address())), 3).await, "cluster mode");
