@@ -14,6 +14,10 @@ use std::time::Duration;
 /// long after each change. By then its standbys have the keys, and know the new owner.
 const SETTLES_AFTER: Duration = Duration::from_secs(2);
 
+/// What a failover leaves behind while slots move. If both sides are replaced, no server knows of the move any more.
+pub(crate) const STRANDED_KEYS: &str = "slots were moving, so after the failover some keys may read as missing until \
+    redis-cli --cluster fix has run with --cluster-search-multiple-owners";
+
 impl State {
     /// The shards of a Redis Cluster, in the order of their names.
     pub fn shards_of<'a>(&'a self, cluster: &GroupName) -> impl Iterator<Item = &'a Group> + use<'a> {

@@ -154,9 +154,7 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
 pub(super) fn over_budget(c: &Context<'_>, to: &MemberName, estimate: Estimate) -> BlockReason {
     let budget = c.group.spec.max_loss();
     let excess = match (budget, estimate.time) {
-        _ if shards::slots_move(c.group, c.view) => {
-            Some(format!("slots were moving, and {to} may not serve their keys"))
-        }
+        _ if shards::slots_move(c.group, c.view) => Some(shards::STRANDED_KEYS.to_owned()),
         (MaxLoss::Bytes(_) | MaxLoss::Any, _) => None,
         (MaxLoss::Auto | MaxLoss::Ms(_), None) => Some(format!("no node knows how far {to} is behind")),
         (MaxLoss::Auto, Some(time)) => {
