@@ -290,7 +290,7 @@ mod tests {
 
     fn assessed(writes: &str, findings: Vec<assess::Finding>) -> AssessmentReport {
         let findings = findings.into_iter().map(Into::into).collect();
-        v1::GroupAssessment { writes: writes.to_owned(), site_losses: vec![], findings }.into()
+        v1::GroupAssessment { writes: writes.to_owned(), site_losses: vec![], findings, shard: None }.into()
     }
 
     fn member(name: &str, site: &str) -> MemberReport {

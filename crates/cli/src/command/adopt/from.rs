@@ -59,6 +59,11 @@ pub(super) async fn write_shards(
             .remedy("give each shard a replica at another site, by `redis-cli --cluster add-node` or CLUSTER REPLICATE")
     })?;
     report.notes.extend(lines);
+    if listed.is_empty() {
+        report.notes.push(format!(
+            "to lose no write with a site, add durability = \"site\" to {name} in groups.toml, and use gates"
+        ));
+    }
     if !found.shards.is_empty() {
         let mode = path.metadata().map_or(0o644, |file| file.permissions().mode() & 0o777);
         let written = if of.dry_run {
