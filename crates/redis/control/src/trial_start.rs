@@ -108,6 +108,9 @@ async fn judge(address: &Address, access: &Access, within: Duration) -> Result<S
     let found = inspect(address, access, &[], &TailAccess::any_client(), within)
         .await
         .map_err(|error| error.to_string())?;
+    if found.topology.is_some() {
+        return Err("it runs in cluster mode; set cluster-enabled no".to_owned());
+    }
     if let BootFence::Open { why } = found.boot {
         return Err(why);
     }

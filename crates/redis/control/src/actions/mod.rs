@@ -34,11 +34,14 @@ mod quorum;
 mod read_tail;
 mod settings;
 mod tune;
+mod upstream;
 
+pub(crate) use promote::is_promoted;
 pub(crate) use settings::PROBE_KEY;
 
 pub use read_tail::MemberReach;
 
+use crate::cluster::Mode;
 use crate::link::{AskError, DialError, Link, Session};
 use crate::{Links, reply};
 use futures::future::BoxFuture;
@@ -158,9 +161,11 @@ impl ActionExecutor {
     }
 
     fn attempt<'a>(&'a self, action: &'a Action, within: Duration) -> Attempt<'a> {
+        let link = self.links.link(&action.group, &action.member, &action.address);
         Attempt {
             action,
-            link: self.links.link(&action.group, &action.member, &action.address),
+            mode: link.mode(),
+            link,
             links: &self.links,
             permission: &self.permission,
             deadline: now().after(within),
@@ -208,6 +213,7 @@ impl From<AskError> for Fault {
 /// One action in progress.
 struct Attempt<'a> {
     action: &'a Action,
+    mode: Mode,
     link: Arc<Link>,
     links: &'a Links,
     permission: &'a Permission,
@@ -279,6 +285,11 @@ impl Attempt<'_> {
                 Err(error) => return Err(error.into()),
             }
         }
+    }
+
+    /// [`Attempt::shut`], for commands whose answers are found by name.
+    async fn exchange(&self, commands: &settings::Commands) -> Result<settings::Answers, Fault> {
+        Ok(commands.answers(self.shut(commands.pipeline()).await?))
     }
 
     /// Sends commands that make a member accept writes, or a primary: once, and not after the deadline.

@@ -15,6 +15,7 @@ mod condition;
 mod exit;
 mod paused;
 mod rate;
+mod shard;
 mod waits;
 mod watcher;
 
