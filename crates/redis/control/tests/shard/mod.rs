@@ -45,7 +45,7 @@ async fn where_installed(program: Option<PathBuf>, tls: Option<Party>) {
     if program.is_some() {
         all_situations(program, tls).await;
     } else {
-        report_missing("Redis 8 or Valkey");
+        report_missing("Redis 8 or Valkey", "run scripts/setup");
     }
 }
 

@@ -25,7 +25,7 @@ fn of_gate(
     slots: &Slots,
     gate: &GateConfig,
 ) -> Option<(String, Route)> {
-    let own = config.canary.of(spec.shard().map_or(&spec.name, |shard| &shard.cluster));
+    let own = config.canary.of(&spec.name);
     let (service, speaks_tls) = match spec.kind {
         GroupKind::Redis(_) if spec.shard().is_some() => {
             (Service::ShardGate { key: key_in(slots)? }, gate.speaks_tls(spec))

@@ -61,7 +61,7 @@ pub(super) async fn introduce(
         found.all_accepted("CONFIG SET")?;
         let own = gossip::topology(&found)?;
         let is_ready = is_ready(&own, &primary.topology);
-        if is_ready && is_emptied(&own, &found.replication()?, &primary) {
+        if is_ready && is_emptied(attempt, &own, &found.replication()?, &primary) {
             discard_history(attempt, &primary).await?;
             meet_at = now();
             continue;
@@ -149,16 +149,21 @@ fn is_ready(own: &Topology, of_primary: &Topology) -> bool {
         && (has_heard_claim || own.myself.primary.as_ref() == Some(&primary.id))
 }
 
-/// A former primary whose successor has other slots is not demoted, but deletes its keys. Redis 7.0 keeps that out of its
-/// stream, so a partial resync would leave an empty standby that seems to be in sync.
-fn is_emptied(own: &Topology, history: &Replication, primary: &ShardPrimary) -> bool {
+/// A former primary whose successor has other slots deletes its keys, and stays a primary or follows another shard. Redis 7.0
+/// keeps that out of its stream, so a partial resync would leave an empty standby that seems to be in sync.
+fn is_emptied(attempt: &Attempt<'_>, own: &Topology, history: &Replication, primary: &ShardPrimary) -> bool {
+    let successor = &primary.topology.myself;
+    let is_member = |id: &str| {
+        id == successor.id
+            || attempt.links.shards().members(&attempt.action.group).iter().any(|m| m.status.id == id)
+    };
+    let is_astray = own.myself.is_primary
+        || own.upstream().is_some_and(|node| !node.slots.is_empty() && !is_member(&node.id));
     let continued = [Some(&primary.replication.replid), primary.replication.replid2.as_ref()];
-    own.myself.is_primary
-        && !primary.topology.myself.slots.is_empty()
-        && continued.contains(&Some(&history.replid))
+    is_astray && !successor.slots.is_empty() && continued.contains(&Some(&history.replid))
 }
 
-/// Gives an empty server a new replication id. It forgets the other servers too. A primary with keys refuses both commands.
+/// Leaves a server empty, with a new replication id and no other server in its table. A primary with keys refuses that.
 async fn discard_history(attempt: &Attempt<'_>, primary: &ShardPrimary) -> Result<(), Fault> {
     let mut reset = Commands::default();
     login::withdraw(attempt, &mut reset);
