@@ -14,6 +14,9 @@ use primacy_core::view::FENCED_MIN_REPLICAS;
 pub(super) const STATE: [&str; 2] = ["CLUSTER", "INFO"];
 /// The config epochs that belong to one epoch of Primacy.
 pub(super) const LEAP: u64 = 1 << 20;
+/// Servers count in 63 bits, and each refounding adds about 2^41 to Primacy's epochs. From here on a promotion leaps only
+/// beyond what its server knows.
+const LEAPS_MAX: u64 = 1 << 42;
 
 /// Raises the member's epoch, and adds the commands by which it claims the slots under that epoch.
 pub(super) async fn prepare(
@@ -32,7 +35,8 @@ pub(super) async fn prepare(
     // The packet displaces the sender's own connection for a moment. That matters least for a standby of this shard.
     let is_foreign = |node: &ClusterNode| *node.primary.as_ref().unwrap_or(&node.id) != owner.id;
     if let Some(sender) = topology.others.iter().min_by_key(|node| (is_foreign(node), node.is_primary)) {
-        let leaps = attempt.action.epoch.0.max(state(found, "cluster_current_epoch") / LEAP + 1);
+        let leaps =
+            attempt.action.epoch.0.min(LEAPS_MAX).max(state(found, "cluster_current_epoch") / LEAP + 1);
         let epoch = leaps.saturating_mul(LEAP).saturating_add(own_number(myself));
         if let Err(fault) = gossip::send(attempt, &topology, bus::raise_epoch(sender, epoch)).await {
             tracing::warn!(group = %attempt.action.group, member = %attempt.action.member, "{}; {}", fault.what, fault.remedy);
@@ -48,7 +52,7 @@ pub(super) async fn prepare(
 
 pub(super) fn confirm(attempt: &Attempt<'_>, answers: &Answers) -> Result<(), Fault> {
     answers.all_accepted("CLUSTER")?;
-    if state(answers, "cluster_my_epoch") / LEAP < attempt.action.epoch.0 {
+    if state(answers, "cluster_my_epoch") / LEAP < attempt.action.epoch.0.min(LEAPS_MAX) {
         tracing::warn!(
             group = %attempt.action.group,
             member = %attempt.action.member,
