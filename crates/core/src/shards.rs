@@ -7,7 +7,7 @@
 //! This module must not know how a server is promoted, or how logins keep gossip from moving data.
 
 use crate::view::{MemberStatus, MoveDirection, ShardClaim, ShardStatus, SlotMove, View};
-use crate::{Group, GroupName, MemberName, State};
+use crate::{ActionKey, ActionVerb, Group, GroupName, MemberName, Moment, Slots, State, Transition};
 use std::time::Duration;
 
 /// A resharding opens one slot after the other, and probes see few of them. So a shard's slots count as moving for this
@@ -103,6 +103,16 @@ pub(crate) fn why_barred(group: &Group, view: &View, status: &MemberStatus) -> O
         return Some("knows no other server of the Redis Cluster".to_owned());
     }
     let own = view.claims.get(&group.spec.name);
+    // Such a server keeps its replication id and its offset.
+    let has_lost = |slots: &Slots| {
+        shard.primary_id.is_none() && !slots.is_empty() && slots.common(&shard.slots).is_empty()
+    };
+    if own.map_or_else(
+        || last_answers(group, view).any(|other| has_lost(&other.slots)),
+        |own| has_lost(&own.status.slots),
+    ) {
+        return Some("has lost its slots, and deleted their keys".to_owned());
+    }
     other_claims(group, view).find_map(|(name, other)| {
         if shard.primary_id.as_ref() == Some(&other.status.id) {
             return Some(format!("is a replica in {name}"));
@@ -116,6 +126,25 @@ pub(crate) fn why_barred(group: &Group, view: &View, status: &MemberStatus) -> O
         }
         (!taken.is_empty())
             .then(|| format!("would take {} from {name}, which would delete the keys", taken.words()))
+    })
+}
+
+/// The last transition whose candidate may have taken over before the rollback, and has not answered as a replica. None
+/// once this leader has raised the primary's epoch.
+pub(crate) fn open_takeover<'a>(group: &'a Group, view: &View, now: Moment) -> Option<&'a Transition> {
+    let (name, primary) = (&group.spec.name, group.spec.shard().and(group.open_primary())?);
+    let key = ActionKey {
+        group: name.clone(),
+        epoch: primary.epoch,
+        member: primary.member.clone(),
+        verb: ActionVerb::RaiseEpoch,
+    };
+    if view.done.get(&key) > view.phase_since.get(name) {
+        return None;
+    }
+    group.newest_first().take_while(|t| t.epoch > primary.epoch).find(|t| {
+        t.proof.is_some()
+            && view.answer(name, &t.to, now).is_none_or(|(_, status)| status.is_primary_by_gossip())
     })
 }
 

@@ -53,6 +53,7 @@ kinds! {
     SlotsUnmanaged = "slots_unmanaged", Risk, "Some slots belong to a server that is in no group.";
     ClusterSetting = "cluster_setting", Risk, "A setting lets a Redis Cluster change roles, overwrite data or stop healthy shards.";
     BusUnreachable = "bus_unreachable", Risk, "A node does not reach the cluster bus of a member, which a failover needs for the last writes.";
+    TakeoverOpen = "takeover_open", Risk, "The candidate of a rolled-back change in a shard is away, and would cause deletions after a resharding.";
     ServesAlone = "serves_alone", Risk, "The group serves from the one site that was left.";
     LostMemberBack = "lost_member_back", Risk, "A server of a lost site is back, and keeps its data until its site has a node.";
     Degraded = "degraded", Risk, "Kafka gates acknowledge records that only one site has.";
@@ -80,6 +81,7 @@ kinds! {
     WritesSaved = "writes_saved", Warning, "A node has a file of writes that a failover has lost.";
     PowerCutLoses = "power_cut_loses", Warning, "A power cut at all sites would lose every write since the last snapshot.";
     MemoryUnbounded = "memory_unbounded", Warning, "A server has no `maxmemory` that keeps it from being killed for its memory.";
+    KeysMayBeStranded = "keys_may_be_stranded", Warning, "A failover of a shard, within a day, may have interrupted a move of slots.";
     UntestedVersion = "untested_version", Warning, "A member of a shard runs a version whose cluster bus is untested.";
     DirectClient = "direct_client", Warning, "A client uses no gate, although `entrance` says that all do.";
     FailoverPauses = "failover_pauses", Warning, "After repeated failovers the next one would pause.";

@@ -3,11 +3,13 @@
 use super::{Finding, FindingKind, Remedy, shell_word};
 use crate::shards::{self, ReportedMove};
 use crate::view::{Facts, MoveDirection, MoveMethod, ReplicationLogin, ShardClaim};
-use crate::{Group, GroupName, MemberSpec, Slots};
+use crate::{Group, GroupName, Loss, MemberSpec, Phase, Slots, Transition};
 use std::time::Duration;
 
 /// A slot that stays open for this long has probably lost the client that moved it.
 const ABANDONED_AFTER: Duration = Duration::from_mins(1);
+/// No probe shows whether stranded keys were collected, so that finding ends after this time.
+const STRANDED_SHOWN: Duration = Duration::from_hours(24);
 
 /// The slots of one shard, and those of its Redis Cluster that no shard has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -56,6 +58,7 @@ pub(super) fn assess(facts: &Facts<'_>, group: &Group) -> (Option<ShardAssessmen
     let mut findings = of_cluster(facts, cluster, &assessment);
     findings.extend(shards::slots_move(group, view).then(|| of_moves(facts, cluster, &moves)));
     findings.extend(group.spec.members.iter().flat_map(|member| of_member(facts, group, member)));
+    findings.extend(of_transitions(facts, group));
     (Some(assessment), findings)
 }
 
@@ -132,16 +135,40 @@ fn of_moves(facts: &Facts<'_>, cluster: &GroupName, moves: &[ReportedMove<'_>]) 
     Finding::new(FindingKind::SlotsMoving, format!("a resharding moves {slots}: {LIMITS}"))
 }
 
+fn of_transitions(&Facts { view, now, wall, .. }: &Facts<'_>, group: &Group) -> Vec<Finding> {
+    let open = shards::open_takeover(group, view, now).map(|Transition { to, .. }| {
+  let detail = format!("{to} may have taken over before a rollback: if slots move before it is back, its return deletes their keys and those of the shard");
+  Finding::new(FindingKind::TakeoverOpen, detail).about(to).remedy(Remedy::repair(format!("do not reshard until {to} is back, or delete its nodes.conf before its start")))
+});
+    // The log does not say why a loss was unknown.
+    let mut recent = group.newest_first().take_while(|t| wall.since(t.started_at) < STRANDED_SHOWN);
+    let blind = recent.find(|t| {
+        t.phase == Phase::Settle
+            && t.lost == Loss::Unknown
+            && t.from.as_ref().is_some_and(|from| *from != t.to)
+    });
+    let stranded = blind.map(|t| {
+  let detail = format!("the failover on {} had an unknown loss: if slots were moving, keys may lie at a shard that does not serve them", t.started_at);
+  let remedy = "while all shards serve, and before a server restarts, run redis-cli --cluster fix once with --cluster-search-multiple-owners";
+  Finding::new(FindingKind::KeysMayBeStranded, detail).remedy(Remedy::repair(remedy))
+});
+    open.into_iter().chain(stranded).collect()
+}
+
 fn is_abandoned(ReportedMove { claim, reported, .. }: &ReportedMove<'_>) -> bool {
     let since = claim.changed_at.map_or(claim.known_since, |at| at.max(claim.known_since));
     reported.method == MoveMethod::Keys && claim.at.since(since) >= ABANDONED_AFTER
 }
 
-/// The stock tool's repair, through a primary that answers. No node knows the operator's login or certificates.
+/// The stock tool's repair. It believes a restarted primary, and would give away a slot whose keys only the standbys have.
 fn fix(&Facts { state, view, now, .. }: &Facts<'_>, cluster: &GroupName, purpose: &str) -> Option<Remedy> {
-    let primary = state.shards_of(cluster).find_map(|shard| {
-        shard.primary_member().filter(|primary| view.answer(&shard.spec.name, &primary.name, now).is_some())
-    })?;
+    if let Some(down) = state.shards_of(cluster).find(|shard| !view.serves(shard, now)) {
+        return Some(Remedy::repair(format!(
+            "first let {0} serve again, as `primacy status {0}` shows",
+            down.spec.name
+        )));
+    }
+    let primary = state.shards_of(cluster).next()?.primary_member()?;
     let tls = if primary.address.tls { " --tls" } else { "" };
     Some(Remedy::Run {
         purpose: format!("{purpose}, with --user and REDISCLI_AUTH of a user who may reshard"),

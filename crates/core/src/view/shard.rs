@@ -74,8 +74,6 @@ pub enum MoveDirection {
 pub enum MoveMethod {
     /// A client sends `MIGRATE`, as `redis-cli --cluster` does.
     Keys,
-    /// Valkey's atomic migration. It fails if its target is fenced.
-    Atomic,
     /// The atomic migration of Redis 8. It deletes the keys if its target is fenced.
     UnsafeAtomic,
 }

@@ -1,7 +1,7 @@
 //! What differs in a shard of a Redis Cluster. The simulator has one shard, so the rules between shards are tested here.
 
 use crate::common::RedisKeys;
-use crate::rules::scene::{NOW, Scene, WALL, ago, member, redis, replica_of};
+use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, member, redis, replica_of};
 use primacy_core::apply::{Unlisted, check_groups};
 use primacy_core::assess::FindingKind;
 use primacy_core::check::{self, Request, Rule};
@@ -10,8 +10,8 @@ use primacy_core::view::{
     Facts, MemberRole, MoveDirection, MoveMethod, ReplicationLogin, ShardStatus, SlotMove, WrongSetting,
 };
 use primacy_core::{
-    Cause, Draft, FailoverMode, FencePolicy, GroupSpec, Loss, Moment, Phase, RunKind, RunRequest, Shard,
-    Slots, State, StepState, detect,
+    ActionKey, ActionVerb, Cause, Draft, FailoverMode, FencePolicy, GroupSpec, Loss, Moment, Phase, Proof,
+    RunKind, RunRequest, Shard, Slots, State, StepState, detect,
 };
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -122,7 +122,8 @@ fn a_shard_switches_again_two_seconds_after_its_last_move() {
 
 #[test]
 fn no_consent_promotes_a_member_that_would_harm_another_shard() {
-    let tables: [fn(&mut ShardStatus); 4] = [
+    let tables: [fn(&mut ShardStatus); 5] = [
+        |status| (status.primary_id, status.slots) = (None, Slots::default()),
         |status| status.slots = slots(0..=100),
         |status| status.primary_id = Some("east-2".to_owned()),
         |status| status.known_nodes = 1,
@@ -141,7 +142,7 @@ fn no_consent_promotes_a_member_that_would_harm_another_shard() {
         assert!(scene.steps()[0].starts_with("promote north"));
         forced
     });
-    assert_eq!(forced, [false, false, false, true]);
+    assert_eq!(forced, [false, false, false, false, true]);
 }
 
 #[test]
@@ -158,6 +159,24 @@ fn a_primary_that_gossip_has_demoted_is_promoted_again() {
         assert_eq!(scene.steps(), ["start east -> east (demotion)"]);
         assert_eq!((scene.intent().lost, scene.intent().rescue), (Loss::Exact(0), None));
     }
+}
+
+#[test]
+fn a_primary_gets_a_higher_epoch_than_a_candidate_that_is_away_after_its_rollback() {
+    let mut scene = cluster(NOW);
+    scene.in_phase(Phase::RollBack, Cause::Operator).proof =
+        Some(Proof::Acknowledged { code: "NOREPLICAS".to_owned() });
+    scene.group.history.extend(scene.group.transition.take());
+    let is_open = |scene: &Scene| {
+        [scene.steps() == ["raise_epoch east"], scene.assessed().has(FindingKind::TakeoverOpen)]
+    };
+    assert_eq!(is_open(&scene), [false; 2]);
+    scene.silent("north", ago(900));
+    let key = ActionKey { epoch: EPOCH, ..scene.key("east", ActionVerb::RaiseEpoch) };
+    scene.view.done.insert(key.clone(), ago(5_000));
+    assert_eq!(is_open(&scene), [true; 2], "that was before this rollback");
+    scene.view.done.insert(key, ago(600));
+    assert_eq!(is_open(&scene), [false; 2]);
 }
 
 #[test]
@@ -191,6 +210,13 @@ fn the_assessment_names_moves_settings_and_versions() {
     let wrong = WrongSetting { name: "cluster-replica-no-failover".to_owned(), wanted: "yes".to_owned() };
     scene.reports("west", NOW, |status| (status.wrong_settings, status.untested) = (vec![wrong], true));
     assert_eq!(kinds.map(|kind| scene.assessed().has(kind)), [true; 3]);
+    scene.reports("east", NOW, |status| (status.slots, status.assigned) = (slots(1..=99), slots(1..=16_383)));
+    scene.dead("east", NOW);
+    assert!(scene.findings(FindingKind::SlotsUnserved)[0].contains("first let shop-1 serve again"));
+    assert!(!scene.assessed().has(FindingKind::KeysMayBeStranded));
+    scene.taken_over(Phase::Settle);
+    scene.group.transition.as_mut().unwrap().lost = Loss::Unknown;
+    assert!(scene.assessed().has(FindingKind::KeysMayBeStranded));
 }
 
 #[test]

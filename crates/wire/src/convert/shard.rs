@@ -7,7 +7,7 @@ use primacy_core::view::{MoveDirection, MoveMethod, ReplicationLogin, ShardStatu
 use primacy_core::{Shard, Slots};
 
 mirror!(ReplicationLogin { None, ForSource, ForOther, Foreign });
-mirror!(MoveMethod { Keys, Atomic, UnsafeAtomic });
+mirror!(MoveMethod { Keys, UnsafeAtomic });
 
 impl From<&Shard> for v1::Shard {
     fn from(shard: &Shard) -> Self {
@@ -91,7 +91,7 @@ impl From<v1::ShardStatus> for ShardStatus {
             slots: one.slots.unwrap_or_default().into(),
             direction: if one.incoming { MoveDirection::In } else { MoveDirection::Out },
             peer_id: one.peer_id,
-            method: chosen::<v1::MoveMethod, _>(one.method, "method").unwrap_or(MoveMethod::Atomic),
+            method: chosen::<v1::MoveMethod, _>(one.method, "method").unwrap_or(MoveMethod::Keys),
         };
         let setting = |v1::WrongSetting { name, wanted }| WrongSetting { name, wanted };
         Self {

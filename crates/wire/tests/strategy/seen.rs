@@ -51,8 +51,7 @@ fn shard() -> impl Strategy<Value = ShardStatus> {
         ReplicationLogin::ForOther,
         ReplicationLogin::Foreign,
     ]);
-    let method =
-        proptest::sample::select(vec![MoveMethod::Keys, MoveMethod::Atomic, MoveMethod::UnsafeAtomic]);
+    let method = proptest::sample::select(vec![MoveMethod::Keys, MoveMethod::UnsafeAtomic]);
     let direction = proptest::sample::select(vec![MoveDirection::In, MoveDirection::Out]);
     let moving = (slots(), direction, text(), method)
         .prop_map(|(slots, direction, peer_id, method)| SlotMove { slots, direction, peer_id, method });

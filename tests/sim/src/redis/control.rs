@@ -35,6 +35,7 @@ impl World {
                 Answer::Done
             }
             Control::Mark(_) => Answer::Refused("it refuses writes".to_owned(), false),
+            Control::RaiseEpoch { above } => self.raise_epoch(m, above),
             Control::Reach => self.reach(m),
             Control::Fence { pause_us } => self.run_fence(m, conn, pause_us),
             Control::Detach { promoted } => {

@@ -168,6 +168,14 @@ impl World {
         self.gossip(m);
     }
 
+    pub(super) fn raise_epoch(&mut self, m: usize, above: u64) -> Answer {
+        if !(self.claims(m) && self.servers[m].cluster.is_promoted) {
+            return Answer::Refused("it is no primary".to_owned(), false);
+        }
+        self.claim_slots(m, (above + 1) << 20);
+        Answer::Done
+    }
+
     /// An operator sends `CLUSTER FAILOVER TAKEOVER` to a standby.
     pub(crate) fn take_over_by_hand(&mut self) {
         let is_standby = |m: &usize| self.servers[*m].runs() && self.servers[*m].link_up();

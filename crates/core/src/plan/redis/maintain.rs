@@ -6,7 +6,7 @@
 mod leave;
 
 use super::write_access::{may_reopen, others};
-use super::{fence_quorum, follow_ip, mark, tune};
+use super::{fence_quorum, follow_ip, mark, raise_epoch, tune};
 use crate::ActionVerb;
 use crate::detect::{self, Health};
 use crate::lost_sites::keeps_its_data;
@@ -27,6 +27,7 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
         steps.extend(fence_quorum::steps(c));
     }
     steps.extend(reopened);
+    steps.extend(raise_epoch::step(c));
     if steps.is_empty() {
         steps.extend(mark::step(c));
         steps.extend(tune::steps(c));

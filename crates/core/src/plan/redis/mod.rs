@@ -10,6 +10,7 @@ mod mark;
 mod new_members;
 mod orphaned;
 mod proceed;
+mod raise_epoch;
 mod remote_copy;
 mod restart;
 mod tune;

@@ -40,6 +40,8 @@ pub(super) fn record(
         // Gossip demotes it at once, and leaves its data alone.
 && (status.is_primary() || c.group.spec.shard().is_some())
         && !status.accepts_writes();
+    // The stream does not show what an interrupted move of slots has cost.
+    let is_whole = is_whole && !(c.group.spec.shard().is_some() && t.lost == Loss::Unknown);
     // After a drain the surplus has no write of a client.
     let lost = (is_whole && !t.lost.exact() && is_measured(c.view)).then_some(if bytes == 0 {
         Loss::Exact(0)
