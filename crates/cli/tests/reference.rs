@@ -268,6 +268,7 @@ fn fields(item: &str) -> Option<Vec<String>> {
             "#[serde(skip_serializing_if = \"Option::is_none\")]" => {
                 Some(row(field, &kind.replace("null", "absent")))
             }
+            "#[serde(skip_serializing_if = \"Vec::is_empty\")]" => Some(row(field, &(kind + " or absent"))),
             // An enum that is printed as its word.
             other if other.contains("serialize_with") => Some(row(
                 field,
