@@ -116,6 +116,7 @@ impl ActionExecutor {
                 | ActionKind::Open { .. }
                 | ActionKind::Mark { .. }
                 | ActionKind::Tune { .. }
+                | ActionKind::RaiseEpoch { .. }
                 | ActionKind::Follow { .. } => within,
             };
             let attempt = self.attempt(action, within);
@@ -131,6 +132,7 @@ impl ActionExecutor {
                 }
                 ActionKind::Open { min_replicas } => open::perform(&attempt, *min_replicas).await,
                 ActionKind::Mark { replid } => mark::perform(&attempt, replid).await,
+                ActionKind::RaiseEpoch { above } => upstream::raise_epoch(&attempt, *above).await,
                 ActionKind::Tune { from, to } => tune::perform(&attempt, *from, *to).await,
                 ActionKind::Kill { .. } | ActionKind::RecoverTail { .. } => Err(Fault::permanent(
                     "it is not done over the control connection",

@@ -8,7 +8,7 @@ use crate::witness::tls::{Party, party};
 use anyhow::ensure;
 use primacy_core::view::{BootFence, MemberRole, MemberStatus, ReplicationLogin};
 use primacy_core::{
-    ActionKind, Address, GroupKind, GroupSpec, Outcome, Position, Promotion, RedisSpec, Slots,
+    ActionKind, Address, Epoch, GroupKind, GroupSpec, Outcome, Position, Promotion, RedisSpec, Slots,
 };
 use primacy_redis::{CommandTables, Tail, TailAccess, TailServer, inspect};
 use primacy_testbed::{key_slot, redis_8_server, report_missing, valkey_server, wait_for};
@@ -56,6 +56,7 @@ async fn all_situations(program: Option<PathBuf>, tls: Option<Party>) {
     Box::pin(a_standby_is_detached_in_a_handshake(&scene)).await;
     Box::pin(an_empty_primary_wipes_no_standby_and_hinders_no_rescue(&mut scene)).await;
     Box::pin(a_primary_that_gossip_demotes_keeps_its_keys(&mut scene)).await;
+    Box::pin(a_primary_outbids_a_takeover_that_it_has_not_heard_of(&mut scene)).await;
     Box::pin(a_former_primary_with_another_slot_gets_all_keys_again(&mut scene)).await;
     Box::pin(servers_without_nodes_conf_join_again(&mut scene)).await;
     Box::pin(a_restarted_primary_leads_with_its_snapshot(&mut scene)).await;
@@ -163,6 +164,21 @@ async fn a_primary_that_gossip_demotes_keeps_its_keys(s: &mut Scene) {
     s.promote(C).await;
     s.follow(&[A, B], C).await;
     s.open(C).await;
+}
+
+async fn a_primary_outbids_a_takeover_that_it_has_not_heard_of(s: &mut Scene) {
+    let (above, id) = (Epoch(1_000), s.table(A).await.myself.id);
+    s.servers[A].kill().unwrap();
+    // The table that such a takeover leaves.
+    let (epoch, file) = ((above.0 + 2) << 20, s.servers[A].dir().join("nodes.conf"));
+    let table = format!(
+        "{id} :0@0 myself,master - 0 0 {epoch} connected 0-16383\nvars currentEpoch {epoch} lastVoteEpoch 0\n"
+    );
+    std::fs::write(file, table).unwrap();
+    s.perform(C, ActionKind::RaiseEpoch { above }).await;
+    s.servers[A].restart().await.unwrap();
+    s.follow(&[A], C).await;
+    s.tell(C, "SET k0 1").await;
 }
 
 /// The successor has not heard of one slot.

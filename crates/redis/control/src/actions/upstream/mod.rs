@@ -9,6 +9,8 @@ mod join;
 mod login;
 mod takeover;
 
+pub(super) use takeover::raise_epoch;
+
 use super::settings::{Answers, Commands};
 use super::{Attempt, Fault};
 use crate::cluster::Mode;

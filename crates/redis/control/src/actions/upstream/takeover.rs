@@ -6,10 +6,10 @@
 use super::{gossip, login};
 use crate::actions::settings::{Answers, BACKLOG_TTL, Commands, MIN_REPLICAS};
 use crate::actions::{Attempt, Fault, is_promoted};
-use crate::cluster::{ClusterNode, bus};
+use crate::cluster::{ClusterNode, Topology, bus};
 use crate::{info, reply};
-use primacy_core::Promotion;
 use primacy_core::view::FENCED_MIN_REPLICAS;
+use primacy_core::{Epoch, Outcome, Promotion};
 
 pub(super) const STATE: [&str; 2] = ["CLUSTER", "INFO"];
 /// The config epochs that belong to one epoch of Primacy.
@@ -17,6 +17,8 @@ pub(super) const LEAP: u64 = 1 << 20;
 /// Servers count in 63 bits, and each refounding adds about 2^41 to Primacy's epochs. From here on a promotion leaps only
 /// beyond what its server knows.
 const LEAPS_MAX: u64 = 1 << 42;
+/// Each attempt at a promotion leaps once more. No transition makes so many.
+const ATTEMPTS_MAX: u64 = 64;
 
 /// Raises the member's epoch, and adds the commands by which it claims the slots under that epoch.
 pub(super) async fn prepare(
@@ -32,15 +34,8 @@ pub(super) async fn prepare(
         let what = format!("it would claim the slots [{}] and not [{slots}]", owner.slots);
         return Err(Fault::passing(what, "nothing: the leader decides anew"));
     }
-    // The packet displaces the sender's own connection for a moment. That matters least for a standby of this shard.
-    let is_foreign = |node: &ClusterNode| *node.primary.as_ref().unwrap_or(&node.id) != owner.id;
-    if let Some(sender) = topology.others.iter().min_by_key(|node| (is_foreign(node), node.is_primary)) {
-        let leaps =
-            attempt.action.epoch.0.min(LEAPS_MAX).max(state(found, "cluster_current_epoch") / LEAP + 1);
-        let epoch = leaps.saturating_mul(LEAP).saturating_add(own_number(myself));
-        if let Err(fault) = gossip::send(attempt, &topology, bus::raise_epoch(sender, epoch)).await {
-            tracing::warn!(group = %attempt.action.group, member = %attempt.action.member, "{}; {}", fault.what, fault.remedy);
-        }
+    if let Err(fault) = leap_to(attempt, &topology, next_leap(attempt.action.epoch, found)).await {
+        tracing::warn!(group = %attempt.action.group, member = %attempt.action.member, "{}; {}", fault.what, fault.remedy);
     }
     // Without a login it keeps its data, if gossip ever demotes it.
     login::withdraw(attempt, commands);
@@ -60,6 +55,34 @@ pub(super) fn confirm(attempt: &Attempt<'_>, answers: &Answers) -> Result<(), Fa
         );
     }
     Ok(())
+}
+
+/// Renews the claim of an open primary, above any that a promotion under the epoch `above` has made unseen.
+pub(in crate::actions) async fn raise_epoch(attempt: &Attempt<'_>, above: Epoch) -> Result<Outcome, Fault> {
+    let (session, mut look) = (attempt.session().await?, Commands::default());
+    ask_restarted(look.add(&gossip::NODES).add(&STATE));
+    let found = look.answers(attempt.act(&session, look.pipeline()).await?);
+    check_not_restarted(&found)?;
+    let topology = gossip::topology(&found)?;
+    // It would win a slot back that it is giving away.
+    if !topology.myself.is_primary || check_no_move(&found).is_err() {
+        return Err(Fault::passing(
+            "it is no primary, or its slots are moving",
+            "nothing: the leader decides anew",
+        ));
+    }
+    let (leap, mut claim) = (next_leap(above, &found) + ATTEMPTS_MAX, Commands::default());
+    leap_to(attempt, &topology, leap).await?;
+    claim.add(&["CLUSTER", "BUMPEPOCH"]).add(&STATE);
+    let answers = claim.answers(attempt.act(&session, claim.pipeline()).await?);
+    answers.all_accepted("CLUSTER")?;
+    if state(&answers, "cluster_my_epoch") / LEAP < leap {
+        return Err(Fault::passing(
+            "it ignores the packet on the cluster bus",
+            "use a version that Primacy is tested with",
+        ));
+    }
+    Ok(Outcome::EpochRaised)
 }
 
 /// Adds the questions whose answers [`check_not_restarted`] needs.
@@ -87,6 +110,22 @@ pub(super) fn check_no_move(found: &Answers) -> Result<(), Fault> {
 /// A number below half a [`LEAP`] that sets a server's epoch apart. Of two primaries with one epoch, one raises it.
 pub(super) fn own_number(node: &ClusterNode) -> u64 {
     node.id.get(..8).and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or(0) % (LEAP / 2)
+}
+
+fn next_leap(epoch: Epoch, found: &Answers) -> u64 {
+    epoch.0.min(LEAPS_MAX).max(state(found, "cluster_current_epoch") / LEAP + 1)
+}
+
+/// Raises the member's current epoch. A server that is alone has no rival.
+async fn leap_to(attempt: &Attempt<'_>, topology: &Topology, leap: u64) -> Result<(), Fault> {
+    // The packet displaces the sender's own connection for a moment. That matters least for a standby of this shard.
+    let owner = topology.slot_owner();
+    let is_foreign = |node: &ClusterNode| *node.primary.as_ref().unwrap_or(&node.id) != owner.id;
+    let Some(sender) = topology.others.iter().min_by_key(|node| (is_foreign(node), node.is_primary)) else {
+        return Ok(());
+    };
+    let epoch = leap.saturating_mul(LEAP).saturating_add(own_number(&topology.myself));
+    gossip::send(attempt, topology, bus::raise_epoch(sender, epoch)).await
 }
 
 fn state(answers: &Answers, name: &str) -> u64 {
