@@ -148,6 +148,18 @@ pub(crate) fn open_takeover<'a>(group: &'a Group, view: &View, now: Moment) -> O
     })
 }
 
+/// Whether another member has won all slots of the primary without demoting it. The primary has deleted its keys then,
+/// so no member must get a copy of it.
+pub(crate) fn was_emptied(group: &Group, view: &View) -> bool {
+    view.claims.get(&group.spec.name).filter(|own| own.status.slots.is_empty()).is_some_and(|own| {
+        last_answers(group, view).any(|other| {
+            other.primary_id.is_none()
+                && !other.slots.is_empty()
+                && other.config_epoch > own.status.config_epoch
+        })
+    })
+}
+
 /// Whether a member of the group has that id on the cluster bus.
 pub(crate) fn has_server(group: &Group, view: &View, id: &str) -> bool {
     last_answers(group, view).any(|shard| shard.id == id && !id.is_empty())

@@ -162,6 +162,12 @@ fn is_abandoned(ReportedMove { claim, reported, .. }: &ReportedMove<'_>) -> bool
 
 /// The stock tool's repair. It believes a restarted primary, and would give away a slot whose keys only the standbys have.
 fn fix(&Facts { state, view, now, .. }: &Facts<'_>, cluster: &GroupName, purpose: &str) -> Option<Remedy> {
+    if let Some(emptied) = state.shards_of(cluster).find(|shard| shards::was_emptied(shard, view)) {
+        return Some(Remedy::repair(format!(
+            "gossip has taken the slots and the keys of the primary of {}: save the data of its other members, then fail over to the one that has the keys",
+            emptied.spec.name
+        )));
+    }
     if let Some(down) = state.shards_of(cluster).find(|shard| !view.serves(shard, now)) {
         return Some(Remedy::repair(format!(
             "first let {0} serve again, as `primacy status {0}` shows",

@@ -180,6 +180,20 @@ fn a_primary_gets_a_higher_epoch_than_a_candidate_that_is_away_after_its_rollbac
 }
 
 #[test]
+fn no_member_gets_a_copy_of_a_primary_that_gossip_has_emptied() {
+    let follows = |config_epoch| {
+        let mut scene = cluster(NOW);
+        scene.reports("east", NOW, |status| (status.slots, status.config_epoch) = (Slots::default(), 5));
+        scene.reports("west", NOW, |status| {
+            (status.primary_id, status.login, status.config_epoch) =
+                (None, ReplicationLogin::None, config_epoch);
+        });
+        scene.plan().rule == "follow"
+    };
+    assert_eq!([4, 6].map(follows), [true, false]);
+}
+
+#[test]
 fn a_slot_that_no_primary_claims_is_unserved_unless_a_server_in_no_group_has_it() {
     let found = |assigned: Slots, west: fn(&mut ShardStatus)| {
         let mut scene = cluster(ago(9_000));

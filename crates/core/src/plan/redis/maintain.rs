@@ -12,7 +12,7 @@ use crate::detect::{self, Health};
 use crate::lost_sites::keeps_its_data;
 use crate::plan::{Context, Step, StepKind};
 use crate::view::{FENCED_MIN_REPLICAS, MemberStatus, ReplicationLogin};
-use crate::{Acknowledgements, ActionKind, Command, MemberSpec, Primary};
+use crate::{Acknowledgements, ActionKind, Command, MemberSpec, Primary, shards};
 
 pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     if let Some(opened) = opened_late(c) {
@@ -56,6 +56,7 @@ pub(super) fn followers(c: &Context<'_>, rule: &'static str) -> Vec<Step> {
     wrong.retain(|(_, status)| detect::promoted_out_of(status, primary).is_none() || is_up());
     // To follow, such a member may have to drop its data first.
     wrong.retain(|(_, status)| !(status.is_primary_by_gossip() && status.is_fenced()) || is_up());
+    wrong.retain(|(_, status)| !(status.is_fenced() && shards::was_emptied(c.group, c.view)));
     wrong.sort_by_key(|(_, status)| (!status.accepts_writes(), status.is_fenced()));
     let step = |(m, status): (&MemberSpec, &MemberStatus)| {
         let kind = ActionKind::Follow { primary: at.address.clone(), evict: status.is_primary() };
