@@ -195,7 +195,8 @@ pub async fn wait_at_rest<'a>(
     group: &'a RedisGroup,
     deadline: Duration,
 ) -> Result<&'a RedisServer> {
-    let waited = wait_for(&format!("{} to be at rest", group.name()), deadline, async || {
+    let what = format!("{} to be at rest", group.name());
+    let waited = wait_for(&what, deadline, async || {
         let (primary, status) = (group.primary().await?, status(cli, group).await?);
         let (fence, members) = (&status["fence"], group.servers().count());
         ensure!(status["primary"]["member"] == primary.name(), "the servers follow {}", primary.name());
