@@ -57,6 +57,7 @@ pub async fn keys_come_back_into_their_shards_or_into_files_unless_their_slots_h
     for (shard, why) in [("-1", "1 of these keys are in slots that another"), ("-2", "moved to this shard")] {
         says(&refused(&d, &restore(shard, "--in-place --keys * --prune --again"), 1).await, why);
     }
+    says(&refused(&d, &restore("", "--in-place --keys *"), 3).await, "name each shard of that time");
     assert_eq!(keys(&d).await[1], ["a", FIRST_KEY]);
 }
 

@@ -9,7 +9,7 @@ use crate::in_place::Mark;
 use crate::recipe::mark_of;
 use crate::{Moment, Recipe, RestoreId, RestoreOutcome, Selection, marks};
 use futures::future::BoxFuture;
-use primacy_backup_store::{Backup, Catalogue, Point};
+use primacy_backup_store::{Backup, Catalogue, EMPTY_DUMP_BYTES, Point};
 use primacy_base::WallTime;
 use primacy_runtime::sleep;
 use std::collections::BTreeMap;
@@ -131,6 +131,8 @@ impl Counter<'_> {
             "MULTI" => self.author = Author::Undecided,
             "EXEC" => self.author = Author::Application,
             "HINCRBY" if command.word(1).starts_with(b"primacy:canary") => {}
+            // The empty write of a gate at a shard.
+            "FUNCTION" if command.word(1) == b"RESTORE" && command.word(2).len() == EMPTY_DUMP_BYTES => {}
             "FUNCTION" if command.word(2).starts_with(b"primacy") || marks::is_of_epoch(command.word(3)) => {}
             _ => {
                 let is_mark = command.word(1).starts_with(marks::PREFIX.as_bytes());

@@ -8,6 +8,8 @@ use crate::connection::{Connection, cmd, text};
 use crate::copy::{Census, Selection};
 use crate::error::{Check, Error, Result};
 use crate::{Recipe, later_writes, marks};
+use futures::future::BoxFuture;
+use primacy_resp::slot;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
@@ -103,14 +105,22 @@ impl OwnSlots {
     }
 }
 
+/// Whether keys have come from another shard after that moment. Fails if the backup has a gap since.
+pub fn has_later_imports(recipe: &Recipe) -> BoxFuture<'_, Result<bool>> {
+    Box::pin(async move {
+        let later = later_writes(recipe, &Selection::All).await?;
+        Ok(IMPORTS.iter().any(|name| later.commands.contains_key(*name)))
+    })
+}
+
 /// The backup of a shard lacks the keys that another shard had then, so they would pass for newer ones.
 pub(crate) async fn check_pruning(recipe: &Recipe, selection: &Selection) -> Result<()> {
     if !matches!(selection, Selection::MatchingOnly(_)) {
         return Ok(());
     }
-    let doubt = match later_writes(recipe, &Selection::All).await {
-        Ok(later) if IMPORTS.iter().all(|name| !later.commands.contains_key(*name)) => return Ok(()),
-        Ok(_) => "slots have moved to this shard since".to_owned(),
+    let doubt = match has_later_imports(recipe).await {
+        Ok(false) => return Ok(()),
+        Ok(true) => "slots have moved to this shard since".to_owned(),
         Err(error) if error.may_pass() => return Err(error),
         Err(error) => format!("slots may have moved to this shard since ({error})"),
     };
@@ -126,14 +136,6 @@ pub(crate) fn beside(mark: &str, key: &[u8]) -> String {
 
 fn tagged(mark: &str, slot: u16) -> String {
     format!("{mark}{{{}}}", TAGS[usize::from(slot)])
-}
-
-/// CRC-16/XMODEM of the key or of its hash tag, as the specification of Redis Cluster defines it.
-fn slot(key: &[u8]) -> u16 {
-    let rest = key.splitn(2, |byte| *byte == b'{').nth(1).unwrap_or_default();
-    let tag = rest.iter().position(|byte| *byte == b'}').filter(|end| *end > 0).map(|end| &rest[..end]);
-    let shift = |crc: u16, _| if crc & 0x8000 == 0 { crc << 1 } else { (crc << 1) ^ 0x1021 };
-    tag.unwrap_or(key).iter().fold(0, |crc, byte| (0..8).fold(crc ^ (u16::from(*byte) << 8), shift)) % SLOTS
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ pub use backup::{Backup, Objects};
 pub use catalogue::{Branch, Catalogue, Window};
 pub use commands::{Commands, Malformed};
 pub use error::{Error, Fault, Result};
-pub use find::{Found, Matches, Search, Subject};
+pub use find::{EMPTY_DUMP_BYTES, Found, Matches, Search, Subject};
 pub use format::{
     Base, BaseInfo, Mark, OBJECT_BYTES_MAX, PAYLOAD_BYTES_MAX, Segment, Timing, buffer_capacity,
 };

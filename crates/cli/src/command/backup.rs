@@ -8,7 +8,7 @@ pub(crate) use store::StoreArgs;
 
 use super::bar::Bar;
 use super::dry_run::{self, DryRun};
-use super::{Ask, cert, now_us, records};
+use super::{Ask, cert, now_us, records, shards};
 use crate::args::{Global, duration};
 use crate::exit::Failure;
 use crate::screen::Screen;
@@ -145,11 +145,15 @@ impl Target {
         global: &Global,
         work: impl AsyncFn(Target) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        self.store
-            .each_shard(global, &self.group, async |group| {
-                work(Target { group, store: self.store.clone() }).await
-            })
-            .await
+        // The store knows only groups.
+        if !self.store.needs_node() {
+            return work(self.clone()).await;
+        }
+        let ask = Ask::new(global, Screen::stdout(global.output))?;
+        shards::each(self.group.as_str(), &ask, async |group, _| {
+            work(Target { group: shards::name(group)?, ..self.clone() }).await
+        })
+        .await
     }
 }
 

@@ -56,12 +56,14 @@ pub(crate) async fn run(args: FailoverArgs, ask: &Ask) -> Result<(), Failure> {
             return shards::say(ask, "it accepts writes: nothing is moved");
         }
         let to = shards::member(shard, args.to.as_deref());
-        run_one(FailoverArgs { group, to, ..args.clone() }, ask).await
+        // An epoch is an index of the log. A shard may have got its new primary since that status.
+        let seen_epoch = shard.and_then(|shard| Some(shard.group.primary.as_ref()?.revision));
+        run_one(FailoverArgs { group, to, ..args.clone() }, seen_epoch, ask).await
     })
     .await
 }
 
-async fn run_one(args: FailoverArgs, ask: &Ask) -> Result<(), Failure> {
+async fn run_one(args: FailoverArgs, seen_epoch: Option<u64>, ask: &Ask) -> Result<(), Failure> {
     let wanted = TransitionRequest { verb: "failover", group: &args.group, dry_run: args.dry_run };
     let request = v1::FailoverRequest {
         group: args.group.clone(),
@@ -71,7 +73,7 @@ async fn run_one(args: FailoverArgs, ask: &Ask) -> Result<(), Failure> {
         dry_run: args.dry_run,
         reason: args.asked.reason,
         requested_by: requested_by(),
-        seen_epoch: None,
+        seen_epoch,
     };
     if request.host_is_off {
         check_version(ask, &request).await?;

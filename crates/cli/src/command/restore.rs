@@ -2,9 +2,10 @@
 
 mod in_place;
 mod outside;
+mod redis_cluster;
 
 use super::backup::StoreArgs;
-use super::{Ask, Emergency, ReasonArgs, records};
+use super::{Ask, Emergency, ReasonArgs, records, shards};
 use crate::args::Global;
 use crate::exit::Failure;
 use crate::screen::Screen;
@@ -117,34 +118,25 @@ pub(crate) async fn run(args: RestoreArgs, global: &Global, screen: Screen) -> R
             Failure::usage("--at latest goes with neither --before nor --branch").remedy("name a time")
         );
     }
-    args.store
-        .each_shard(global, &args.group, async |group| {
-            let args = if group == args.group { args.clone() } else { args.for_shard(group)? };
-            if args.into.is_some() || args.files.is_some() {
-                outside::run(&args, global, screen).await
-            } else {
-                in_place::run(args, &Ask::new(global, screen)?).await
-            }
-        })
-        .await
+    match Box::pin(run_one(args.clone(), global, screen)).await {
+        Err(failure) if failure.may_name_no_group => {
+            let ask = Ask::new(global, screen)?;
+            let shards = shards::instead_of(failure, args.group.as_str(), &ask).await?.groups;
+            redis_cluster::run(&args, shards, global, &ask).await
+        }
+        result => result,
+    }
+}
+
+async fn run_one(args: RestoreArgs, global: &Global, screen: Screen) -> Result<(), Failure> {
+    if args.into.is_some() || args.files.is_some() {
+        outside::run(&args, global, screen).await
+    } else {
+        in_place::run(args, &Ask::new(global, screen)?).await
+    }
 }
 
 impl RestoreArgs {
-    /// The part of one shard in a restore of its Redis Cluster.
-    fn for_shard(&self, group: GroupName) -> Result<RestoreArgs, Failure> {
-        if self.undo.is_some() || self.branch.is_some() {
-            return Err(
-                Failure::usage("a restore and a branch belong to one shard").remedy("name that shard")
-            );
-        }
-        if self.into.is_some() && (self.keys.is_none() || self.prune) {
-            return Err(Failure::usage("each shard would delete the keys of the others from that server")
-                .remedy("give --keys '*' without --prune, or name one shard"));
-        }
-        let files = self.files.as_ref().map(|directory| directory.join(group.as_str()));
-        Ok(RestoreArgs { group, files, ..self.clone() })
-    }
-
     fn time(&self) -> Option<WallTime> {
         match self.at? {
             At::Latest => None,

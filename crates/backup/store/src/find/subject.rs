@@ -18,6 +18,9 @@ pub enum Subject {
     Mark(String),
 }
 
+/// A dump without functions has only a version and a checksum. A gate restores one where it needs a write without a key.
+pub const EMPTY_DUMP_BYTES: usize = 10;
+
 impl Subject {
     /// How much of each word the search needs. The added byte tells a longer word from an equal one.
     pub(super) fn word_bytes(&self) -> usize {
@@ -33,10 +36,11 @@ impl Subject {
     }
 
     pub(super) fn matches(&self, command: &Command) -> bool {
-        let [name, first, _] = &command.words;
+        let [name, first, second] = &command.words;
         match self {
             Subject::Destructive if name == b"FUNCTION" => {
-                !first.eq_ignore_ascii_case(b"LOAD") && !is_own(command)
+                let is_empty_write = first == b"RESTORE" && second.len() == EMPTY_DUMP_BYTES;
+                !first.eq_ignore_ascii_case(b"LOAD") && !is_own(command) && !is_empty_write
             }
             Subject::Destructive => {
                 replaces_database(name) || name.starts_with(b"FT.DROP") || name.starts_with(b"FT._DROP")

@@ -1,7 +1,7 @@
 //! The ways from a command to a backup: its flags, a node.toml, or a node.
 
 use crate::args::Global;
-use crate::command::{Ask, failure_of, invalid_file, shards};
+use crate::command::{Ask, failure_of, invalid_file};
 use crate::exit::Failure;
 use crate::screen::Screen;
 use bytes::Bytes;
@@ -77,23 +77,6 @@ impl StoreArgs {
         Ok(reach.time(wanted))
     }
 
-    /// [`shards::each`], if a node is asked. The store knows only groups.
-    pub(crate) async fn each_shard(
-        &self,
-        global: &Global,
-        name: &GroupName,
-        work: impl AsyncFn(GroupName) -> Result<(), Failure>,
-    ) -> Result<(), Failure> {
-        if !self.needs_node() {
-            return Box::pin(work(name.clone())).await;
-        }
-        let ask = Ask::new(global, Screen::stdout(global.output))?;
-        shards::each(name.as_str(), &ask, async |group, _| {
-            Box::pin(work(GroupName::new(group).map_err(|error| Failure::failed(error.to_string()))?)).await
-        })
-        .await
-    }
-
     pub(super) async fn open_for(
         &self,
         purpose: Purpose,
@@ -118,7 +101,7 @@ impl StoreArgs {
         Ok(Backup::remote(group.clone(), Arc::new(node)))
     }
 
-    fn needs_node(&self) -> bool {
+    pub(super) fn needs_node(&self) -> bool {
         matches!(
             self,
             StoreArgs { config: None, store: None, credentials_file: None, hidden_versions: false, .. }
