@@ -87,13 +87,9 @@ fn of_sentinel(
 /// The first numbered key in these slots.
 fn key_in(slots: &Slots) -> Option<String> {
     let numbers = (0..u32::MAX).take_while(|_| !slots.is_empty());
-    numbers.map(|number| format!("{KEY}:{number}")).find(|key| slots.contains(slot_of(key)))
-}
-
-/// CRC-16/XMODEM, as in the specification of Redis Cluster. The key has no hash tag.
-fn slot_of(key: &str) -> u16 {
-    let shift = |crc: u16, _| (crc << 1) ^ if crc & 0x8000 == 0 { 0 } else { 0x1021 };
-    key.bytes().fold(0, |crc: u16, byte| (0..8).fold(crc ^ (u16::from(byte) << 8), shift)) % Slots::COUNT
+    numbers
+        .map(|number| format!("{KEY}:{number}"))
+        .find(|key| slots.contains(primacy_resp::slot(key.as_bytes())))
 }
 
 fn writer(config: &NodeConfig, listen: SocketAddr) -> String {
