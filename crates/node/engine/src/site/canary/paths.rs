@@ -121,8 +121,11 @@ mod tests {
 
     #[test]
     fn a_shard_with_one_slot_has_a_key() {
-        assert_eq!(slot_of("123456789"), 0x31c3);
-        assert_eq!(key_in(&std::iter::once(77..=77).collect()).as_deref().map(slot_of), Some(77));
+        assert_eq!(primacy_resp::slot(b"123456789"), 0x31c3);
+        assert_eq!(
+            key_in(&std::iter::once(77..=77).collect()).map(|key| primacy_resp::slot(key.as_bytes())),
+            Some(77)
+        );
         assert_eq!(key_in(&Slots::default()), None);
     }
 }
