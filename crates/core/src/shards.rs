@@ -7,7 +7,7 @@
 //! This module must not know how a server is promoted, or how logins keep gossip from moving data.
 
 use crate::view::{MemberStatus, MoveDirection, ShardClaim, ShardStatus, SlotMove, View};
-use crate::{ActionKey, ActionVerb, Group, GroupName, MemberName, Moment, Slots, State, Transition};
+use crate::{ActionKey, ActionVerb, Group, GroupName, MemberName, Moment, Phase, Slots, State, Transition};
 use std::time::Duration;
 
 /// A resharding opens one slot after the other, and probes see few of them. So a shard's slots count as moving for this
@@ -142,8 +142,10 @@ pub(crate) fn open_takeover<'a>(group: &'a Group, view: &View, now: Moment) -> O
     if view.done.get(&key) > view.phase_since.get(name) {
         return None;
     }
-    group.newest_first().take_while(|t| t.epoch > primary.epoch).find(|t| {
-        t.proof.is_some()
+    // An attempt just before the present promotion may have reached the same config epoch.
+    group.newest_first().take_while(|t| t.epoch >= primary.epoch || t.phase != Phase::Settle).find(|t| {
+        t.to != primary.member
+            && t.proof.is_some()
             && view.answer(name, &t.to, now).is_none_or(|(_, status)| status.is_primary_by_gossip())
     })
 }
