@@ -103,7 +103,7 @@ impl Servers {
         };
         let group: Vec<Address> = self.spec.members.iter().map(|member| member.address.clone()).collect();
         let tails = TailAccess::any_client();
-        let inspection =
+        let (inspection, _) =
             inspect_beside_sentinel(&member.address, &server.access, &group, &tails, self.within)
                 .await
                 .map_err(named)?;
