@@ -89,7 +89,7 @@ async fn run(route: Route, tally: SharedTally) {
     match &route.service {
         Service::KafkaGate { topic, sasl } => kafka::run(&route, topic, sasl.as_deref(), &tally).await,
         Service::RedisGate | Service::ShardGate { .. } | Service::Sentinel { .. } => {
-            redis::run(&route, &tally).await
+            redis::run(&route, &tally).await;
         }
     }
 }

@@ -8,8 +8,10 @@ use crate::actions::settings::{Answers, BACKLOG_TTL, Commands, MIN_REPLICAS};
 use crate::actions::{Attempt, Fault, is_promoted};
 use crate::cluster::{ClusterNode, Topology, bus};
 use crate::{info, reply};
+use futures::future::join_all;
 use primacy_core::view::FENCED_MIN_REPLICAS;
-use primacy_core::{Epoch, Outcome, Promotion};
+use primacy_core::{Epoch, MemberSpec, Outcome, Promotion};
+use primacy_runtime::now;
 
 pub(super) const STATE: [&str; 2] = ["CLUSTER", "INFO"];
 /// The config epochs that belong to one epoch of Primacy.
@@ -61,6 +63,12 @@ pub(super) fn confirm(attempt: &Attempt<'_>, answers: &Answers) -> Result<(), Fa
 pub(in crate::actions) async fn raise_epoch(attempt: &Attempt<'_>, above: Epoch) -> Result<Outcome, Fault> {
     let (session, mut look) = (attempt.session().await?, Commands::default());
     ask_restarted(look.add(&gossip::NODES).add(&STATE));
+    let leap = next_leap(above, &attempt.exchange(&look).await?) + ATTEMPTS_MAX;
+    // No server hears of `BUMPEPOCH` at once, and a successor must leap beyond it. A standby that is away cannot be told.
+    let members = attempt.links.shards().members(&attempt.action.group).to_vec();
+    let standbys = members.iter().filter(|member| member.spec.name != attempt.action.member);
+    let told: Vec<_> = standbys.map(|standby| tell_standby(attempt, &standby.spec, leap)).collect();
+    join_all(told).await;
     let found = look.answers(attempt.act(&session, look.pipeline()).await?);
     check_not_restarted(&found)?;
     let topology = gossip::topology(&found)?;
@@ -71,7 +79,7 @@ pub(in crate::actions) async fn raise_epoch(attempt: &Attempt<'_>, above: Epoch)
             "nothing: the leader decides anew",
         ));
     }
-    let (leap, mut claim) = (next_leap(above, &found) + ATTEMPTS_MAX, Commands::default());
+    let mut claim = Commands::default();
     leap_to(attempt, &topology, leap).await?;
     claim.add(&["CLUSTER", "BUMPEPOCH"]).add(&STATE);
     let answers = claim.answers(attempt.act(&session, claim.pipeline()).await?);
@@ -110,6 +118,14 @@ pub(super) fn check_no_move(found: &Answers) -> Result<(), Fault> {
 /// A number below half a [`LEAP`] that sets a server's epoch apart. Of two primaries with one epoch, one raises it.
 pub(super) fn own_number(node: &ClusterNode) -> u64 {
     node.id.get(..8).and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or(0) % (LEAP / 2)
+}
+
+async fn tell_standby(attempt: &Attempt<'_>, standby: &MemberSpec, leap: u64) -> Result<(), Fault> {
+    let link = attempt.links.link(&attempt.action.group, &standby.name, &standby.address);
+    let (attempt, mut look) =
+        (Attempt { link, deadline: now().after(attempt.remaining() / 3), ..*attempt }, Commands::default());
+    let topology = gossip::topology(&attempt.exchange(look.add(&gossip::NODES)).await?)?;
+    leap_to(&attempt, &topology, leap).await
 }
 
 fn next_leap(epoch: Epoch, found: &Answers) -> u64 {
