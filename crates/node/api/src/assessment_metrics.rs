@@ -3,7 +3,7 @@
 use super::Api;
 use parking_lot::Mutex;
 use primacy_core::assess::{
-    Assessment, Finding, FindingKind, GroupAssessment, Source, Surroundings, Writes, assess,
+    Assessment, Finding, FindingKind, GroupAssessment, Source, Surroundings, WriteAccess, assess,
 };
 use primacy_core::backup::BackupStatus;
 use primacy_core::{GroupName, GroupState, State, TestOutcome};
@@ -117,7 +117,7 @@ impl Counts {
             let Some((shard, found)) = group.spec.shard().zip(assessed.shard.as_ref()) else { continue };
             let labels = [("redis_cluster", shard.cluster.as_str()), ("group", name.as_str())];
             let slots = found.slots.as_ref().map(|slots| u32::from(slots.count()));
-            let served = slots.filter(|_| assessed.writes == Writes::Pass).unwrap_or(0);
+            let served = slots.filter(|_| assessed.writes == WriteAccess::Pass).unwrap_or(0);
             self.add("primacy_redis_cluster_slots_served", &labels[..1], served);
             self.add(
                 "primacy_shard_slots_moving",

@@ -62,7 +62,7 @@ impl Discovery<'_> {
             for ((node, address), answer) in listed.into_iter().zip(answers) {
                 match answer {
                     Ok(own) if own.myself.id == node.id => {
-                        drop(servers.insert(address.to_string(), (address, own.myself)))
+                        servers.insert(address.to_string(), (address, own.myself));
                     }
                     Ok(_) => found
                         .notes
