@@ -94,7 +94,7 @@ impl ShardProbe {
         match table {
             [] if self.read_in.as_ref() == Some(&role) => {}
             [nodes, ..] if reply::refusal(nodes).is_some_and(|refused| refused.code == "LOADING") => {
-                self.request_table()
+                self.request_table();
             }
             [nodes, state, tasks @ ..] => {
                 let (topology, state) = (topology(nodes)?, reply::text(state).unwrap_or_default());
