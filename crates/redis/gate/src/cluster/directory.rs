@@ -116,7 +116,8 @@ impl State {
         if let Some(primary) = &topology.myself.primary {
             self.by_id.entry(primary.clone()).or_insert(number);
         }
-        for node in topology.all() {
+        // In a rescue a standby has the address of a witness for its primary.
+        for node in topology.all().filter(|node| node.is_connected) {
             let Some(&of) = self.by_id.get(&node.id) else { continue };
             for host in node.hostname.iter().chain([&node.ip]) {
                 let known = self.by_address.entry((node.port, host.clone())).or_insert(of);

@@ -136,6 +136,10 @@ impl Connection {
                     self.replies.replace_collected(&[]);
                     self.replies.hold(Some(request), Outcome::Failed, Hold::Refused(refusal), self.turn.now);
                 } else if request.origin == Origin::Restore && self.replies.collected().starts_with(b"-") {
+                    if self.replies.collected().starts_with(b"-OOM ") {
+                        // So that its next connection shares no writes.
+                        self.identity.rights.withdraw(Right::EmptyWrite);
+                    }
                     self.cut(Life::Closing);
                 }
             }
