@@ -72,8 +72,7 @@ mod tests {
     use crate::{GroupsFile, rewrite};
     use primacy_core::Settings;
 
-    const FILE: &str = r#"
-# Ours.
+    const FILE: &str = r#"# All shards.
 [[redis]]
 name = "shop"
 rto = "3s"
@@ -99,7 +98,7 @@ member = [{ name = "a", site = "east", address = "localhost:5" }, { name = "b", 
             let text = rewrite::groups(before, &groups, &Settings::default()).unwrap();
             assert_eq!(GroupsFile::parse(&text).unwrap(), groups);
             assert_eq!(
-                (text.matches("rto").count(), text.contains("# Ours.")),
+                (text.matches("rto").count(), text.contains("# All shards.")),
                 (1, before == FILE),
                 "{text}"
             );
