@@ -109,7 +109,7 @@ impl RedisGroup {
             match info.get("master_link_status") {
                 None => primaries.push(server),
                 Some(link) => {
-                    ensure!(link == "up", "the link of {} in {} is {link}", server.name(), self.name)
+                    ensure!(link == "up", "the link of {} in {} is {link}", server.name(), self.name);
                 }
             }
             streams.push(info.remove("master_replid"));
