@@ -107,12 +107,15 @@ async fn members_look_like_plain_ones(s: &Scene) {
 }
 
 async fn a_switchover_needs_slots_at_rest_and_no_full_copy(s: &mut Scene) {
-    s.tell(A, &format!("CLUSTER SETSLOT 7 MIGRATING {}", s.table(A).await.myself.id)).await;
+    // The target must be a primary.
+    s.tell(C, "CLUSTER RESET SOFT").await;
+    s.tell(A, &format!("CLUSTER SETSLOT 7 MIGRATING {}", s.table(C).await.myself.id)).await;
     s.status(A, |_, shard| shard.moves.iter().any(|moving| moving.slots.contains(7))).await;
     let error = s.attempt(A, s.fence(B)).await.unwrap_err();
     assert!(error.permanent && error.message.contains("slots are moving"), "{error}");
     s.perform(A, LIFT).await;
     s.tell(A, "CLUSTER SETSLOT 7 STABLE").await;
+    s.follow(&[C], A).await;
 
     drain(s, A, B).await;
     let others = Promotion { slots: Some(Slots::default()), ..s.promotion(B).await };
@@ -184,6 +187,8 @@ async fn a_primary_outbids_a_takeover_that_it_has_not_heard_of(s: &mut Scene) {
 /// The successor has not heard of one slot.
 async fn a_former_primary_with_another_slot_gets_all_keys_again(s: &mut Scene) {
     drain(s, C, A).await;
+    // Only a failover gets here, and that pauses no primary.
+    s.tell(C, "CLIENT UNPAUSE").await;
     for member in [B, C] {
         s.servers[member].freeze().unwrap();
     }
