@@ -25,6 +25,7 @@ mod shard;
 mod share;
 mod stop;
 mod subscriber;
+mod wait;
 
 use crate::primary::Primary;
 use crate::request::Request;

@@ -1,7 +1,6 @@
 //! Reads replies, and pairs them with their requests.
 
 use super::held::{Cover, Hold, ProbedOffset};
-use super::links::Writes;
 use super::replies::Course;
 use super::{Connection, Life, Member, Mode};
 use crate::blocking;
@@ -118,6 +117,7 @@ impl Connection {
             }
             Origin::LastEntry => self.take_last_entry(),
             Origin::LastMessage => self.note_last_message(),
+            Origin::EmptyWrite => self.take_empty_write(request),
             Origin::Identify => {
                 let present =
                     reply::integer(self.replies.collected()).map(|id| self.translator(from).present_id(id));
@@ -125,21 +125,9 @@ impl Connection {
             }
             Origin::Restore | Origin::Silent => {
                 if let Some(refusal) = self.refusal() {
-                    // It may have been the command that makes `WAIT` count earlier writes.
-                    if let Some(open) = self.links.open_mut() {
-                        open.writes = if request.origin == Origin::Restore {
-                            Writes::Shared
-                        } else {
-                            Writes::OnFormerLink
-                        };
-                    }
                     self.replies.replace_collected(&[]);
                     self.replies.hold(Some(request), Outcome::Failed, Hold::Refused(refusal), self.turn.now);
                 } else if request.origin == Origin::Restore && self.replies.collected().starts_with(b"-") {
-                    if self.replies.collected().starts_with(b"-OOM ") {
-                        // So that its next connection shares no writes.
-                        self.identity.rights.withdraw(Right::EmptyWrite);
-                    }
                     self.cut(Life::Closing);
                 }
             }
@@ -231,7 +219,7 @@ impl Connection {
 
     /// Whether the client should not see this refusal of the primary. One that has become a replica, as after a restart,
     /// never takes a write again before a switch.
-    fn hides(&self, refusal: Refusal, request: &Request) -> bool {
+    pub(super) fn hides(&self, refusal: Refusal, request: &Request) -> bool {
         let may_be_replaced = refusal == Refusal::Demoted
             || self.primary.as_ref().is_some_and(|primary| primary.may_be_replaced(self.turn.now));
         refusal == Refusal::Redirect

@@ -1,7 +1,7 @@
 //! Chooses the member for each waiting request, and sends it.
 
-use super::links::{LastSent, Writes};
-use super::{Connection, Life, Member, Mode, share};
+use super::links::LastSent;
+use super::{Connection, Life, Member, Mode};
 use crate::blocking;
 use crate::commands::{Class, Kind, Verb};
 use crate::defect::Defect;
@@ -13,7 +13,6 @@ use crate::session::Watch;
 use crate::shared::ReadReason;
 use bytes::Bytes;
 use primacy_relay::add;
-use primacy_resp::command;
 use std::sync::atomic::Ordering;
 use std::task::{Poll, ready};
 use std::time::Duration;
@@ -77,6 +76,9 @@ impl Connection {
             let is_early = (next.origin == Origin::Identify && self.session.outlook.is_subscribed)
                 || matches!(next.class.verb, Some(Verb::Subscribe(_) | Verb::Tracking));
             if !(is_early || self.has_primary()) || self.is_at_standby() || !self.is_link_free() {
+                return;
+            }
+            if matches!(next.class.verb, Some(Verb::Multi | Verb::Prefix)) && !self.count_writes() {
                 return;
             }
             if let Some(next) = self.links.open_mut().and_then(|open| open.restoration.pop_front()) {
@@ -196,7 +198,9 @@ impl Connection {
             primary.durability.wake_at(answer, self.identity.id, &self.turn.waker);
             return false;
         }
-        self.suits_shard(class) && (!class.kind.has_effect() || self.is_behind_departed())
+        self.suits_shard(class)
+            && (!class.kind.has_effect() || self.is_behind_departed())
+            && self.prepare_wait(class)
     }
 
     /// Whether the link is known to lead to the promoted process. Otherwise there is a turn when it is.
@@ -279,9 +283,6 @@ impl Connection {
         if ends_probes || class.blocks || class.is_login() || class.verb == Some(Verb::Quit) {
             self.send_probe(probe);
         }
-        if self.may_ask_for_replicas(class) && !self.count_writes(&request) {
-            return self.cut(Life::Closing);
-        }
         if class.blocks {
             self.prepare_blocking(&mut request);
         }
@@ -337,47 +338,6 @@ impl Connection {
         }
     }
 
-    /// Whether this may run `WAIT`, or is the last request before such a one that the gate could not prepare.
-    fn may_ask_for_replicas(&self, class: Class) -> bool {
-        // In Valkey the `WAIT` of a script counts the writes of its caller.
-        let may_wait = |class: Class| {
-            class.verb == Some(Verb::Wait)
-                || class.kind == Kind::Raw
-                || (class.is_opaque && !Defect::ScriptMissesSharedWrites.is_on())
-        };
-        let Some(writes) = self.links.open().map(|open| open.writes).filter(|it| *it != Writes::Counted)
-        else {
-            return class.verb == Some(Verb::Wait);
-        };
-        if !matches!(class.verb, Some(Verb::Multi | Verb::Prefix)) {
-            return may_wait(class);
-        }
-        let mut next = self.client.waiting.iter().map(|next| next.class);
-        next.find(|it| may_wait(*it) || it.verb == Some(Verb::Exec))
-            .map_or(writes == Writes::Shared, may_wait)
-    }
-
-    /// Makes `WAIT` count the writes that took another link. Returns false if this request may miss shared ones.
-    fn count_writes(&mut self, request: &Request) -> bool {
-        self.sharer.writes_resume_at = self.turn.now.after(share::PAUSE);
-        let allows_own = self.session.outlook.allows_probe() && !self.links.is_inside_request();
-        let Some(open) = self.links.open_mut().filter(|open| open.writes != Writes::Counted) else {
-            return true;
-        };
-        let has_shared = open.writes == Writes::Shared;
-        if !allows_own {
-            return !(has_shared && may_hold_wait(&request.bytes));
-        }
-        open.writes = Writes::Counted;
-        // `WAIT` counts from the last command; from Redis 7.2 on, from the last one that was replicated.
-        self.send_own(Request::own(command(&["PING"]), Origin::Silent));
-        if has_shared || self.may_add(self.right_to_replicate()) {
-            let origin = if has_shared { Origin::Restore } else { Origin::Silent };
-            self.send_own(Request::own(self.replicated_command(), origin));
-        }
-        true
-    }
-
     /// Sends the probe that sent requests wait for, if any do.
     fn send_probe(&mut self, probe: Probe) {
         if let Some(open) = self.links.open_mut().filter(|open| open.last_sent == LastSent::Unprobed) {
@@ -415,9 +375,4 @@ impl Connection {
             self.sent.push_back(request);
         }
     }
-}
-
-/// Whether these bytes have the name of `WAIT`, or end with its beginning.
-fn may_hold_wait(bytes: &[u8]) -> bool {
-    (0..bytes.len()).any(|at| bytes[at..].iter().zip(b"wait").all(|(byte, of)| byte.eq_ignore_ascii_case(of)))
 }

@@ -1,4 +1,4 @@
-//! All that a connection does differently for a shard of a Redis Cluster. For a plain group each step here does nothing.
+//! What a connection does differently for a shard of a Redis Cluster, besides `wait.rs`. For a plain group each step does nothing.
 
 use super::held::Hold;
 use super::send::MOVED_PAUSE;
@@ -13,7 +13,6 @@ use crate::request::{Origin, Part, Request, words};
 use crate::rights::Right;
 use crate::settings::Settings;
 use crate::shared::Shared;
-use primacy_redis::EMPTY_WRITE;
 use primacy_resp::command;
 
 const READONLY: &[u8] = b"*1\r\n$8\r\nREADONLY\r\n";
@@ -108,20 +107,6 @@ impl Connection {
     /// Whether it gets messages from other shards, which do not pause for a switchover of this one.
     pub(super) fn hears_other_shards(&self) -> bool {
         self.shared.shard.is_some() && self.session.told.has_global_channels()
-    }
-
-    /// The right for [`Self::replicated_command`].
-    pub(super) fn right_to_replicate(&self) -> Right {
-        if self.shared.shard.is_some() { Right::EmptyWrite } else { Right::Publish }
-    }
-
-    /// A command that changes nothing, and enters the replication stream. In a cluster messages take the bus instead.
-    pub(super) fn replicated_command(&self) -> Vec<u8> {
-        if self.shared.shard.is_some() {
-            command(&EMPTY_WRITE)
-        } else {
-            command(&["SPUBLISH", "primacy:wait", ""])
-        }
     }
 
     /// The standby of a shard answers reads only after `READONLY`.
