@@ -213,6 +213,7 @@ fn a_slot_that_no_primary_claims_is_unserved_unless_a_server_in_no_group_has_it(
 #[test]
 fn the_assessment_names_moves_settings_and_versions() {
     let mut scene = cluster(ago(60_000));
+    scene.other_primary_reports(|_| {});
     for at in [ago(60_000), NOW] {
         scene.reports("east", at, opens(MoveDirection::Out, "east-2", MoveMethod::Keys));
     }
