@@ -217,8 +217,9 @@ impl TryFrom<v1::GroupStatus> for GroupStatusReport {
         let assessment = AssessmentReport::of(&status);
         let (backup, shard) = (BackupStatusReport::of(&status), ShardReport::of(&status));
         let mut group = GroupReport::try_from(status.summary.ok_or_else(|| WireError::missing("summary"))?)?;
-        // A node before version 0.5.0 goes by the committed state.
-        if group.state == GroupState::Serving && assessment.condition == Condition::Outage {
+        // A node before version 0.5.0 goes by the committed state. It has no shards, whose outage may be that of other slots.
+        if group.state == GroupState::Serving && assessment.condition == Condition::Outage && shard.is_none()
+        {
             group.state = if status.outlook.is_some() { GroupState::Switching } else { GroupState::Blocked };
         }
         let transition = status.transition.map(Transition::try_from).transpose()?;
