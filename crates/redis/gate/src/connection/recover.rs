@@ -121,8 +121,8 @@ impl Connection {
     /// Notes that the open link to the primary has ended.
     pub(super) fn lose_primary(&mut self) {
         let is_whole = self.is_at_standby() || self.replies.abandon_frame();
-        if (self.client.has_left() && !(is_whole && self.awaits_only_release())) || self.session.seen.has_quit
-        {
+        let is_expected = self.awaits_only_release() || self.subscriber.is_drained();
+        if (self.client.has_left() && !(is_whole && is_expected)) || self.session.seen.has_quit {
             self.close(Life::Closing);
         } else if !(is_whole && self.can_move() && self.can_repeat_sent(Blocked::NotRun)) {
             self.cut(Life::Closing);

@@ -53,6 +53,11 @@ impl Subscriber {
         matches!(self.step(), Some(Step::Subscribing { .. } | Step::Proving { .. }))
     }
 
+    /// Whether it has read the old primary to its end.
+    pub(super) fn is_drained(&self) -> bool {
+        self.step() == Some(Step::Drained)
+    }
+
     pub(super) fn note_message(&mut self, at: Moment) {
         if let Subscriber::Counted { message_at, .. } = self {
             *message_at = at;

@@ -100,6 +100,7 @@ fn rare_seeds_hold_the_invariants() {
         Setup::Unshared,
     );
     check([1_568].into_iter(), Setup::Shared);
+    check([725, 866].into_iter(), Setup::Shard);
 }
 
 fn check(seeds: impl Iterator<Item = u64>, setup: Setup) {
