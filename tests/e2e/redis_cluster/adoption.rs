@@ -67,20 +67,18 @@ async fn long_a_shard_comes_and_goes_and_redis_fails_over_by_itself_after_a_rele
     let mut d = start(options()).await;
     adopt(&d).await;
     write(&d, 0, &format!("SET {FIRST_KEY} 1")).await;
-    for _ in 0..2 {
-        d.redis.add_shard(2).await.unwrap();
-        adopt(&d).await;
-    }
-    for (from, shard) in [(0, 2), (2, 3)] {
-        move_slot(&d, from, shard).await;
-        status_when(&d, shard, "the slot to arrive", |status| status["shard"]["slots"] == "0").await;
-    }
-    let last = format!("{CLUSTER}-4");
+    d.redis.add_shard(2).await.unwrap();
+    adopt(&d).await;
+    move_slot(&d, 0, 2).await;
+    status_when(&d, 2, "the slot to arrive", |status| status["shard"]["slots"] == "0").await;
+    let last = format!("{CLUSTER}-3");
     says(&refused(&d, &words(&d, "release", &last), 3).await, "still has slots");
     when_possible(&d, &format!("switchover {last}")).await;
-    move_slot(&d, 3, 2).await;
-    status_when(&d, 3, "the shard to be empty", |status| {
-        status["shard"]["slot_count"] == 0 && status["shard"]["moves"] == json!([])
+    move_slot(&d, 2, 1).await;
+    status_when(&d, 2, "the shard to be empty", |status| {
+        status["shard"]["slot_count"] == 0
+            && status["shard"]["moves"] == json!([])
+            && status["assessment"]["condition"] != "outage"
     })
     .await;
     release(&d, &last).await;
@@ -94,7 +92,7 @@ async fn long_a_shard_comes_and_goes_and_redis_fails_over_by_itself_after_a_rele
 
     release(&d, CLUSTER).await;
     d.redis.wait_whole(PATIENCE).await.unwrap();
-    let shard = &d.redis.shards[2];
+    let shard = &d.redis.shards[1];
     shard.primary().await.unwrap().kill().unwrap();
     wait_for("the failover of Redis", 3 * PATIENCE, async || {
         let read = format!("GET {FIRST_KEY}");

@@ -46,13 +46,13 @@ pub(crate) async fn run(ReleaseArgs { of }: ReleaseArgs, ask: &Ask) -> Result<()
     }
     let parts: Vec<&Part> = parts.iter().collect();
     adoption::remove_groups(ask, &parts, adoption::Removal::DryRun).await?;
-    if parts.iter().any(|part| part.plan.primary.is_none()) {
+    if !report.problems.is_empty() {
         (report.steps, report.files, report.notes) = Default::default();
         let refusal = adoption::refusal(&mut report, DONE, "nothing");
         adoption::show(&report, DONE, ask)?;
         return Err(refusal);
     }
-    report.notes.extend(note_for_clients(parts[0]).filter(|_| !is_one_shard));
+    report.notes.extend(parts.iter().copied().find_map(note_for_clients).filter(|_| !is_one_shard));
     if of.specs_in_file().is_ok() {
         let file = of.groups_path();
         report.notes.push(format!(

@@ -68,27 +68,25 @@ impl Servers {
         Box::pin(async move {
             let planned = async {
                 let servers = self.survey().await?;
-                let (primary, problems) = (primary(&servers)?, shard::check_data(&servers));
-                if !problems.is_empty() {
-                    return Err(problems);
+                if !shard::is_dissolved(&servers) {
+                    check_primary(&servers)?;
                 }
-                self.release(&servers, primary, record).await.map_err(|problem| vec![problem])
+                self.release(&servers, record).await.map_err(|problem| vec![problem])
             };
             planned.await.unwrap_or_else(|problems| Plan { problems, ..Plan::default() })
         })
     }
 
-    async fn release(
-        &self,
-        servers: &[Survey],
-        primary: &Survey,
-        record: &Record,
-    ) -> Result<Plan, InspectError> {
-        let mut plan = Plan { primary: Some(primary.member.name.clone()), ..Plan::default() };
+    async fn release(&self, servers: &[Survey], record: &Record) -> Result<Plan, InspectError> {
+        let first = &servers[0];
+        let mut plan = Plan {
+            primary: first.replication.is_primary().then(|| first.member.name.clone()),
+            ..Plan::default()
+        };
         let (mut settings, mut reconnects) = (Vec::new(), Vec::new());
         // The replicas first: they must wait longer for the primary before it pings them less often.
         for server in servers.iter().rev() {
-            let mut after = ReleasedServer::as_now(server, primary).await?;
+            let mut after = ReleasedServer::as_now(server, first).await?;
             let has_users = server.user(self.control_user()).await?.is_some();
             let is_changed = server.is_adopted() || fenced_at_run_time(server);
             if is_changed {
@@ -106,7 +104,7 @@ impl Servers {
                     let follow = Work::Send(vec![words(["REPLICAOF"].into_iter().chain(source.split(' ')))]);
                     reconnects.push(Step::new(server, None, follow, Work::NOTHING));
                 }
-                if !server.replication.is_primary() {
+                if plan.primary.is_some() && !server.replication.is_primary() {
                     let what = "connect to the primary anew, with that login".to_owned();
                     reconnects.push(Step::new(server, Some(what), Work::Reconnect, Work::NOTHING));
                 }
@@ -182,8 +180,8 @@ impl Servers {
     }
 }
 
-/// The one primary. `servers` has the primaries first.
-fn primary(servers: &[Survey]) -> Result<&Survey, Vec<InspectError>> {
+/// Checks that there is one primary, with the data. `servers` has the primaries first.
+fn check_primary(servers: &[Survey]) -> Result<(), Vec<InspectError>> {
     let is_wrong = |(at, server): &(usize, &Survey)| server.replication.is_primary() != (*at == 0);
     let problems = servers.iter().enumerate().filter(is_wrong).map(|(_, server)| {
         let reason =
@@ -194,8 +192,8 @@ fn primary(servers: &[Survey]) -> Result<&Survey, Vec<InspectError>> {
             "wait until `primacy status` shows that; if the group is gone, `primacy adopt` brings it back",
         )
     });
-    let problems: Vec<InspectError> = problems.collect();
-    servers.first().filter(|_| problems.is_empty()).ok_or(problems)
+    let problems: Vec<InspectError> = problems.chain(shard::check_data(servers)).collect();
+    if problems.is_empty() { Ok(()) } else { Err(problems) }
 }
 
 /// Whether a leader has acted on a server that never got the lines of `redis_conf`.

@@ -82,6 +82,14 @@ pub(super) fn check_layout(servers: &[Survey]) -> Vec<InspectError> {
     servers.iter().filter_map(check).collect()
 }
 
+/// Whether the shard has given its last slot away. Redis may then make all its servers replicas of the receiver.
+pub(super) fn is_dissolved(servers: &[Survey]) -> bool {
+    let nodes = || servers.iter().filter_map(|server| server.node.as_ref());
+    let is_outside = |id: &String| nodes().all(|node| node.id != *id);
+    servers.iter().any(|server| server.node.is_some() && !server.has_keys)
+        && nodes().all(|node| node.primary.as_ref().is_some_and(is_outside))
+}
+
 /// The replicas whose keys a new link to the primary would replace by those of another history.
 pub(super) fn check_data(servers: &[Survey]) -> Vec<InspectError> {
     let Some((primary, replicas)) = servers.split_first().filter(|(first, _)| first.node.is_some()) else {
