@@ -382,6 +382,8 @@ fn no_command_in_a_message_lacks_an_argument_or_has_an_unknown_one() {
     let code: Vec<&str> =
         sources.lines().map(str::trim_start).filter(|line| !line.starts_with(['/', '#'])).collect();
     let code = code.join("\n").replace("\\\n", "");
+    // The synopsis of the help is no command.
+    let code = code.replace("Usage: primacy [OPTIONS] <COMMAND>", "");
     let lines = code
         .split(": primacy ")
         .skip(1)
