@@ -71,7 +71,7 @@ pub async fn after_a_restart_of_everything_the_newest_data_leads(mut options: Sh
         let mark = format!("{} ", d.primary(shard).await.unwrap().epoch);
         wait_for("the mark of the epoch", PATIENCE, async || {
             let found: redis::Value =
-                primary(&d, shard).await.query("FUNCTION LIST LIBRARYNAME primacy").await?;
+                primary(&d, shard).await.query("FUNCTION LIST LIBRARYNAME primacy*").await?;
             ensure!(format!("{found:?}").contains(&mark), "{found:?}");
             Ok(())
         })
