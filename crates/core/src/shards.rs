@@ -33,6 +33,10 @@ impl State {
 }
 
 impl ShardClaim {
+    fn supersedes(&self, other: &ShardClaim) -> bool {
+        self.at > other.at && self.status.config_epoch > other.status.config_epoch
+    }
+
     /// Whether its slots or its moves had changed just before this answer.
     pub(crate) fn is_changing(&self) -> bool {
         self.changed_at.is_some_and(|changed| self.at.since(changed) < SETTLES_AFTER)
@@ -78,17 +82,65 @@ pub(crate) fn moves<'a>(group: &'a Group, view: &'a View) -> Vec<ReportedMove<'a
 
 /// Whether slots of the shard move, or did so when its primary last answered.
 pub(crate) fn slots_move(group: &Group, view: &View) -> bool {
-    view.claims.get(&group.spec.name).is_some_and(ShardClaim::is_changing) || !moves(group, view).is_empty()
+    let is_unsettled = |own: &ShardClaim| {
+        let received = released_by_others(group, view, own);
+        own.is_changing()
+            || slots_left(group, view, own) != own.status.slots
+            || (!received.is_empty()
+                && last_answers(group, view).any(|member| !member.slots.common(&received).is_empty()))
+    };
+    view.claims.get(&group.spec.name).is_some_and(is_unsettled) || !moves(group, view).is_empty()
+}
+
+/// Whether the shard has given its last slot away, and Redis has made its servers replicas of the receiver. They hold
+/// nothing that clients need, so the leader leaves them alone.
+pub(crate) fn is_dissolved(group: &Group, view: &View) -> bool {
+    view.claims.get(&group.spec.name).is_some_and(|own| own.status.primary_id.is_some())
+}
+
+/// Whether this answer of the shard's primary shows that.
+pub(crate) fn shows_dissolved(group: &Group, view: &View, status: &ShardStatus) -> bool {
+    status.primary_id.as_ref().is_some_and(|id| {
+        let is_receiver =
+            |other: &ShardStatus| other.id == *id || !other.slots.common(&status.slots).is_empty();
+        !has_server(group, view, id)
+            && other_claims(group, view).any(|(_, other)| is_receiver(&other.status))
+            && view
+                .claims
+                .get(&group.spec.name)
+                .is_none_or(|own| slots_left(group, view, own).without(&status.slots).is_empty())
+    })
+}
+
+/// The slots of a claim that no other shard has won since.
+pub(crate) fn slots_left(group: &Group, view: &View, own: &ShardClaim) -> Slots {
+    let later = other_claims(group, view).filter(|(_, other)| other.supersedes(own));
+    own.status.slots.without(&later.flat_map(|(_, other)| other.status.slots.ranges()).collect())
+}
+
+/// The slots that other shards have given away, and that no primary has claimed yet.
+fn released_by_others(group: &Group, view: &View, own: &ShardClaim) -> Slots {
+    let released: Slots = other_claims(group, view).flat_map(|(_, other)| other.released.ranges()).collect();
+    let claimed = other_claims(group, view).flat_map(|(_, other)| other.status.slots.ranges());
+    released.without(&claimed.chain(own.status.slots.ranges()).collect())
 }
 
 /// Why a member is no candidate. An operator may still name it, unless [`why_barred`] has a reason too.
+///
+/// The primary may have died after a move that no probe of it has shown.
 pub(crate) fn why_unfit(group: &Group, view: &View, status: &MemberStatus) -> Option<String> {
     why_barred(group, view, status).or_else(|| {
-        let (own, claimed) =
-            (&view.claims.get(&group.spec.name)?.status.slots, &status.condition.shard.as_ref()?.slots);
-        let is_explained = || slots_move(group, view) && !claimed.common(own).is_empty();
-        (own != claimed && !is_explained())
-            .then(|| format!("would claim {}, and the shard has {}", claimed.words(), own.words()))
+        let (own, member) = (view.claims.get(&group.spec.name)?, status.condition.shard.as_ref()?);
+        let (left, claimed) = (slots_left(group, view, own), &member.slots);
+        let is_explained = || {
+            let is_own_table = member.id == own.status.id && member.primary_id.is_none();
+            let is_later = member.primary_id.as_ref() == Some(&own.status.id)
+                && member.config_epoch > own.status.config_epoch;
+            (is_own_table || is_later || slots_move(group, view))
+                && (left.is_empty() || !claimed.common(&left).is_empty())
+        };
+        (left != *claimed && !is_explained())
+            .then(|| format!("would claim {}, and the shard has {}", claimed.words(), left.words()))
     })
 }
 
@@ -109,7 +161,7 @@ pub(crate) fn why_barred(group: &Group, view: &View, status: &MemberStatus) -> O
     };
     if own.map_or_else(
         || last_answers(group, view).any(|other| has_lost(&other.slots)),
-        |own| has_lost(&own.status.slots),
+        |own| has_lost(&slots_left(group, view, own)),
     ) {
         return Some("has lost its slots, and deleted their keys".to_owned());
     }
@@ -119,9 +171,7 @@ pub(crate) fn why_barred(group: &Group, view: &View, status: &MemberStatus) -> O
         }
         let mut taken = shard.slots.common(&other.status.slots);
         // The other primary may have died before it learned of a move.
-        if let Some(own) =
-            own.filter(|own| own.at > other.at && own.status.config_epoch > other.status.config_epoch)
-        {
+        if let Some(own) = own.filter(|own| own.supersedes(other)) {
             taken = taken.without(&own.status.slots);
         }
         (!taken.is_empty())

@@ -9,7 +9,7 @@ use super::{
 use crate::backup::{BackupStatus, GroupBackup};
 use crate::record::{Outlook, PresentOutage};
 use crate::view::Facts;
-use crate::{Group, GroupState, MemberSpec, Period};
+use crate::{Group, GroupState, MemberSpec, Period, shards};
 
 /// Whether one group is well.
 #[derive(Clone, Debug)]
@@ -56,6 +56,9 @@ pub(super) fn assemble(
     recorded: Option<&Period>,
     outlook: Option<Outlook>,
 ) -> GroupAssessment {
+    if shards::is_dissolved(group, facts.view) {
+        return of_dissolved_shard(facts, group);
+    }
     let Service { writes, state, reason, remedies, mut findings } = match around.source {
         Source::Leader => writes::service(facts, group, PresentOutage::of(facts, group, recorded).as_ref()),
         Source::OwnView => own_view::service(facts, around, group, recorded),
@@ -96,6 +99,27 @@ pub(super) fn assemble(
         outlook,
         backup,
         shard,
+    }
+}
+
+/// No client depends on its servers, so their state does not matter.
+fn of_dissolved_shard(facts: &Facts<'_>, group: &Group) -> GroupAssessment {
+    let detail = "it has given its last slot away, and Redis has made its servers replicas of another shard";
+    let release = Remedy::repair(format!(
+        "remove it with `primacy release {}` and redis-cli --cluster del-node",
+        group.spec.name
+    ));
+    GroupAssessment {
+        writes: WriteAccess::Pass,
+        state: GroupState::Serving,
+        reason: None,
+        remedies: Vec::new(),
+        standbys_ready: 0,
+        site_losses: Vec::new(),
+        findings: vec![Finding::new(FindingKind::ShardDissolved, detail).remedy(release)],
+        outlook: None,
+        backup: GroupBackup::of(facts, group).map(|backup| backup.status(facts.wall)),
+        shard: shard::assess(facts, group).0,
     }
 }
 

@@ -82,6 +82,7 @@ kinds! {
     PowerCutLoses = "power_cut_loses", Warning, "A power cut at all sites would lose every write since the last snapshot.";
     MemoryUnbounded = "memory_unbounded", Warning, "A server has no `maxmemory` that keeps it from being killed for its memory.";
     KeysMayBeStranded = "keys_may_be_stranded", Warning, "A failover of a shard, within a day, may have interrupted a move of slots.";
+    ShardDissolved = "shard_dissolved", Warning, "A shard has given its last slot away, and its servers have joined another one.";
     UntestedVersion = "untested_version", Warning, "A member of a shard runs a version whose cluster bus is untested.";
     DirectClient = "direct_client", Warning, "A client uses no gate, although `entrance` says that all do.";
     FailoverPauses = "failover_pauses", Warning, "After repeated failovers the next one would pause.";

@@ -50,7 +50,7 @@ pub(super) fn assess(facts: &Facts<'_>, group: &Group) -> (Option<ShardAssessmen
     };
     let (unserved, unmanaged) = unclaimed(facts, cluster);
     let assessment = ShardAssessment {
-        slots: view.claims.get(&group.spec.name).map(|claim| claim.status.slots.clone()),
+        slots: view.claims.get(&group.spec.name).map(|claim| shards::slots_left(group, view, claim)),
         moves: moves.iter().map(moving).collect(),
         unserved,
         unmanaged,
@@ -63,7 +63,7 @@ pub(super) fn assess(facts: &Facts<'_>, group: &Group) -> (Option<ShardAssessmen
 }
 
 /// The unserved slots and the unmanaged ones.
-fn unclaimed(&Facts { state, view, .. }: &Facts<'_>, cluster: &GroupName) -> (Slots, Slots) {
+fn unclaimed(&Facts { state, view, now, .. }: &Facts<'_>, cluster: &GroupName) -> (Slots, Slots) {
     let claims: Vec<Option<&ShardClaim>> =
         state.shards_of(cluster).map(|shard| view.claims.get(&shard.spec.name)).collect();
     let known = || claims.iter().flatten().map(|claim| &claim.status);
@@ -71,6 +71,16 @@ fn unclaimed(&Facts { state, view, .. }: &Facts<'_>, cluster: &GroupName) -> (Sl
     if rest.is_empty() {
         return Default::default();
     }
+    // A shard that is down has its own outage, and may have got slots after its last claim.
+    let down = state
+        .shards_of(cluster)
+        .filter(|shard| !view.serves(shard, now) && !shards::was_emptied(shard, view));
+    let rest = rest.without(
+        &down
+            .flat_map(|shard| shards::last_answers(shard, view))
+            .flat_map(|status| status.slots.ranges())
+            .collect(),
+    );
     // Other servers go on naming an owner that has dropped a slot. One without slots may only just have joined.
     let tables = known().filter(|status| !status.slots.is_empty());
     let owned = tables.fold(rest.clone(), |owned, status| owned.common(&status.assigned));
@@ -168,13 +178,16 @@ fn fix(&Facts { state, view, now, .. }: &Facts<'_>, cluster: &GroupName, purpose
             emptied.spec.name
         )));
     }
-    if let Some(down) = state.shards_of(cluster).find(|shard| !view.serves(shard, now)) {
+    let mut with_slots =
+        state.shards_of(cluster).filter(|shard| !shards::is_dissolved(shard, view)).peekable();
+    let first = *with_slots.peek()?;
+    if let Some(down) = with_slots.find(|shard| !view.serves(shard, now)) {
         return Some(Remedy::repair(format!(
             "first let {0} serve again, as `primacy status {0}` shows",
             down.spec.name
         )));
     }
-    let primary = state.shards_of(cluster).next()?.primary_member()?;
+    let primary = first.primary_member()?;
     let tls = if primary.address.tls { " --tls" } else { "" };
     Some(Remedy::Run {
         purpose: format!("{purpose}, with --user and REDISCLI_AUTH of a user who may reshard"),

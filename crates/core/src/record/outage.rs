@@ -6,7 +6,7 @@ use crate::detect::{self, Health};
 use crate::view::{Condition, Facts, MemberStatus, View};
 use crate::{
     Cause, CollectOrdered, FailoverMode, Group, Hindrance, MemberName, Moment, Period, Transition, WallTime,
-    hindered,
+    hindered, shards,
 };
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -100,6 +100,9 @@ pub(crate) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
     let Some(primary) = group.primary.as_ref().map(|primary| &primary.member) else {
         return without_primary(facts, group);
     };
+    if shards::is_dissolved(group, view) {
+        return Writes::Pass;
+    }
     let (name, verdict) = (&group.spec.name, detect::verdict(group, primary, view, now));
     let since = verdict.since.map(|since| wall.before(now.since(since)));
     if let Some(blocked) = group.outage_block() {

@@ -136,7 +136,8 @@ impl Outlook {
         recorded: Option<&Period>,
     ) -> Option<Outlook> {
         let Facts { state, view, now, wall } = *facts;
-        let (spec, primary) = (&group.spec, group.primary_member()?);
+        let (spec, primary) =
+            (&group.spec, group.primary_member().filter(|_| !shards::is_dissolved(group, view))?);
         let standbys = spec.members.iter().filter(|member| member.name != primary.name);
         let links: Vec<_> =
             standbys.map(|standby| link(facts, group, (primary, standby), times, trends)).collect();

@@ -1,7 +1,7 @@
 //! What a server reports of its Redis Cluster, and what the leader remembers of each shard.
 
 use super::{MemberRole, MemberStatus, Observation, View};
-use crate::{Group, GroupName, Moment, Slots};
+use crate::{Group, GroupName, Moment, Slots, shards};
 use std::sync::Arc;
 
 /// The place of a server in its Redis Cluster, by its own table.
@@ -87,12 +87,14 @@ pub struct WrongSetting {
     pub wanted: String,
 }
 
-/// The last answer in which a committed primary of a shard claimed slots for itself.
+/// The last answer in which a committed primary of a shard claimed slots for itself, or showed that it has none left.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardClaim {
     pub(crate) cluster: GroupName,
     pub(crate) at: Moment,
     pub(crate) status: Arc<ShardStatus>,
+    /// The slots that this leader has seen the shard give away.
+    pub(crate) released: Slots,
     /// When this leader saw the first claim of the shard.
     pub(crate) known_since: Moment,
     /// When its slots or its moves last changed.
@@ -150,11 +152,20 @@ impl View {
         };
         let is_own =
             answer.run_id == primary.lineage.run_id && answer.is_primary_by_gossip() && !answer.loading;
-        let Some(status) = answer.condition.shard.as_ref().filter(|_| is_own) else { return };
+        let status = match &answer.condition.shard {
+            Some(status) if is_own => status.clone(),
+            Some(status) if shards::shows_dissolved(group, self, status) => Arc::new(ShardStatus {
+                slots: Slots::default(),
+                moves: Vec::new(),
+                ..ShardStatus::clone(status)
+            }),
+            Some(_) | None => return,
+        };
         let claim = self.claims.entry(group.spec.name.clone()).or_insert_with(|| ShardClaim {
             cluster: shard.cluster.clone(),
             at,
             status: status.clone(),
+            released: Slots::default(),
             known_since: at,
             changed_at: None,
         });
@@ -162,7 +173,10 @@ impl View {
             claim.changed_at = claim.changed_at.max(Some(at));
         }
         if at >= claim.at {
-            (claim.at, claim.status) = (at, status.clone());
+            if claim.status.slots != status.slots {
+                claim.released = claim.released.union(&claim.status.slots).without(&status.slots);
+            }
+            (claim.at, claim.status) = (at, status);
         }
     }
 }

@@ -194,6 +194,41 @@ fn no_member_gets_a_copy_of_a_primary_that_gossip_has_emptied() {
 }
 
 #[test]
+fn a_move_that_ended_after_the_last_answer_of_a_primary_leaves_its_standbys_candidates() {
+    for last in [97, 101] {
+        let mut scene = cluster(ago(9_000));
+        std::mem::swap(&mut scene.group, &mut scene.others[0]);
+        for at in [ago(5_000), NOW] {
+            scene.reports("east", at, |status| {
+                (status.slots, status.config_epoch) = (slots(last + 1..=16_383), 1);
+            });
+        }
+        std::mem::swap(&mut scene.group, &mut scene.others[0]);
+        scene.reports("north", NOW, |status| status.slots = slots(0..=last));
+        scene.dead("east", ago(9_000));
+        assert_eq!(detect::why_not(&scene.group, &member("north"), &scene.view, NOW), None);
+        assert!(scene.steps()[0].starts_with("block: failover would lose an unknown amount"));
+        assert!(!scene.assessed().has(FindingKind::SlotsUnmanaged));
+    }
+}
+
+#[test]
+fn a_shard_that_follows_the_receiver_of_its_last_slot_has_no_outage() {
+    let found = |of_receiver| {
+        let mut scene = cluster(NOW);
+        let table =
+            ShardStatus { primary_id: Some("east-2".to_owned()), slots: of_receiver, ..scene.table("east") };
+        scene.answers("east", NOW, |s| {
+            (s.role, s.condition.shard) = (replica_of("127.0.0.1", 1, false, 5_000), Some(Arc::new(table)));
+        });
+        let assessed = scene.assessed();
+        (assessed.findings[0].kind, assessed.shard.unwrap().slots.unwrap().count(), scene.steps().len())
+    };
+    assert_eq!(found(Slots::all()), (FindingKind::ShardDissolved, 0, 0));
+    assert_eq!(found(slots(100..=16_383)), (FindingKind::NoWrites, 100, 1));
+}
+
+#[test]
 fn a_slot_that_no_primary_claims_is_unserved_unless_a_server_in_no_group_has_it() {
     let found = |assigned: Slots, west: fn(&mut ShardStatus)| {
         let mut scene = cluster(ago(9_000));
@@ -225,7 +260,9 @@ fn the_assessment_names_moves_settings_and_versions() {
     let wrong = WrongSetting { name: "cluster-replica-no-failover".to_owned(), wanted: "yes".to_owned() };
     scene.reports("west", NOW, |status| (status.wrong_settings, status.untested) = (vec![wrong], true));
     assert_eq!(kinds.map(|kind| scene.assessed().has(kind)), [true; 3]);
-    scene.reports("east", NOW, |status| (status.slots, status.assigned) = (slots(1..=99), slots(1..=16_383)));
+    scene.other_primary_reports(|status| {
+        (status.slots, status.assigned) = (slots(100..=9_999), slots(0..=9_999));
+    });
     scene.dead("east", NOW);
     assert!(scene.findings(FindingKind::SlotsUnserved)[0].contains("first let shop-1 serve again"));
     assert!(!scene.assessed().has(FindingKind::KeysMayBeStranded));

@@ -41,6 +41,9 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
 pub(super) fn followers(c: &Context<'_>, rule: &'static str) -> Vec<Step> {
     let Some(primary) = &c.group.primary else { return vec![] };
     let Some(at) = c.group.spec.member(&primary.member) else { return vec![] };
+    if shards::is_dissolved(c.group, c.view) {
+        return vec![];
+    }
     let mut wrong: Vec<(&MemberSpec, &MemberStatus)> =
         others(c).filter(|(_, status)| !follows(status, at)).collect();
     // The primary refuses replicas outside its fence quorum, so a member must be admitted before it can
