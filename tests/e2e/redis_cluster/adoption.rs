@@ -1,6 +1,6 @@
 //! An operator adopts a running Redis Cluster from one address, changes its shards, and gives it back.
 
-use super::{CLUSTER, SITES, ok, options, primary, refused, status_when, when_possible};
+use super::{CLUSTER, SITES, ok, primary, refused, status_when, when_possible};
 use crate::adoption::{edit_as_printed, state_of};
 use crate::harness::PATIENCE;
 use anyhow::ensure;
@@ -62,9 +62,10 @@ pub async fn a_cluster_is_adopted_from_one_address_named_as_a_whole_and_given_ba
     d.redis.shards[0].primary().await.unwrap().query::<()>(&format!("SET {FIRST_KEY} 1")).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn long_a_shard_comes_and_goes_and_redis_fails_over_by_itself_after_a_release() {
-    let mut d = start(options()).await;
+pub async fn long_a_shard_comes_and_goes_and_redis_fails_over_by_itself_after_a_release(
+    options: ShardedOptions,
+) {
+    let mut d = start(options).await;
     adopt(&d).await;
     write(&d, 0, &format!("SET {FIRST_KEY} 1")).await;
     d.redis.add_shard(2).await.unwrap();

@@ -86,8 +86,9 @@ pub(super) fn check_layout(servers: &[Survey]) -> Vec<InspectError> {
 pub(super) fn is_dissolved(servers: &[Survey]) -> bool {
     let nodes = || servers.iter().filter_map(|server| server.node.as_ref());
     let is_outside = |id: &String| nodes().all(|node| node.id != *id);
-    servers.iter().any(|server| server.node.is_some() && !server.has_keys)
-        && nodes().all(|node| node.primary.as_ref().is_some_and(is_outside))
+    let has_left =
+        |server: &Survey| server.node.as_ref().and_then(|node| node.primary.as_ref()).is_some_and(is_outside);
+    nodes().all(|node| !node.is_primary) && servers.iter().any(|server| has_left(server) && !server.has_keys)
 }
 
 /// The replicas whose keys a new link to the primary would replace by those of another history.
