@@ -52,6 +52,17 @@ pub async fn a_cluster_is_adopted_from_one_address_named_as_a_whole_and_given_ba
     says(&ok(&d, &format!("status {CLUSTER}")).await, "primaries: 2 at west");
     says(&refused(&d, "pause session", 2).await, "there is no group session");
 
+    d.redis.at("east").try_for_each(RedisServer::freeze).unwrap();
+    wait_for("one line for both shards", PATIENCE, async || {
+        let text = d.cli(["status", CLUSTER]).await?.stdout;
+        ensure!(text.contains("at risk: each shard of sessions: "), "{text}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    d.redis.at("east").try_for_each(RedisServer::thaw).unwrap();
+    d.wait_settled(PATIENCE).await.unwrap();
+
     release(&d, CLUSTER).await;
     d.redis.wait_whole(PATIENCE).await.unwrap();
     for ((settings, users), (settings_before, users_before)) in state().await.into_iter().zip(before) {
@@ -163,6 +174,7 @@ async fn is_shown_as_one(d: &ShardedDeployment) {
             ensure!(body.contains(words), "{words} in {body}");
         }
         let text = d.cli(["status"]).await?.stdout;
+        ensure!(text.contains("if west is lost: the primary goes on (2 shards)"), "{text}");
         ensure!(
             text.contains("Redis Cluster sessions: 2 shards with 16,384 of 16,384 slots served"),
             "{text}"

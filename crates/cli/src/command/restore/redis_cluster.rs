@@ -22,7 +22,8 @@ pub(super) async fn run(
     }
     // If such a shard had keys then, another one has imported them since.
     all.retain(|status| status.shard.as_ref().is_some_and(|shard| shard.slot_count != Some(0)));
-    for status in &all {
+    // The nodes refuse a swap at once.
+    for status in all.iter().filter(|_| !args.in_place || args.keys.is_some()) {
         Box::pin(check_same_slots(&part(args, status.group.group.clone())?, global, ask)).await?;
     }
     let pass = async |args: &RestoreArgs| {
@@ -32,11 +33,12 @@ pub(super) async fn run(
         .await
     };
     if args.in_place && !args.dry_run {
+        shards::say(ask, "first, a dry run checks all shards\n")?;
         pass(&RestoreArgs { dry_run: true, ..args.clone() }).await.map_err(|mut failure| {
             failure.message += "; no shard was changed";
             failure
         })?;
-        shards::say(ask, "\nall shards have passed their checks, and are now restored\n")?;
+        shards::say(ask, "\nall shards have passed their checks; the restore begins\n")?;
     }
     pass(args).await
 }

@@ -170,7 +170,8 @@ impl Servers {
                     .to_owned(),
             );
         }
-        if let Some(server) = servers.first().filter(|_| self.operator.own_user().is_none())
+        let oldest = servers.iter().find(|server| adoption.controls(server)).or(servers.first());
+        if let Some(server) = oldest.filter(|_| self.operator.own_user().is_none())
             && adoption.admin_password.is_none()
             && server.user(ADMIN).await?.is_none()
         {

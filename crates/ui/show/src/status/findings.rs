@@ -43,7 +43,9 @@ impl<'a> FindingLines<'a> {
         for severity in [Severity::Risk, Severity::Warning] {
             for status in &report.groups {
                 for finding in status.assessment.concerns().filter(|finding| finding.severity == severity) {
-                    text += &self.of_group(status, finding, &status.group.group);
+                    text += &subject(report, status, finding)
+                        .map(|subject| self.of_group(status, finding, &subject))
+                        .unwrap_or_default();
                 }
             }
         }
@@ -74,6 +76,20 @@ impl<'a> FindingLines<'a> {
             RemedyReport { text: "its commands are printed above".to_owned(), command: None, file: None };
         FindingReport { remedies: vec![above], ..finding.clone() }.text(subject, self.screen)
     }
+}
+
+/// A lost site gives many shards the same finding. The first one names them all, and the others get none.
+fn subject(report: &StatusReport, status: &GroupStatusReport, finding: &FindingReport) -> Option<String> {
+    let Some(shard) = &status.shard else { return Some(status.group.group.clone()) };
+    let shards = report
+        .groups
+        .iter()
+        .filter(|other| other.shard.as_ref().is_some_and(|other| other.redis_cluster == shard.redis_cluster));
+    let alike = shards.clone().filter(|other| other.assessment.findings.contains(finding));
+    let names: Vec<&str> = alike.map(|other| other.group.group.as_str()).collect();
+    let is_each = names.len() > 1 && names.len() == shards.count();
+    (names[0] == status.group.group)
+        .then(|| if is_each { format!("each shard of {}", shard.redis_cluster) } else { names.join(", ") })
 }
 
 impl StatusReport {

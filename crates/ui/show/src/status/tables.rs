@@ -4,7 +4,9 @@ use super::{GroupStatusReport, StatusReport, lag_words};
 use crate::fence::FenceReport;
 use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right};
+use crate::screen::units::plural;
 use crate::shards::{RedisClusterReport, ShardReport};
+use std::collections::BTreeMap;
 
 impl StatusReport {
     pub(super) fn groups_text(&self, now_us: u64, screen: Screen) -> String {
@@ -14,8 +16,10 @@ impl StatusReport {
         let clusters = RedisClusterReport::all(&self.groups).into_iter().map(|(cluster, shards)| {
             let table = screen.text(&groups_table(["SHARD", "SLOTS"], &shards, now_us));
             // One shard that was asked for says nothing about the whole.
-            let sum = if shards.len() > 1 { format!(": {}", cluster.words()) } else { String::new() };
-            format!("Redis Cluster {}{sum}\n{table}", cluster.name)
+            if shards.len() == 1 {
+                return format!("Redis Cluster {}\n{table}", cluster.name);
+            }
+            format!("Redis Cluster {}: {}\n{table}{}", cluster.name, cluster.words(), site_losses(&shards))
         });
         plain.into_iter().chain(clusters).collect::<Vec<_>>().join("\n")
     }
@@ -42,6 +46,21 @@ impl GroupStatusReport {
         }
         table
     }
+}
+
+/// `if east is lost: a standby takes over (2 shards); the primary goes on (1 shard)`.
+fn site_losses(shards: &[&GroupStatusReport]) -> String {
+    let mut sites = BTreeMap::<&str, BTreeMap<String, u64>>::new();
+    for loss in shards.iter().flat_map(|status| &status.assessment.site_losses) {
+        *sites.entry(&loss.site).or_default().entry(loss.words()).or_default() += 1;
+    }
+    let mut text = String::new();
+    for (site, effects) in sites {
+        let effects: Vec<_> =
+            effects.iter().map(|(words, count)| format!("{words} ({})", plural(*count, "shard"))).collect();
+        text.extend(["if ", site, " is lost: ", &effects.join("; "), "\n"]);
+    }
+    text
 }
 
 fn groups_table([name, detail]: [&'static str; 2], groups: &[&GroupStatusReport], now_us: u64) -> Table {
