@@ -84,8 +84,7 @@ impl Api {
             }
             Change::Snapshot(_) => {
                 permit_admin()?;
-                let me = self.config.node.id;
-                return Ok(Some(format!("would take a snapshot on n{me}, and purge the log that it covers")));
+                return Ok(Some("would take a snapshot, and purge the log that it covers".to_owned()));
             }
             Change::AddNode(v1::AddNodeRequest { id, site, address }) => {
                 NodeChange::Add(nodes::peer(NodeId(id), refuse::name(&site, "site")?, &address)?)
