@@ -1,5 +1,5 @@
-//! Packets on the cluster bus, for two things that no command does: raising a server's epoch, and changing the address
-//! from which it replicates.
+//! Packets on the cluster bus, for what no command does: raising a server's epoch, changing the address from which it
+//! replicates, and making it connect to another server.
 //!
 //! The bus is no public interface. So each caller reads the effect back by a command, and is safe without it.
 
@@ -82,6 +82,25 @@ pub(crate) async fn send(
     let sent = primacy_runtime::timeout(within, sending).await;
     sent.unwrap_or_else(|_| Err(format!("no answer within {within:?}")))
         .map_err(|why| format!("its cluster bus at {} cannot be used: {why}", bus.authority()))
+}
+
+/// Holds a connection to the server at `address` in the name of `sender`, until the real one displaces it.
+pub(crate) async fn stand_in(
+    address: &Address,
+    bus_port: u16,
+    access: &Access,
+    sender: &ClusterNode,
+    within: Duration,
+) {
+    let bus = Address { port: bus_port, ..address.clone() };
+    let holding = async {
+        let mut stream = link::open_unwatched(&bus, access, within).await.ok()?;
+        stream.write_all(&raise_epoch(sender, 0)).await.ok()?;
+        stream.flush().await.ok()?;
+        stream.read_u8().await.ok()
+    };
+    // The server's next table shows the effect.
+    let _ = primacy_runtime::timeout(within, holding).await;
 }
 
 fn packet(

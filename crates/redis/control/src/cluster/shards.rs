@@ -1,9 +1,10 @@
 //! Which groups are shards, and what their members last told this node.
 
+use crate::Link;
 use primacy_core::view::{MemberRole, ShardStatus};
 use primacy_core::{GroupName, GroupSpec, MemberName, MemberSpec};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 /// The shards that a node knows.
 #[derive(Debug, Default)]
@@ -20,6 +21,8 @@ struct ShardMembers {
 pub(crate) struct ShardMember {
     pub(crate) spec: MemberSpec,
     pub(crate) status: Arc<ShardStatus>,
+    /// The link over which `status` came.
+    link: Weak<Link>,
     /// The address of its upstream in gossip, which need not be that of groups.toml.
     upstream_at: Option<(String, u16)>,
 }
@@ -34,6 +37,7 @@ impl Shards {
             known.unwrap_or_else(|| ShardMember {
                 spec: spec.clone(),
                 status: Arc::default(),
+                link: Weak::new(),
                 upstream_at: None,
             })
         };
@@ -55,17 +59,22 @@ impl Shards {
             .collect()
     }
 
+    /// The link to the member that has last answered with that id.
+    pub(crate) fn link_to(&self, id: &str) -> Option<Arc<Link>> {
+        self.0.values().flat_map(|shard| &shard.members).find(|member| member.status.id == id)?.link.upgrade()
+    }
+
     /// Takes an answer of a member.
     pub(crate) fn note(
         &mut self,
         group: &GroupName,
-        member: &MemberName,
+        link: &Arc<Link>,
         status: Arc<ShardStatus>,
         upstream_at: Option<(String, u16)>,
     ) {
         let mut members = self.0.get_mut(group).into_iter().flat_map(|shard| &mut shard.members);
-        if let Some(known) = members.find(|known| known.spec.name == *member) {
-            (known.status, known.upstream_at) = (status, upstream_at);
+        if let Some(known) = members.find(|known| known.spec.name == *link.member()) {
+            (known.status, known.link, known.upstream_at) = (status, Arc::downgrade(link), upstream_at);
         }
     }
 

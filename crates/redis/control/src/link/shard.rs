@@ -49,8 +49,14 @@ impl Link {
     }
 
     /// Takes an answer of the member, with the address that gossip has for its upstream.
-    pub(crate) fn note_shard(&self, status: Arc<ShardStatus>, upstream_at: Option<(String, u16)>) {
-        self.shards.lock().note(&self.naming.group, self.member(), status, upstream_at);
+    pub(crate) fn note_shard(self: &Arc<Self>, status: Arc<ShardStatus>, upstream_at: Option<(String, u16)>) {
+        self.shards.lock().note(&self.naming.group, self, status, upstream_at);
+    }
+
+    /// Whether this node has a connection to the member that has that id on the cluster bus.
+    pub(crate) fn reaches(&self, id: &str) -> bool {
+        let link = self.shards.lock().link_to(id);
+        link.is_some_and(|link| link.live().is_some())
     }
 
     /// The member of its shard that this one reports as its source.

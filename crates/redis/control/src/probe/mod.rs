@@ -10,6 +10,7 @@
 mod accept_queue;
 mod acks;
 mod ask;
+mod bus_links;
 mod busy;
 mod condition;
 mod exit;

@@ -4,6 +4,7 @@
 //! the role. No role is reported with the table of an earlier one.
 
 use super::ask::{self, Scope, Unusable};
+use super::bus_links::BusRepair;
 use crate::actions::is_promoted;
 use crate::cluster::Topology;
 use crate::cluster::bus::NO_PORT;
@@ -35,6 +36,7 @@ pub(super) struct ShardProbe {
     is_requested: bool,
     has_atomic_moves: bool,
     status: Arc<ShardStatus>,
+    repair: BusRepair,
 }
 
 #[derive(PartialEq, Eq)]
@@ -76,7 +78,7 @@ impl ShardProbe {
     /// Completes the status of a server in cluster mode. None if that needs another probe.
     pub(super) fn complete(
         &mut self,
-        link: &Link,
+        link: &Arc<Link>,
         server: &info::Server,
         replies: &[Value],
         mut status: MemberStatus,
@@ -114,6 +116,9 @@ impl ShardProbe {
                 let is_real = topology.upstream().is_some_and(|upstream| upstream.bus_port != NO_PORT);
                 link.note_shard(self.status.clone(), role.source.clone().filter(|_| is_real));
                 self.read_in = Some(role);
+                if server.is_valkey() {
+                    self.repair.follow(link, &topology);
+                }
             }
             _ => {
                 self.request_table();
@@ -181,6 +186,6 @@ fn wrong_settings(settings: &Value) -> Vec<WrongSetting> {
 }
 
 fn is_tested(server: &info::Server) -> bool {
-    let tested: &[&str] = if server.version == server.redis_version { &TESTED_REDIS } else { &TESTED_VALKEY };
+    let tested: &[&str] = if server.is_valkey() { &TESTED_VALKEY } else { &TESTED_REDIS };
     tested.iter().any(|series| server.version.starts_with(series))
 }

@@ -206,8 +206,6 @@ async fn servers_without_nodes_conf_join_again(s: &mut Scene) {
         s.restart_without(member, "nodes.conf").await;
         s.status(member, |status, shard| is_detached(status) && shard.known_nodes == 1).await;
     }
-    let mut probe = s.watch(A);
-    probe.up().await;
     s.follow(&[B, C], A).await;
     s.status(A, |_, shard| shard.known_nodes == 3 && shard.slots == Slots::all()).await;
 }

@@ -6,7 +6,7 @@ use anyhow::ensure;
 use primacy_core::view::{MemberStatus, ShardStatus};
 use primacy_core::{
     Action, ActionKind, Epoch, FailoverMode, GroupKind, GroupSpec, MemberSpec, Outcome, Policy, Probe,
-    Promotion, RedisSpec, Shard, SiteName,
+    Promotion, RedisSpec, Shard, SiteName, Slots,
 };
 use primacy_redis::{Access, ActionError, ActionExecutor, ConfSecrets, Links, Topology, redis_conf};
 use primacy_testbed::{RedisCluster, RedisOptions, RedisServer, Workdir, ports, wait_for};
@@ -23,6 +23,8 @@ pub(super) struct Scene {
     pub(super) executor: ActionExecutor,
     pub(super) tls: Option<Party>,
     epoch: Epoch,
+    /// A node probes all the time.
+    probes: Vec<Watch>,
     _dir: Workdir,
 }
 
@@ -75,7 +77,9 @@ impl Scene {
         });
         links.set_group(&spec.name, Some(&spec));
         let executor = ActionExecutor::new(links.clone());
-        let mut scene = Scene { spec, servers, access, links, executor, tls, epoch: Epoch(0), _dir: dir };
+        let mut scene =
+            Scene { spec, servers, access, links, executor, tls, epoch: Epoch(0), probes: vec![], _dir: dir };
+        scene.probes = (0..3).map(|member| scene.watch(member)).collect();
         scene.tell(0, "CLUSTER SET-CONFIG-EPOCH 1").await;
         scene.tell(0, "CLUSTER ADDSLOTSRANGE 0 16383").await;
         scene.promote(0).await;
@@ -115,7 +119,12 @@ impl Scene {
             refuse: vec![],
             witness: None,
             pause: None,
-            slots: status.condition.shard.map(|shard| shard.slots.clone()),
+            // Valkey adds the slots that have keys and no owner.
+            slots: status
+                .condition
+                .shard
+                .map(|shard| shard.slots.clone())
+                .filter(|slots| *slots == Slots::all()),
         }
     }
 
@@ -138,7 +147,7 @@ impl Scene {
         self.tell(member, "SET k0 1").await;
     }
 
-    /// Returns when the members have all keys.
+    /// Returns when the members have all keys, and gossip with the primary.
     pub(super) async fn follow(&self, members: &[usize], primary: usize) {
         let address = &self.spec.members[primary].address;
         for &member in members {
@@ -150,6 +159,18 @@ impl Scene {
             wait_for("all keys", DEADLINE, async || {
                 let keys: u64 = self.servers[member].query("DBSIZE").await?;
                 ensure!(keys == KEYS, "{keys} keys");
+                Ok(())
+            })
+            .await
+            .unwrap();
+        }
+        for &member in members {
+            let ids = [self.table(primary).await.myself.id, self.table(member).await.myself.id];
+            wait_for("both connections on the bus", DEADLINE, async || {
+                for (at, id) in [member, primary].into_iter().zip(&ids) {
+                    let table = self.table(at).await;
+                    ensure!(table.others.iter().any(|node| node.id == *id && node.is_connected), "{table:?}");
+                }
                 Ok(())
             })
             .await

@@ -137,7 +137,7 @@ impl Questions {
     /// Reads the status from the replies to the last question, which arrived at `at`. None if it needs another question.
     pub(super) fn status(
         &mut self,
-        link: &Link,
+        link: &Arc<Link>,
         replies: &[Value],
         at: Moment,
     ) -> Result<Option<MemberStatus>, Unusable> {
