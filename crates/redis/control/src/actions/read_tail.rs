@@ -128,6 +128,7 @@ async fn read(attempt: &Attempt<'_>, source: &Address, end: &Position) -> Result
     let answers = point.answers(redirect(attempt, point.pipeline()).await?);
     answers.all_accepted("CONFIG SET")?;
     answers.all_accepted("REPLICAOF")?;
+    let mut redirects = 0;
     loop {
         let found = replication(attempt, &*attempt.session().await?).await?;
         let role = found.role.clone();
@@ -144,7 +145,7 @@ async fn read(attempt: &Attempt<'_>, source: &Address, end: &Position) -> Result
                 format!("it has read up to {} of {} in the time given", at.offset_bytes, end.offset_bytes);
             return Err(Fault::passing(what, "see the member's log for what keeps it from the tail"));
         }
-        upstream::keep_at_tail(attempt, source, &role).await?;
+        upstream::keep_at_tail(attempt, source, &role, &mut redirects).await?;
         sleep(POLL_PAUSE).await;
     }
 }

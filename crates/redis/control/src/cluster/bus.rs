@@ -20,6 +20,7 @@ const PACKET_BYTES: usize = 2256;
 const IP_BYTES: usize = 46;
 const SLOTS_BYTES: usize = 2048;
 const FLAG_PRIMARY: u16 = 1;
+const FLAG_REPLICA: u16 = 2;
 const TYPE_PING: u16 = 0;
 /// A server that holds no election takes only the epoch from a vote.
 const TYPE_VOTE: u16 = 6;
@@ -49,6 +50,11 @@ pub(crate) fn raise_epoch(sender: &ClusterNode, epoch: u64) -> Vec<u8> {
 /// that effect, so the first packet names another one. The real server corrects its address with its next packet.
 pub(crate) fn redirect(upstream: &ClusterNode, to: Location<'_>) -> Vec<u8> {
     [Location::NOWHERE, to].map(|at| packet(TYPE_PING, upstream, (0, upstream.config_epoch), at)).concat()
+}
+
+/// Keeps the receiver from speaking to `server`, until that one speaks to it.
+pub(crate) fn hide(server: &ClusterNode) -> Vec<u8> {
+    packet(TYPE_PING, server, (0, server.config_epoch), Location::NOWHERE)
 }
 
 /// Sends packets to the server at `address`, and waits until it has read them. Without packets it only tries the port.
@@ -115,7 +121,8 @@ fn packet(
     }
     let padded =
         |text: &str, bytes| text.bytes().chain(std::iter::repeat(0)).take(bytes).collect::<Vec<u8>>();
-    let (version, gossip_entries, offset_bytes, its_primary) = (1, 0, 0, "");
+    let (version, gossip_entries, offset_bytes) = (1, 0, 0);
+    let (role, its_primary) = sender.primary.as_deref().map_or((FLAG_PRIMARY, ""), |id| (FLAG_REPLICA, id));
     let mut packet = b"RCmb".to_vec();
     packet.put_u32(PACKET_BYTES as u32);
     packet.extend([version, at.port, kind, gossip_entries].into_iter().flat_map(u16::to_be_bytes));
@@ -126,7 +133,7 @@ fn packet(
     packet.extend(padded(at.ip, IP_BYTES));
     // The number of extensions, and reserved bytes.
     packet.put_bytes(0, 32);
-    packet.extend([at.other_port, at.bus_port, FLAG_PRIMARY].into_iter().flat_map(u16::to_be_bytes));
+    packet.extend([at.other_port, at.bus_port, role].into_iter().flat_map(u16::to_be_bytes));
     // The state of the cluster, and the flags of the message.
     packet.put_bytes(0, 4);
     debug_assert_eq!(packet.len(), PACKET_BYTES);

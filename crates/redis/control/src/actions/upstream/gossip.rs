@@ -2,8 +2,8 @@
 
 use crate::actions::settings::{Answers, Commands};
 use crate::actions::{Attempt, Fault, accepted};
-use crate::cluster::Topology;
 use crate::cluster::bus::{self, Location, NO_PORT};
+use crate::cluster::{ClusterNode, Topology};
 use crate::reply;
 use futures::future::BoxFuture;
 use primacy_core::Address;
@@ -39,11 +39,12 @@ pub(super) fn send<'a>(
     })
 }
 
-/// Says that the member's upstream is at `source`, unless its role shows that already.
+/// Says that the member's upstream is at `source`, unless its role shows that already. `redirects` counts these packets.
 pub(super) async fn point_at_tail(
     attempt: &Attempt<'_>,
     source: &Address,
     role: &MemberRole,
+    redirects: &mut usize,
 ) -> Result<(), Fault> {
     let ip = ip_of(source).await?.to_string();
     let source = Address { host: ip.clone(), ..*source };
@@ -59,6 +60,10 @@ pub(super) async fn point_at_tail(
         let upstream = topology.upstream();
         let upstream =
             upstream.ok_or_else(|| Fault::passing("it is no replica", "nothing: the leader decides anew"))?;
+        if *redirects > 0 && upstream.bus_port != NO_PORT {
+            hide_from(attempt, &topology.myself, upstream).await?;
+        }
+        *redirects += 1;
         let to = Location { ip: &ip, port: source.port, other_port: 0, bus_port: NO_PORT };
         send(attempt, &topology, bus::redirect(upstream, to)).await?;
         found = attempt.exchange(&look).await?;
@@ -71,6 +76,19 @@ pub(super) async fn point_at_tail(
         "it ignores the packet on the cluster bus that points it at the tail",
         "use a version that Primacy is tested with",
     ))
+}
+
+/// An old primary that runs would correct its address again and again, and a long command would never arrive whole. So it
+/// loses the member's address too, until one of the two is told to follow. `CLUSTER FORGET` would spread to all servers.
+async fn hide_from(attempt: &Attempt<'_>, member: &ClusterNode, upstream: &ClusterNode) -> Result<(), Fault> {
+    attempt.permitted()?;
+    let link = attempt.links.shards().link_to(&upstream.id);
+    let Some(link) = link else { return Ok(()) };
+    let (access, packet, within) = (link.access(), bus::hide(member), attempt.remaining() / 4);
+    if let Err(why) = Box::pin(bus::send(link.address(), upstream.bus_port, &access, &packet, within)).await {
+        tracing::debug!(group = %attempt.action.group, "the old primary interrupts the rescue: {why}");
+    }
+    Ok(())
 }
 
 /// Gossip knows no names. A name that has both kinds of addresses gives the same one each time.

@@ -173,10 +173,11 @@ pub(super) async fn keep_at_tail(
     attempt: &Attempt<'_>,
     source: &Address,
     role: &MemberRole,
+    redirects: &mut usize,
 ) -> Result<(), Fault> {
     match attempt.mode {
         Mode::Plain => Ok(()),
-        Mode::Cluster => gossip::point_at_tail(attempt, source, role).await,
+        Mode::Cluster => gossip::point_at_tail(attempt, source, role, redirects).await,
     }
 }
 
