@@ -127,7 +127,7 @@ impl Gates {
             of_group.retain(|open| !gates.iter().any(|gate| Arc::ptr_eq(gate, open)));
             !of_group.is_empty()
         });
-        for gate in gates.iter().filter(|gate| !gate.is_spare()) {
+        for gate in gates.iter().filter(|gate| gate.has_metrics()) {
             gate.record();
             let labels = gate.labels();
             gauge!("primacy_gate_connections", &labels).set(0.0);
@@ -144,7 +144,7 @@ impl Gates {
 
     /// Records the metrics of the gates.
     pub(crate) fn record(&self) {
-        self.all().iter().filter(|entrance| !entrance.is_spare()).for_each(|entrance| entrance.record());
+        self.all().iter().filter(|entrance| entrance.has_metrics()).for_each(|entrance| entrance.record());
     }
 
     /// Closes the gates of a removed group.

@@ -46,6 +46,11 @@ pub(super) fn open(config: &GateConfig, listeners: &Listeners) -> Result<Vec<Ent
 }
 
 impl Entrance {
+    /// The gauges of a removed shard must return to 0.
+    pub(super) fn has_metrics(&self) -> bool {
+        !self.is_spare() || self.stats().accepted_total > 0
+    }
+
     /// Whether it is a port for a shard that may be added. A gate without any shard shows its first.
     pub(super) fn is_spare(&self) -> bool {
         self.shard.as_ref().is_some_and(|ShardPort { cluster, number, .. }| {
