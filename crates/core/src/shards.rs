@@ -16,7 +16,7 @@ const SETTLES_AFTER: Duration = Duration::from_secs(2);
 
 /// What a failover leaves behind while slots move. If both sides are replaced, no server knows of the move any more.
 pub(crate) const STRANDED_KEYS: &str = "slots were moving, so after the failover some keys may read as missing until \
-    redis-cli --cluster fix has run with --cluster-search-multiple-owners";
+    the move is reopened; first note the moving slots that the status shows";
 
 impl State {
     /// The shards of a Redis Cluster, in the order of their names.

@@ -159,7 +159,7 @@ fn of_transitions(&Facts { view, now, wall, .. }: &Facts<'_>, group: &Group) -> 
     });
     let stranded = blind.map(|t| {
   let detail = format!("the failover on {} had an unknown loss: if slots were moving, keys may lie at a shard that does not serve them", t.started_at);
-  let remedy = "while all shards serve, and before a server restarts, run redis-cli --cluster fix once with --cluster-search-multiple-owners";
+  let remedy = "while all shards serve, and before a server restarts, send CLUSTER SETSLOT SLOT IMPORTING OWNER-ID for each such slot to the primary that was receiving it, then run redis-cli --cluster fix";
   Finding::new(FindingKind::KeysMayBeStranded, detail).remedy(Remedy::repair(remedy))
 });
     open.into_iter().chain(stranded).collect()
