@@ -52,17 +52,6 @@ pub async fn a_cluster_is_adopted_from_one_address_named_as_a_whole_and_given_ba
     says(&ok(&d, &format!("status {CLUSTER}")).await, "primaries: 2 at west");
     says(&refused(&d, "pause session", 2).await, "there is no group session");
 
-    d.redis.at("east").try_for_each(RedisServer::freeze).unwrap();
-    wait_for("one line for both shards", PATIENCE, async || {
-        let text = d.cli(["status", CLUSTER]).await?.stdout;
-        ensure!(text.contains("at risk: each shard of sessions: "), "{text}");
-        Ok(())
-    })
-    .await
-    .unwrap();
-    d.redis.at("east").try_for_each(RedisServer::thaw).unwrap();
-    d.wait_settled(PATIENCE).await.unwrap();
-
     release(&d, CLUSTER).await;
     d.redis.wait_whole(PATIENCE).await.unwrap();
     for ((settings, users), (settings_before, users_before)) in state().await.into_iter().zip(before) {

@@ -453,6 +453,37 @@ mod tests {
     }
 
     #[test]
+    fn what_shards_have_in_common_is_printed_once() {
+        let mut report = report();
+        let model = report.groups.remove(0);
+        let kinds = [FindingKind::SlotsUnserved, FindingKind::StandbyDown, FindingKind::SlotsMoving];
+        let shard = |(number, count): (u32, usize)| GroupStatusReport {
+            group: GroupReport { group: format!("shop-{number}"), ..model.group.clone() },
+            assessment: assessed(
+                "pass",
+                kinds[..count].iter().map(|kind| assess::Finding::new(*kind, kind.word())).collect(),
+            ),
+            shard: Some(ShardReport {
+                redis_cluster: "shop".into(),
+                number,
+                slots: None,
+                slot_count: None,
+                moves: vec![],
+            }),
+            ..model.clone()
+        };
+        report.groups = [(1, 2), (2, 3), (3, 3)].map(shard).into();
+        let text = report.text(NOW_US, false, PLAIN);
+        assert!(text.starts_with("outage: shop: slots_unserved\n\n"), "{text}");
+        assert!(
+            text.ends_with(
+                "\n\nat risk: each shard of shop: standby_down\nat risk: shop-2, shop-3: slots_moving\n"
+            ),
+            "{text}"
+        );
+    }
+
+    #[test]
     fn pause_reports_the_state_of_the_primary() {
         let mut status = report().groups.remove(0);
         let mut told = |health: &str| {
