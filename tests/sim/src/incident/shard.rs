@@ -21,7 +21,7 @@ pub(super) fn setup(seed: u64) -> Setup {
     let dice = &mut Dice::new(seed, 30);
     let mut setup = match seed % 8 {
         0 => with_slots(seed, dice),
-        1 => gates::setup(seed / 8),
+        1 => with_gates(seed / 8),
         2 | 3 => fenced_redis(restart::setup, dice),
         _ => with_gossip(fenced_redis(Setup::draw, dice), dice),
     };
@@ -38,6 +38,15 @@ fn fenced_redis(of_seed: fn(u64) -> Setup, dice: &mut Dice) -> Setup {
             return setup;
         }
     }
+}
+
+/// The first copies of the stock cluster take seconds. With a long lease on top, the fault would precede the short leases.
+fn with_gates(seed: u64) -> Setup {
+    let mut setup = gates::setup(seed);
+    if setup.incident.is_some() {
+        setup.lease_ttl.fill(setup.timings.lease_ttl);
+    }
+    setup
 }
 
 /// Former primaries often return with the highest epoch, and one server may lose nodes.conf.
