@@ -6,8 +6,8 @@
 use super::ask::{self, Scope, Unusable};
 use super::bus_links::BusRepair;
 use crate::actions::is_promoted;
-use crate::cluster::Topology;
 use crate::cluster::bus::NO_PORT;
+use crate::cluster::{ClusterNode, Topology};
 use crate::conf::{SHARD_SETTINGS, replication_user, split_user};
 use crate::link::PackedCommands;
 use crate::{Link, info, reply};
@@ -18,12 +18,13 @@ use std::sync::Arc;
 /// The versions of Redis and of Valkey on which the packets of the bus are tested.
 const TESTED_REDIS: [&str; 2] = ["7.0.", "8.8."];
 const TESTED_VALKEY: [&str; 1] = ["9.1."];
+const ENDPOINT_TYPE: &str = "cluster-preferred-endpoint-type";
 /// Settings, a word that each must not have, and a right value. A Valkey primary would promote a replica when it is stopped,
 /// and a gate cannot translate a redirection without a host.
 const FORBIDDEN: [(&str, &str, &str); 3] = [
     ("shutdown-on-sigterm", "failover", "default"),
     ("shutdown-on-sigint", "failover", "default"),
-    ("cluster-preferred-endpoint-type", "unknown-endpoint", "ip"),
+    (ENDPOINT_TYPE, "unknown-endpoint", "ip"),
 ];
 
 /// The state of these questions on one connection.
@@ -108,7 +109,7 @@ impl ShardProbe {
                 self.status = Arc::new(ShardStatus {
                     moves: topology.moves(tasks.first()),
                     is_down: info::field(state, "cluster_state") != Some("ok"),
-                    wrong_settings: wrong_settings(settings),
+                    wrong_settings: wrong_settings(settings, &topology),
                     untested: !is_tested(server),
                     ..of_table(&topology)
                 });
@@ -172,13 +173,17 @@ fn login(link: &Link, user: &str, role: &MemberRole) -> ReplicationLogin {
 }
 
 /// A higher number than that of `primacy redis-conf` is right too.
-fn wrong_settings(settings: &Value) -> Vec<WrongSetting> {
+fn wrong_settings(settings: &Value, topology: &Topology) -> Vec<WrongSetting> {
     let found = |name| reply::setting_named(settings, name).unwrap_or_default();
     let differing = SHARD_SETTINGS.iter().copied().filter(|&(name, wanted)| match wanted.parse::<u64>() {
         Ok(least) => found(name).parse::<u64>().unwrap_or(0) < least,
         Err(_) => found(name) != wanted,
     });
-    let forbidden = FORBIDDEN.into_iter().filter(|&(name, word, _)| found(name).contains(word));
+    let lacks_name =
+        |node: &ClusterNode| node.hostname.is_none() && node.is_connected && node.bus_port > NO_PORT;
+    let unnamed = topology.all().any(lacks_name).then_some((ENDPOINT_TYPE, "hostname", "ip"));
+    let forbidden =
+        FORBIDDEN.into_iter().chain(unnamed).filter(|&(name, word, _)| found(name).contains(word));
     differing
         .chain(forbidden.map(|(name, _, wanted)| (name, wanted)))
         .map(|(name, wanted)| WrongSetting { name: name.to_owned(), wanted: wanted.to_owned() })

@@ -93,9 +93,13 @@ async fn members_look_like_plain_ones(s: &Scene) {
             && shard.login == ReplicationLogin::ForSource
     })
     .await;
-    s.tell(C, "CONFIG SET cluster-node-timeout 600000").await;
+    s.tell(C, "CONFIG SET cluster-node-timeout 600000 cluster-preferred-endpoint-type hostname").await;
     s.status(C, |_, shard| {
-        shard.wrong_settings.iter().map(|wrong| wrong.name.as_str()).eq(["cluster-node-timeout"])
+        shard
+            .wrong_settings
+            .iter()
+            .map(|wrong| wrong.name.as_str())
+            .eq(["cluster-node-timeout", "cluster-preferred-endpoint-type"])
     })
     .await;
 
