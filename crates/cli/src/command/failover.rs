@@ -3,10 +3,17 @@ use super::{Ask, Emergency, ReasonArgs, failure_of, requested_by, shards};
 use crate::exit::Failure;
 use clap::Args;
 use futures::StreamExt;
+use futures::future::join_all;
+use futures::stream::LocalBoxStream;
+use primacy_client::ClientError;
 use primacy_core::check::Rule;
 use primacy_show::vocabulary::Writes;
 use primacy_wire::v1;
 use primacy_wire::v1::transition_progress::News;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+type Progress = LocalBoxStream<'static, Result<v1::TransitionProgress, ClientError>>;
 
 /// Replaces a lost primary by hand
 ///
@@ -51,20 +58,31 @@ pub(crate) struct FailoverArgs {
 }
 
 pub(crate) async fn run(args: FailoverArgs, ask: &Ask) -> Result<(), Failure> {
-    shards::each(&args.group, ask, async |group, shard| {
-        if shard.is_some_and(|shard| shard.assessment.writes == Writes::Pass) {
-            return shards::say(ask, "it accepts writes: nothing is moved");
+    let show = async |group: &str, news: Result<Progress, Failure>| {
+        follow(&TransitionRequest { verb: "failover", group, dry_run: args.dry_run }, news?, ask).await
+    };
+    let Err(failure) = show(&args.group, start(args.clone(), None, ask).await).await else { return Ok(()) };
+    let status = shards::instead_of(failure, &args.group, ask).await?;
+    // Each of these shards has an outage, so none waits for another.
+    let starts = status.groups.iter().filter(|shard| shard.assessment.writes != Writes::Pass).map(|shard| {
+        let (group, to) = (shard.group.group.clone(), shards::member(Some(shard), args.to.as_deref()));
+        // An epoch is an index of the log. The shard may have got its new primary since that status.
+        let seen_epoch = shard.group.primary.as_ref().map(|primary| primary.revision);
+        let args = FailoverArgs { group: group.clone(), to, ..args.clone() };
+        async move { (group, start(args, seen_epoch, ask).await) }
+    });
+    let started = RefCell::new(join_all(starts).await.into_iter().collect::<BTreeMap<_, _>>());
+    shards::in_turn(&args.group, &status.groups, ask, async |group, _| {
+        let news = started.borrow_mut().remove(&group);
+        match news {
+            Some(news) => show(&group, news).await,
+            None => shards::say(ask, "it accepts writes: nothing is moved"),
         }
-        let to = shards::member(shard, args.to.as_deref());
-        // An epoch is an index of the log. A shard may have got its new primary since that status.
-        let seen_epoch = shard.and_then(|shard| Some(shard.group.primary.as_ref()?.revision));
-        run_one(FailoverArgs { group, to, ..args.clone() }, seen_epoch, ask).await
     })
     .await
 }
 
-async fn run_one(args: FailoverArgs, seen_epoch: Option<u64>, ask: &Ask) -> Result<(), Failure> {
-    let wanted = TransitionRequest { verb: "failover", group: &args.group, dry_run: args.dry_run };
+async fn start(args: FailoverArgs, seen_epoch: Option<u64>, ask: &Ask) -> Result<Progress, Failure> {
     let request = v1::FailoverRequest {
         group: args.group.clone(),
         to: args.to,
@@ -84,7 +102,7 @@ async fn run_one(args: FailoverArgs, seen_epoch: Option<u64>, ask: &Ask) -> Resu
         .failover(request)
         .await
         .map_err(|error| failure_of(&error))?;
-    follow(&wanted, news, ask).await
+    Ok(news.boxed_local())
 }
 
 /// A node before version 0.5.0 drops the flag, and would not look at the host. A dry run shows that.
