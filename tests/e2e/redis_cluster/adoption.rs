@@ -50,6 +50,12 @@ pub async fn a_cluster_is_adopted_from_one_address_named_as_a_whole_and_given_ba
     wait_for("all shards to be at west", PATIENCE, moved).await.unwrap();
     d.wait_settled(PATIENCE).await.unwrap();
     says(&ok(&d, &format!("status {CLUSTER}")).await, "primaries: 2 at west");
+    let skipped = wait_for("a failover that finds nothing to do", PATIENCE, async || {
+        let text = d.cli(["failover", CLUSTER, "--dry-run"]).await?.success()?.stdout;
+        ensure!(text.matches("nothing is moved").count() == 2, "{text}");
+        Ok(())
+    });
+    skipped.await.unwrap();
     says(&refused(&d, "pause session", 2).await, "there is no group session");
 
     release(&d, CLUSTER).await;

@@ -64,7 +64,7 @@ pub(crate) async fn run(args: FailoverArgs, ask: &Ask) -> Result<(), Failure> {
     let Err(failure) = show(&args.group, start(args.clone(), None, ask).await).await else { return Ok(()) };
     let status = shards::instead_of(failure, &args.group, ask).await?;
     // Each of these shards has an outage, so none waits for another.
-    let starts = status.groups.iter().filter(|shard| shard.assessment.writes != Writes::Pass).map(|shard| {
+    let starts = status.groups.iter().filter(|shard| shard.assessment.writes == Writes::Fail).map(|shard| {
         let (group, to) = (shard.group.group.clone(), shards::member(Some(shard), args.to.as_deref()));
         // An epoch is an index of the log. The shard may have got its new primary since that status.
         let seen_epoch = shard.group.primary.as_ref().map(|primary| primary.revision);
@@ -72,11 +72,15 @@ pub(crate) async fn run(args: FailoverArgs, ask: &Ask) -> Result<(), Failure> {
         async move { (group, start(args, seen_epoch, ask).await) }
     });
     let started = RefCell::new(join_all(starts).await.into_iter().collect::<BTreeMap<_, _>>());
-    shards::in_turn(&args.group, &status.groups, ask, async |group, _| {
+    shards::in_turn(&args.group, &status.groups, ask, async |group, shard| {
         let news = started.borrow_mut().remove(&group);
         match news {
             Some(news) => show(&group, news).await,
-            None => shards::say(ask, "it accepts writes: nothing is moved"),
+            None if shard.is_some_and(|shard| shard.assessment.writes == Writes::Unknown) => {
+                Err(Failure::failed(format!("it is not known yet whether {group} accepts writes"))
+                    .remedy("repeat the command, or name that shard"))
+            }
+            None => shards::say(ask, "its primary accepts writes: nothing is moved"),
         }
     })
     .await
