@@ -147,9 +147,14 @@ fn of_moves(facts: &Facts<'_>, cluster: &GroupName, moves: &[ReportedMove<'_>]) 
 
 fn of_transitions(&Facts { view, now, wall, .. }: &Facts<'_>, group: &Group) -> Vec<Finding> {
     let open = shards::open_takeover(group, view, now).map(|Transition { to, .. }| {
-  let detail = format!("{to} may have taken over before a rollback: if slots move before it is back, its return deletes their keys and those of the shard");
-  Finding::new(FindingKind::TakeoverOpen, detail).about(to).remedy(Remedy::repair(format!("do not reshard until {to} is back, or delete its nodes.conf before its start")))
-});
+        let detail = format!(
+            "{to} may have taken over before a rollback: \
+             if slots move before it is back, its return deletes their keys and those of the shard"
+        );
+        Finding::new(FindingKind::TakeoverOpen, detail).about(to).remedy(Remedy::repair(format!(
+            "do not reshard until {to} is back, or delete its nodes.conf before its start"
+        )))
+    });
     // The log does not say why a loss was unknown.
     let mut recent = group.newest_first().take_while(|t| wall.since(t.started_at) < STRANDED_SHOWN);
     let blind = recent.find(|t| {
@@ -158,10 +163,12 @@ fn of_transitions(&Facts { view, now, wall, .. }: &Facts<'_>, group: &Group) -> 
             && t.from.as_ref().is_some_and(|from| *from != t.to)
     });
     let stranded = blind.map(|t| {
-  let detail = format!("the failover on {} had an unknown loss: if slots were moving, keys may lie at a shard that does not serve them", t.started_at);
-  let remedy = "while all shards serve, and before a server restarts, send CLUSTER SETSLOT SLOT IMPORTING OWNER-ID for each such slot to the primary that was receiving it, then run redis-cli --cluster fix";
-  Finding::new(FindingKind::KeysMayBeStranded, detail).remedy(Remedy::repair(remedy))
-});
+        let detail = format!("the failover on {} had an unknown loss: \
+             if slots were moving, keys may lie at a shard that does not serve them", t.started_at);
+        let remedy = "while all shards serve, and before a server restarts, send CLUSTER SETSLOT SLOT IMPORTING OWNER-ID \
+            for each such slot to the primary that was receiving it, then run redis-cli --cluster fix";
+        Finding::new(FindingKind::KeysMayBeStranded, detail).remedy(Remedy::repair(remedy))
+    });
     open.into_iter().chain(stranded).collect()
 }
 
