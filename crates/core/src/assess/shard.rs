@@ -166,7 +166,7 @@ fn of_transitions(&Facts { view, now, wall, .. }: &Facts<'_>, group: &Group) -> 
         let detail = format!("the failover on {} had an unknown loss: \
              if slots were moving, keys may lie at a shard that does not serve them", t.started_at);
         let remedy = "while all shards serve, and before a server restarts, send CLUSTER SETSLOT SLOT IMPORTING OWNER-ID \
-            for each such slot to the primary that was receiving it, then run redis-cli --cluster fix";
+            for each such slot to the primary that was receiving it, then run redis-cli --cluster fix; if only former primaries are unreachable, add the option that it asks for";
         Finding::new(FindingKind::KeysMayBeStranded, detail).remedy(Remedy::repair(remedy))
     });
     open.into_iter().chain(stranded).collect()
@@ -197,7 +197,9 @@ fn fix(&Facts { state, view, now, .. }: &Facts<'_>, cluster: &GroupName, purpose
     let primary = first.primary_member()?;
     let tls = if primary.address.tls { " --tls" } else { "" };
     Some(Remedy::Run {
-        purpose: format!("{purpose}, with --user and REDISCLI_AUTH of a user who may reshard"),
+        purpose: format!(
+            "{purpose}, with --user and REDISCLI_AUTH of a user who may reshard (if only former primaries are unreachable, add the option that it asks for)"
+        ),
         command: format!("redis-cli{tls} --cluster fix {}", shell_word(&primary.address.authority())),
     })
 }
