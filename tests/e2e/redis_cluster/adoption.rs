@@ -5,7 +5,9 @@ use crate::adoption::{edit_as_printed, state_of};
 use crate::harness::PATIENCE;
 use anyhow::ensure;
 use futures::future::join_all;
-use primacy_testbed::{RedisCluster, RedisServer, ShardedDeployment, ShardedOptions, http, wait_for};
+use primacy_testbed::{
+    Credentials, RedisAddress, RedisCluster, RedisServer, ShardedDeployment, ShardedOptions, http, wait_for,
+};
 use serde_json::{Value, json};
 
 const PASSWORD: &str = "s3cret-app";
@@ -78,6 +80,8 @@ pub async fn long_a_shard_comes_and_goes_and_redis_fails_over_by_itself_after_a_
     adopt(&d).await;
     move_slot(&d, 0, 2).await;
     status_when(&d, 2, "the slot to arrive", |status| status["shard"]["slots"] == "0").await;
+    gate_leads(&d, &d.shard_gate("west", 0).unwrap(), 2).await;
+    let port_of_last = d.shard_gate("west", 2).unwrap();
     let last = format!("{CLUSTER}-3");
     says(&refused(&d, &words(&d, "release", &last), 3).await, "still has slots");
     when_possible(&d, &format!("switchover {last}")).await;
@@ -89,6 +93,7 @@ pub async fn long_a_shard_comes_and_goes_and_redis_fails_over_by_itself_after_a_
     })
     .await;
     release(&d, &last).await;
+    gate_leads(&d, &port_of_last, 1).await;
     for server in d.redis.shards.pop().unwrap().group.servers() {
         d.redis.redis_cli(&["--cluster", "del-node", any(&d).address(), &id(server).await]).await.unwrap();
     }
@@ -105,6 +110,22 @@ pub async fn long_a_shard_comes_and_goes_and_redis_fails_over_by_itself_after_a_
         let read = format!("GET {FIRST_KEY}");
         let answers = join_all(shard.group.servers().map(|server| server.query::<u64>(&read))).await;
         ensure!(answers.iter().any(|answer| matches!(answer, Ok(1))), "{answers:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
+
+/// Waits until the gate at west has the first key at the port of that shard, and `from` leads there.
+async fn gate_leads(d: &ShardedDeployment, from: &str, shard: usize) {
+    let (to, read) = (d.shard_gate("west", shard).unwrap(), format!("GET {FIRST_KEY}"));
+    let login = Credentials { username: "default".to_owned(), password: PASSWORD.to_owned() };
+    let [first, last] =
+        [from, &to].map(|at| RedisAddress { credentials: Some(login.clone()), ..RedisAddress::new(at) });
+    wait_for("the gate to lead to the key", PATIENCE, async || {
+        ensure!(last.query::<u64>(&read).await? == 1);
+        let answer = first.query::<u64>(&read).await.map_err(|error| format!("{error:#}"));
+        ensure!(answer == Ok(1) || answer.as_ref().is_err_and(|moved| moved.contains(&to)), "{answer:?}");
         Ok(())
     })
     .await
