@@ -231,7 +231,7 @@ fn of_member(
         let detail = format!(
             "the primary {name} has a login for replication, so gossip could have its data overwritten"
         );
-        wrong(detail, "the `masteruser` that `primacy redis-conf` prints")
+        wrong(detail, "the user for replication that `primacy redis-conf` prints")
     });
     let untested = shard.untested.then(|| {
         let detail = format!("{name} runs version {}, whose cluster bus is untested: a failover may not get the last writes, which then count as lost", status.version);
