@@ -164,7 +164,8 @@ async fn an_empty_primary_wipes_no_standby_and_hinders_no_rescue(s: &mut Scene) 
 
 async fn a_primary_that_gossip_demotes_keeps_its_keys(s: &mut Scene) {
     let epoch = s.table(C).await.myself.config_epoch;
-    s.status(A, |_, shard| shard.config_epoch == epoch).await;
+    // After a repeated promotion, Redis 8 may take the epoch of the first one back from the server that it demoted.
+    s.status(A, |_, shard| shard.config_epoch >= epoch).await;
     s.tell(A, "CLUSTER FAILOVER TAKEOVER").await;
     let status = s.status(C, |status, _| is_detached(status)).await;
     assert_eq!((status.keys, status.condition.from_disk), (KEYS, false));
