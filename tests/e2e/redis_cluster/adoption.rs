@@ -17,7 +17,7 @@ pub const FIRST_KEY: &str = "{3560}first";
 pub async fn a_cluster_is_adopted_from_one_address_named_as_a_whole_and_given_back_as_it_was(
     options: ShardedOptions,
 ) {
-    let d = start(options).await;
+    let d = start(options, &[0, 1]).await;
     let login = RedisCluster::operator();
     let state = || join_all(d.redis.servers().map(|server| state_of(server.address(), &login)));
     let before = state().await;
@@ -73,20 +73,22 @@ pub async fn a_cluster_is_adopted_from_one_address_named_as_a_whole_and_given_ba
 pub async fn long_a_shard_comes_and_goes_and_redis_fails_over_by_itself_after_a_release(
     options: ShardedOptions,
 ) {
-    let mut d = start(options).await;
+    // The failover of Redis needs the votes of two other shards.
+    let mut d = start(options, &[0, 1, 2]).await;
     adopt(&d).await;
     write(&d, 0, &format!("SET {FIRST_KEY} 1")).await;
     d.redis.add_shard(2).await.unwrap();
     adopt(&d).await;
-    move_slot(&d, 0, 2).await;
-    status_when(&d, 2, "the slot to arrive", |status| status["shard"]["slots"] == "0").await;
+    move_slot(&d, 0, 3).await;
+    status_when(&d, 3, "the slot to arrive", |status| status["shard"]["slots"] == "0").await;
     gate_leads(&d, &d.shard_gate("west", 0).unwrap(), 2).await;
     let port_of_last = d.shard_gate("west", 2).unwrap();
-    let last = format!("{CLUSTER}-3");
+    let last = format!("{CLUSTER}-4");
     says(&refused(&d, &words(&d, "release", &last), 3).await, "still has slots");
     when_possible(&d, &format!("switchover {last}")).await;
-    move_slot(&d, 2, 1).await;
-    status_when(&d, 2, "the shard to be empty", |status| {
+    let last_primary = primary(&d, 3).await.port();
+    move_slot(&d, 3, 1).await;
+    status_when(&d, 3, "the shard to be empty", |status| {
         status["shard"]["slot_count"] == 0
             && status["shard"]["moves"] == json!([])
             && status["assessment"]["condition"] != "outage"
@@ -94,7 +96,10 @@ pub async fn long_a_shard_comes_and_goes_and_redis_fails_over_by_itself_after_a_
     .await;
     release(&d, &last).await;
     gate_leads(&d, &port_of_last, 1).await;
-    for server in d.redis.shards.pop().unwrap().group.servers() {
+    let gone = d.redis.shards.pop().unwrap();
+    let mut servers: Vec<_> = gone.group.servers().collect();
+    servers.sort_by_key(|server| server.port() == last_primary);
+    for server in servers {
         d.redis.redis_cli(&["--cluster", "del-node", any(&d).address(), &id(server).await]).await.unwrap();
     }
     std::fs::write(d.groups_toml(), d.redis.toml(&[])).unwrap();
@@ -153,9 +158,9 @@ pub fn says(text: &str, words: &str) {
     assert!(text.contains(words) && !text.contains("s3cret"), "{words:?} in\n{text}");
 }
 
-/// Two shards, with a password.
-async fn start(mut options: ShardedOptions) -> ShardedDeployment {
-    options.redis.homes = vec![0, 1];
+/// The servers have a password.
+async fn start(mut options: ShardedOptions, homes: &[usize]) -> ShardedDeployment {
+    options.redis.homes = homes.to_vec();
     options.redis.lines =
         vec![format!("requirepass {PASSWORD}\nmasterauth {PASSWORD}\ncluster-node-timeout 12000")];
     ShardedDeployment::start(options).await.unwrap()
@@ -216,7 +221,7 @@ fn adopt_from(d: &ShardedDeployment) -> String {
 fn words(d: &ShardedDeployment, command: &str, name: &str) -> String {
     let files = [d.groups_toml(), d.cluster.nodes()[0].dir().join("node.toml"), d.password_file()];
     let [groups, node, password] = files.map(|file| file.display().to_string());
-    format!("{command} {name} -f {groups} -c {node} --user operator --password-file {password}")
+    format!("{command} {name} --timeout 1m -f {groups} -c {node} --user operator --password-file {password}")
 }
 
 fn any(d: &ShardedDeployment) -> &RedisServer {
