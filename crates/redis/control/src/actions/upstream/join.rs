@@ -8,7 +8,7 @@ use super::gossip::{self, NODES};
 use super::login::{self, ROLE};
 use super::takeover::{self, LEAP, own_number};
 use crate::actions::settings::{Answers, Commands};
-use crate::actions::{Attempt, Fault};
+use crate::actions::{Attempt, Fault, applications};
 use crate::cluster::bus::NO_PORT;
 use crate::cluster::{ClusterNode, Topology};
 use crate::info::Replication;
@@ -51,6 +51,7 @@ pub(super) async fn introduce(
     let at_primary = Attempt { link: attempt.links.link(group, &member.name, address), ..*attempt };
     let mut look = Commands::default();
     look.shut().add(&NODES).add(&[ROLE]).info("replication");
+    applications::ask(&mut look);
     let mut meet_at = now();
     loop {
         let (found, primary) = join(attempt.exchange(&look), read_primary(&at_primary, &member)).await;

@@ -12,7 +12,7 @@ mod takeover;
 pub(super) use takeover::raise_epoch;
 
 use super::settings::{Answers, Commands};
-use super::{Attempt, Fault};
+use super::{Attempt, Fault, applications};
 use crate::cluster::Mode;
 use crate::link::Session;
 use primacy_core::view::MemberRole;
@@ -98,6 +98,8 @@ pub(super) async fn follow(
         }
         Mode::Cluster => {
             let (primary, found) = Box::pin(join::introduce(attempt, primary)).await?;
+            // With the login: if the answer is lost, the member follows, and this action is not repeated.
+            applications::limit(attempt, commands, &found);
             login::give(attempt, &primary, &found, commands)?;
             Ok(Upstream::Cluster(Box::new(primary)))
         }
