@@ -1,6 +1,6 @@
 //! Servers in cluster mode, whose group is one shard of a Redis Cluster (ADR 0109).
 //!
-//! The problem: gossip gives such a server its role and its upstream, whoever has the data. The idea: gossip may point a
+//! The problem: gossip gives such a server its role and its upstream, whichever server has the data. The idea: gossip may point a
 //! server anywhere, but data flows only with a login that an action has given, and that is valid at one member.
 
 pub(crate) mod bus;
