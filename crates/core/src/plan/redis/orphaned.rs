@@ -38,7 +38,7 @@ pub(super) fn record(
     let is_whole = fork.is_some()
         && own.is_some_and(|lineage| lineage.run_id == status.run_id)
         // Gossip demotes it at once, and leaves its data alone.
-&& (status.is_primary() || c.group.spec.shard().is_some())
+        && (status.is_primary() || c.group.spec.shard().is_some())
         && !status.accepts_writes();
     // The stream does not show what an interrupted move of slots has cost.
     let is_whole = is_whole && !(c.group.spec.shard().is_some() && t.lost == Loss::Unknown);
