@@ -44,9 +44,9 @@ pub async fn shards_do_not_switch_while_a_slot_moves_and_keep_it_afterwards(opti
     }
 }
 
-/// A move counts as abandoned after a minute.
+/// A move counts as abandoned when one leader has seen it for a minute.
 #[tokio::test(flavor = "multi_thread")]
-async fn long_a_failover_in_a_move_needs_consent_and_the_remedy_finds_all_keys() {
+async fn long_alone_a_failover_in_a_move_needs_consent_and_the_remedy_finds_all_keys() {
     let mut d = ShardedDeployment::start_serving(options()).await.unwrap();
     let keys = fill(&d, 0).await;
     move_half(&d, &keys).await;
