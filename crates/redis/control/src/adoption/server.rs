@@ -25,6 +25,9 @@ pub(super) const NAME: &str = "primacy-adoption";
 pub(super) const ADMIN: &str = "admin";
 /// A replica tries to connect once a second.
 const RECONNECT_WITHIN: Duration = Duration::from_secs(10);
+/// The process of a server is recognised by its uptime, which must not be older than this.
+const UPTIME_FRESH: Duration = Duration::from_millis(300);
+const READS_MAX: u32 = 5;
 const POLL_PAUSE: Duration = Duration::from_millis(10);
 pub(super) const LOG_IN: &str = "name a user with all rights by --user and --password-file; without them the user is \
      default, and REDISCLI_AUTH has its password";
@@ -198,11 +201,30 @@ impl Servers {
             has_keys: text(4).is_some_and(|keyspace| keyspace.contains("keys=")),
             clients,
             replicas,
-            files: boot::load(&server, &member.address).await.map(|(files, _)| files),
+            files: self.files(&session, member).await.map_err(failed)?,
             server,
             session,
             within: self.within,
         })
+    }
+
+    /// Asks again after a stall, which makes a server on this host look like one in another container.
+    async fn files(
+        &self,
+        session: &Session,
+        member: &MemberSpec,
+    ) -> Result<Result<Files, BootFence>, String> {
+        let mut reads = 1;
+        loop {
+            let fresh_until = now().after(UPTIME_FRESH);
+            let answers = send(session, &[words(["INFO", "server"])], self.within).await?;
+            let server = info::Server::parse(answers.first().and_then(reply::text).unwrap_or_default());
+            let files = boot::load(&server, &member.address).await.map(|(files, _)| files);
+            if files.is_ok() || now() < fresh_until || reads == READS_MAX {
+                return Ok(files);
+            }
+            reads += 1;
+        }
     }
 
     /// Logs in as the operator, or else as the nodes do. The error is that of the operator.
