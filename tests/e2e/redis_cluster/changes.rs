@@ -8,9 +8,9 @@ use crate::tls::Certificates;
 use primacy_testbed::{RedisServer, ServerTls, ShardedDeployment, ShardedOptions, Workdir, wait_for};
 use serde_json::Value;
 
-/// In total more than the sockets to a standby can buffer.
 const RESCUED_VALUES: usize = 200;
-const RESCUED_VALUE_BYTES: usize = 100_000;
+const SMALL_VALUE_BYTES: usize = 100;
+const LARGE_VALUE_BYTES: usize = 100_000;
 
 /// Takeovers at the same moment give epochs that collide, and gossip may undo them seconds later.
 pub async fn switchovers_of_all_shards_a_drill_and_an_evacuation_go_unnoticed(options: ShardedOptions) {
@@ -48,11 +48,22 @@ pub async fn the_loss_of_the_site_with_most_primaries_loses_no_write(mut options
     goes_on(&d, &load, &["north", "west"]).await;
     d.restart_site("east").await.unwrap();
     at_rest(&d, &load).await;
-    rescue(&mut d, 2).await;
+    rescue(&mut d, 2, SMALL_VALUE_BYTES).await;
     reckon(&d, load).await;
 }
 
-pub async fn a_tail_is_rescued_with_tls_on_the_bus(mut options: ShardedOptions) {
+pub async fn a_tail_is_rescued_with_tls_on_the_bus(options: ShardedOptions) {
+    Box::pin(rescue_with_tls(options, SMALL_VALUE_BYTES)).await;
+}
+
+/// The restarted primary corrects its address ten times a second, and this transaction takes longer. It must arrive
+/// within one attempt of the rescue.
+#[tokio::test(flavor = "multi_thread")]
+async fn long_alone_a_restarted_primary_does_not_interrupt_a_large_rescue() {
+    Box::pin(rescue_with_tls(super::options(), LARGE_VALUE_BYTES)).await;
+}
+
+async fn rescue_with_tls(mut options: ShardedOptions, value_bytes: usize) {
     let dir = Workdir::create().unwrap();
     let (certificates, password) = (Certificates::create(dir.path()), dir.path().join("redis.password"));
     std::fs::write(&password, options.cluster.redis.take().unwrap().password).unwrap();
@@ -63,7 +74,7 @@ pub async fn a_tail_is_rescued_with_tls_on_the_bus(mut options: ShardedOptions) 
     let mut d = ShardedDeployment::start_serving(options).await.unwrap();
     when_possible(&d, &format!("switchover {CLUSTER} --to west")).await;
     d.wait_settled(PATIENCE).await.unwrap();
-    rescue(&mut d, 0).await;
+    rescue(&mut d, 0, value_bytes).await;
     d.redis.wait_whole(PATIENCE).await.unwrap();
 }
 
@@ -80,7 +91,7 @@ async fn long_the_demo_loses_the_site_with_most_primaries_and_no_write() {
 }
 
 /// Kills a primary when only the witness has its last writes, finds them at the next one, and starts the old one again.
-async fn rescue(d: &mut ShardedDeployment, index: usize) {
+async fn rescue(d: &mut ShardedDeployment, index: usize, value_bytes: usize) {
     let (shard, site) = (&d.redis.shards[index], site_of(d, index).await);
     let old = shard.at(&site).unwrap();
     let standbys = || shard.group.servers().filter(|server| server.name() != old.name());
@@ -91,7 +102,12 @@ async fn rescue(d: &mut ShardedDeployment, index: usize) {
         let mut client = old.connection().await?;
         redis::cmd("MULTI").exec_async(&mut client).await?;
         for key in &keys {
-            redis::cmd("SET").arg(key).arg(vec![b'x'; RESCUED_VALUE_BYTES]).exec_async(&mut client).await?;
+            redis::cmd("SET").arg(key).arg(vec![b'x'; value_bytes]).exec_async(&mut client).await?;
+        }
+        // A transaction enters the stream at its end, when these links are closed.
+        for standby in standbys() {
+            let user = format!("primacy-repl-{}@{}", standby.name(), old.name());
+            redis::cmd("CLIENT").arg(("KILL", "USER", user)).exec_async(&mut client).await?;
         }
         standbys().try_for_each(RedisServer::freeze)?;
         Ok(redis::cmd("EXEC").exec_async(&mut client).await?)
