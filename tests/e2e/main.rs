@@ -38,7 +38,6 @@ mod no_effect;
 mod nodes;
 mod power_cut;
 mod recovery;
-mod redis_cluster;
 mod redis_gate;
 mod remedy;
 mod report;

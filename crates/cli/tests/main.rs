@@ -3,9 +3,7 @@
 
 mod backup;
 mod certificates;
-mod dry_run;
 mod help;
 mod live;
-mod manual;
 mod reference;
 mod usage;

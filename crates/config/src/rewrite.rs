@@ -2,7 +2,7 @@
 
 mod groups;
 
-pub use groups::{groups, with_shard};
+pub use groups::groups;
 
 use crate::{NodeSection, Peer};
 use primacy_core::Address;

@@ -131,9 +131,9 @@ pub struct Deployment {
     pub cluster: Cluster,
     /// The Redis servers.
     pub group: RedisGroup,
-    pub(crate) group_settings: Vec<String>,
+    group_settings: Vec<String>,
     // Last, so that the processes end before their data is removed.
-    pub(crate) workdir: Workdir,
+    workdir: Workdir,
 }
 
 impl Deployment {

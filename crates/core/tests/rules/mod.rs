@@ -31,7 +31,6 @@ mod repeated;
 mod restart;
 mod restore;
 pub(crate) mod scene;
-mod shards;
 mod short_leases;
 mod stop_first;
 mod sync_standby;

@@ -32,7 +32,6 @@ fn perform(action: &Action) -> String {
         | ActionKind::Promote(_)
         | ActionKind::Mark { .. }
         | ActionKind::Tune { .. }
-        | ActionKind::RaiseEpoch { .. }
         | ActionKind::Follow { .. } => what,
     }
 }

@@ -9,7 +9,6 @@ mod inspect;
 mod probe;
 mod profile;
 mod redials;
-mod shard;
 mod switch;
 mod tls;
 mod witness;

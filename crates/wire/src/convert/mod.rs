@@ -15,7 +15,6 @@ mod outlook;
 mod proof;
 mod refounding;
 mod restore;
-mod shard;
 mod spec;
 mod state;
 mod transition;

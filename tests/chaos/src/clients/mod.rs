@@ -9,7 +9,7 @@ pub(crate) mod pulse;
 mod watch;
 mod write;
 
-pub(crate) use write::{direct_delay, gate_name, shard_writers};
+pub(crate) use write::{direct_delay, gate_name};
 
 use std::future::Future;
 

@@ -134,7 +134,6 @@ impl World {
             }
             ActionKind::Mark { .. } => Ok(Outcome::Marked),
             ActionKind::Tune { .. } => Ok(Outcome::Tuned),
-            ActionKind::RaiseEpoch { .. } => Ok(Outcome::EpochRaised),
             ActionKind::RecoverTail { .. } => self.rescue(m),
             ActionKind::Kill { .. } => Err("no node is on its host"),
         }

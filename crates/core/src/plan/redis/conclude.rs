@@ -105,7 +105,6 @@ fn single(
             | Outcome::FenceSet { .. }
             | Outcome::Marked
             | Outcome::Tuned
-            | Outcome::EpochRaised
             | Outcome::Following,
             _,
         ) => None,

@@ -61,7 +61,6 @@ impl Actions {
                 | ActionKind::Open { .. }
                 | ActionKind::Mark { .. }
                 | ActionKind::Tune { .. }
-                | ActionKind::RaiseEpoch { .. }
                 | ActionKind::Follow { .. } => executor.perform(&action, within).await,
             };
             let done = match &result {
@@ -109,7 +108,6 @@ fn within(kind: &ActionKind) -> Duration {
         | ActionKind::Open { .. }
         | ActionKind::Mark { .. }
         | ActionKind::Tune { .. }
-        | ActionKind::RaiseEpoch { .. }
         | ActionKind::Follow { .. } => WITHIN,
     }
 }

@@ -3,8 +3,7 @@
 //! The candidate's own read offset tells when it has reached the end, even if the tail ends inside a command.
 
 use super::settings::Commands;
-use super::{ActionError, ActionExecutor, Attempt, Fault, upstream};
-use crate::info::Replication;
+use super::{ActionError, ActionExecutor, Attempt, Fault};
 use crate::link::Session;
 use futures::future::BoxFuture;
 use primacy_core::{Action, Address, Position};
@@ -92,17 +91,10 @@ async fn reach(attempt: &Attempt<'_>) -> Result<MemberReach, Fault> {
 }
 
 async fn reach_over(attempt: &Attempt<'_>, session: &Session) -> Result<MemberReach, Fault> {
-    reach_of(replication(attempt, session).await?)
-}
-
-async fn replication(attempt: &Attempt<'_>, session: &Session) -> Result<Replication, Fault> {
     let mut look = Commands::default();
     look.info("replication");
     let replies = session.ask_until(look.pipeline(), attempt.deadline).await?;
-    look.answers(replies).replication()
-}
-
-fn reach_of(replication: Replication) -> Result<MemberReach, Fault> {
+    let replication = look.answers(replies).replication()?;
     if replication.is_primary() {
         let already = || Fault::passing("it is a primary already", "nothing: the leader decides anew");
         let replid = replication.replid2.ok_or_else(already)?;
@@ -124,15 +116,13 @@ fn reach_of(replication: Replication) -> Result<MemberReach, Fault> {
 async fn read(attempt: &Attempt<'_>, source: &Address, end: &Position) -> Result<(), Fault> {
     let mut point = Commands::default();
     point.shut();
-    upstream::read_tail(attempt, source, &mut point);
+    point.speak_like(source, &attempt.link.access());
+    point.add(&["REPLICAOF", &source.host, &source.port.to_string()]);
     let answers = point.answers(redirect(attempt, point.pipeline()).await?);
     answers.all_accepted("CONFIG SET")?;
     answers.all_accepted("REPLICAOF")?;
-    let mut redirects = 0;
     loop {
-        let found = replication(attempt, &*attempt.session().await?).await?;
-        let role = found.role.clone();
-        let at = reach_of(found)?.of_replica()?;
+        let at = reach(attempt).await?.of_replica()?;
         if at.replid != end.replid {
             let what = format!("it holds history {} and not {}", at.replid, end.replid);
             return Err(Fault::permanent(what, "promote another member"));
@@ -145,7 +135,6 @@ async fn read(attempt: &Attempt<'_>, source: &Address, end: &Position) -> Result
                 format!("it has read up to {} of {} in the time given", at.offset_bytes, end.offset_bytes);
             return Err(Fault::passing(what, "see the member's log for what keeps it from the tail"));
         }
-        upstream::keep_at_tail(attempt, source, &role, &mut redirects).await?;
         sleep(POLL_PAUSE).await;
     }
 }

@@ -75,7 +75,6 @@ pub(crate) fn promote(expected: Option<String>) -> ActionKind {
         refuse: vec![],
         witness: None,
         pause: None,
-        slots: None,
     })
 }
 

@@ -4,6 +4,6 @@
 mod copy;
 mod history;
 pub(crate) mod parts;
-pub(crate) mod rescue;
-pub(crate) mod tls;
+mod rescue;
+mod tls;
 mod write_access;

@@ -21,11 +21,9 @@ mod recover;
 mod release;
 mod replies;
 mod send;
-mod shard;
 mod share;
 mod stop;
 mod subscriber;
-mod wait;
 
 use crate::primary::Primary;
 use crate::request::Request;
@@ -157,7 +155,7 @@ impl Connection {
     pub(crate) fn new(
         shared: Arc<Shared>,
         id: u64,
-        [from, via]: [SocketAddr; 2],
+        from: SocketAddr,
         waker: Waker,
         now: Moment,
     ) -> Connection {
@@ -172,7 +170,7 @@ impl Connection {
                 waker,
             },
             view: shared.view(),
-            identity: Identity::new(id, via, &shared),
+            identity: Identity::new(id, &shared),
             shared,
             life: Life::Open,
             mode: Mode::Paired,

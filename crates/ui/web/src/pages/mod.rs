@@ -8,7 +8,6 @@ mod history;
 mod nodes;
 mod overview;
 mod recovery;
-mod redis_cluster;
 pub(crate) mod report;
 pub(crate) mod run;
 pub(crate) mod site;

@@ -158,11 +158,7 @@ impl Api {
         Ok(v1::Restore { step: self.restores.lock().get(&id).and_then(|(_, step)| step.clone()), ..found })
     }
 
-    pub(super) async fn cancel_restore(
-        &self,
-        requester: &Requester,
-        group: GroupName,
-    ) -> Result<v1::Restore, Refusal> {
+    async fn cancel_restore(&self, requester: &Requester, group: GroupName) -> Result<v1::Restore, Refusal> {
         let groups = vec![group.clone()];
         self.guard.permit_all(&requester.caller, AccessRole::Admin, &groups, ACTION)?;
         self.read_as_leader(requester).await?;
