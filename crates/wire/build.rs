@@ -14,6 +14,7 @@ const PROTOS: &[&str] = &[
     "primacy/v1/clients.proto",
     "primacy/v1/command.proto",
     "primacy/v1/directory.proto",
+    "primacy/v1/dry_run.proto",
     "primacy/v1/event.proto",
     "primacy/v1/raft.proto",
     "primacy/v1/restore.proto",

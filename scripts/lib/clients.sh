@@ -88,7 +88,7 @@ build_clients_python() {
     "$python" -m grpc_tools.protoc -I proto "--python_out=$example" "--pyi_out=$example" \
         "--grpc_python_out=$example" "${CLIENTS_PROTOS[@]}" || return 1
     write_launchers 'kafka-aiokafka kafka-python kafka-librdkafka' "$python" "$tests/kafka_clients.py" NAME &&
-        write_launchers 'redis-py redis-py-asyncio geo-redis-py' "$python" "$tests/redis_clients.py" NAME &&
+        write_launchers 'redis-py redis-py-asyncio geo-redis-py cluster-redis-py' "$python" "$tests/redis_clients.py" NAME &&
         write_launchers gate-redis-py "$python" "$tests/gate_redis.py" NAME &&
         write_launchers 'gate-celery gate-celery-worker' "$python" "$tests/gate_celery.py" NAME &&
         write_launchers grpc-python "$python" "$example/follow.py"
@@ -100,7 +100,7 @@ build_clients_node() {
     npm install --include=dev --ignore-scripts --no-audit --no-fund --loglevel=error || return 1
     node=$(node -p process.execPath) || return 1
     write_launchers kafka-kafkajs "$node" "$PWD/kafka.js" NAME &&
-        write_launchers 'redis-ioredis redis-ioredis-detector redis-node-redis' "$node" "$PWD/redis.js" NAME &&
+        write_launchers 'redis-ioredis redis-ioredis-detector redis-node-redis cluster-ioredis' "$node" "$PWD/redis.js" NAME &&
         write_launchers 'gate-ioredis gate-bullmq' "$node" "$PWD/gate.js" NAME
 }
 
@@ -117,7 +117,7 @@ build_clients_java() {
     "${maven[@]}" -f "$tests/pom.xml" dependency:copy-dependencies || return 1
     javac -cp "$tests/target/dependency/*" -d "$tests/target/classes" "$tests"/*.java || return 1
     "${maven[@]}" -f "$example/pom.xml" compile dependency:copy-dependencies || return 1
-    write_launchers 'redis-jedis redis-jedis-pool redis-lettuce redis-lettuce-replica redis-redisson geo-jedis' \
+    write_launchers 'redis-jedis redis-jedis-pool redis-lettuce redis-lettuce-replica redis-redisson geo-jedis cluster-jedis cluster-lettuce' \
         "${jvm[@]}" -cp "$tests/target/classes:$tests/target/dependency/*" RedisClients NAME &&
         write_launchers 'gate-jedis gate-lettuce' \
             "${jvm[@]}" -cp "$tests/target/classes:$tests/target/dependency/*" GateClients NAME &&
@@ -131,7 +131,7 @@ build_clients_go() {
     "$CLIENTS_EXAMPLES/go/generate" || return 1
     go build -C "$CLIENTS_EXAMPLES/go" -o "$PWD/follow" || return 1
     write_launchers 'kafka-franz-go kafka-sarama redis-go-failover redis-go-cluster redis-valkey-go' "$PWD/clients" NAME &&
-        write_launchers gate-go-redis "$PWD/clients" NAME &&
+        write_launchers 'gate-go-redis cluster-go-redis' "$PWD/clients" NAME &&
         write_launchers grpc-go "$PWD/follow"
 }
 

@@ -78,7 +78,7 @@ class Rendered(unittest.TestCase):
         release = Release("rendered")
         self.assertRaisesRegex(AssertionError, "in existingSecret", release.helm, f"template primacy {CHART}")
         sh("kubectl create namespace rendered")
-        commands = manual_commands("argo-cd.md", "Create the Secret once")
+        commands = manual_commands("kubernetes.md", "Create the Secret once")
         sh(commands.replace("NAMESPACE", "rendered").replace("CHART", str(CHART)))
         render = f"template primacy {CHART} {VALKEY} --no-hooks --set existingSecret=primacy"
         release.helm(f"{render} | kubectl -n rendered apply -f -")

@@ -19,7 +19,7 @@ class Passwords(SharedRelease):
         self.release.kubectl(f"patch secret primacy -p '{json.dumps({'stringData': keys})}'")
 
     def follow_manual(self, after):
-        commands = manual_commands("passwords.md", after)
+        commands = manual_commands("security.md", after)
         sh("set -e; NEW=new-app\n" + commands.replace("kubectl", f"kubectl -n {self.release.namespace}"))
         # The kubelet looks at the Secret about once a minute, and when a pod changes.
         self.release.kubectl(f"annotate --overwrite pod {' '.join(PODS)} edited={time.time_ns()}")

@@ -137,8 +137,8 @@ class Values(unittest.TestCase):
         self.assertEqual(helm(tls, {"renderSecret": True}).count("kind: Secret"), 2)
 
     def test_the_examples_of_the_manual(self):
-        pages = "".join(page.read_text() for page in Path("deploy/manual").glob("kubernetes*.md"))
-        examples = re.findall(r"(?s)```yaml\n(?!# Chart.yaml)(.*?)```", pages)
+        page = Path("deploy/manual/kubernetes.md").read_text()
+        examples = re.findall(r"(?s)```yaml\n(.*?)```", page)
         self.assertGreater(len(examples), 5)
         for example in examples:
             site = {"localSite": "east" if "sites.yaml" in example else ""}

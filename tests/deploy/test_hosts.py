@@ -211,7 +211,7 @@ class Hosts(unittest.TestCase):
         app, nodes = ((user, Path(self.dir, file).read_text().strip()) for user, file in files)
         new = [("default", "new-app"), ("primacy", "new-nodes")]
         for host in HOSTS:
-            on(host, "NEW=new-app\n" + manual_commands("passwords.md", "On each host, in any order"))
+            on(host, "NEW=new-app\n" + manual_commands("security.md", "On each host, in any order"))
             on(host, "echo new-nodes >/etc/primacy/redis.password")
             wait_for("the server's file", lambda host=host: on(host, "grep new-app /etc/redis/primacy.conf"))
             wait_for("its memory", lambda host=host: on(host, "grep new-nodes /var/lib/primacy/passwords"))

@@ -38,6 +38,7 @@ mod no_effect;
 mod nodes;
 mod power_cut;
 mod recovery;
+mod redis_cluster;
 mod redis_gate;
 mod remedy;
 mod report;

@@ -40,6 +40,12 @@ async fn the_backlog_gives_way_to_data_that_grows() {
     let set = |size| d.cli(["redis-set", GROUP, "--maxmemory", size, "-c", config.to_str().unwrap()]);
     let refused = set("20mb").await.unwrap();
     assert!(refused.status == Some(1) && refused.stderr.contains("would evict keys"), "{refused:?}");
+    let dry_run = |size| format!("redis-set {GROUP} --maxmemory {size} -c {} --dry-run", config.display());
+    assert!(crate::harness::refused(&d, &dry_run("20mb"), 1).await.contains("would evict keys"));
+    assert!(ok(&d, &dry_run("400000000")).await.contains("would put `maxmemory 400000000` in force"));
+    for server in d.group.servers() {
+        assert_ne!(server.info_field("maxmemory").await.unwrap(), "400000000");
+    }
     set("400mb").await.unwrap().success().unwrap();
     backlogs_become(&d, 64..=64).await;
 }

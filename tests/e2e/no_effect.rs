@@ -29,6 +29,28 @@ fn at_terminal(d: &Deployment, words: &str, typed: &str, code: i32) -> String {
     String::from_utf8_lossy(&script.assert().code(code).get_output().stdout).into_owned()
 }
 
+async fn dry_runs_change_nothing(d: &Deployment) {
+    let trail = ok(d, "audit -o json").await;
+    for (words, says) in [
+        ("pause features --reason disks", "would do: pause features: disks"),
+        ("resume features", "nothing would change"),
+        ("access grant on-call operator", "on-call"),
+        ("access token robot viewer", "token:robot"),
+        ("access retention --days 77", "77"),
+        ("cluster promote 1", "nothing would change"),
+        ("cluster remove 3", "would remove n3"),
+        ("cluster transfer", "the leader"),
+        ("cluster snapshot", "would take a snapshot"),
+    ] {
+        // A node that stalls is a reason to refuse some of them.
+        let run = async || d.cli(words.split(' ').chain(["--dry-run"])).await?.success();
+        let said = wait_for(words, PATIENCE, run).await.unwrap().stdout;
+        assert!(said.contains(says) && said.contains("dry run: "), "{words}: {said}");
+    }
+    assert_eq!(objects(&d.cluster.cli(), "cluster status").await[0]["nodes"].as_array().unwrap().len(), 3);
+    assert_eq!(ok(d, "audit -o json").await, trail);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_that_did_nothing_reports_no_success() {
     let d = harness::deployment().await;
@@ -40,6 +62,7 @@ async fn a_command_that_did_nothing_reports_no_success() {
     assert!(ok(&d, "return west").await.contains("no group had to move"));
     trail_has(&d, "return", "done", "nothing to move (of west)").await;
 
+    dry_runs_change_nothing(&d).await;
     assert!(harness::run(&d, "cluster promote 1").await.stderr.contains("n1 is a voter already"));
     let replay = format!(
         "kafka export evnts --replay -c {}",
@@ -63,6 +86,9 @@ async fn a_command_that_did_nothing_reports_no_success() {
         ("approve 5f0c93a1", "no request"),
     ] {
         let refusal = harness::run(&d, words).await.stderr;
+        if !["status", "report"].iter().any(|reads| words.starts_with(reads)) {
+            assert_eq!(harness::run(&d, &format!("{words} --dry-run")).await.stderr, refusal);
+        }
         assert!(follow_hint(&d, &refusal, "primacy ").await.contains(shown), "{refusal}");
     }
     for words in ["access revoke oncall", "access revoke on-call viewer"] {
@@ -73,6 +99,7 @@ async fn a_command_that_did_nothing_reports_no_success() {
     assert!(ok(&d, "resume features").await.contains("was not paused"));
     trail_has(&d, "resume", "done", "nothing changed").await;
     ok(&d, "pause features --reason disks").await;
+    assert!(ok(&d, "resume features --dry-run").await.contains("would do: resume features"));
     let paused = ok(&d, "pause features --reason fans").await;
     trail_has(&d, "pause", "done", "nothing changed (fans)").await;
     refused(&d, "drill features", 3).await;

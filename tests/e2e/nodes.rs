@@ -235,7 +235,7 @@ async fn long_all_nodes_can_be_replaced_one_by_one() {
     reckon(&d, load, 0).await;
 }
 
-/// The new node has the same host and port and a new id, as `deploy/manual/operations.md` describes.
+/// The new node has the same host and port and a new id, as `deploy/manual/sites.md` describes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_lost_its_disk_is_replaced_at_the_same_address() {
     let mut d = deployment().await;
@@ -256,7 +256,14 @@ async fn a_node_that_lost_its_disk_is_replaced_at_the_same_address() {
     std::fs::write(&file, text).unwrap();
     d.cluster.node_mut(lost).unwrap().respawn().unwrap();
 
-    ok(&d, &format!("--timeout 30s cluster add 4 --site {site} --address {address}")).await;
+    let add = format!("--timeout 30s cluster add 4 --site {site} --address {address}");
+    for _ in 0..2 {
+        assert!(ok(&d, &format!("{add} --dry-run")).await.contains("would add n4"));
+    }
+    ok(&d, &add).await;
+    for _ in 0..2 {
+        assert!(ok(&d, "--timeout 30s cluster promote 4 --dry-run").await.contains("would make n4 a voter"));
+    }
     wait_for("the new node to catch up", PATIENCE, async || {
         d.cli(["cluster", "promote", "4"]).await?.success()
     })
@@ -281,7 +288,7 @@ fn set_aside(node: &Node) {
     std::fs::rename(&data, data.with_extension("aside")).unwrap();
 }
 
-/// The recovery in `deploy/manual/failures.md` for the permanent loss of a majority of the nodes.
+/// The recovery in `deploy/manual/refound.md` for the loss of every data directory.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_lost_its_majority_can_be_founded_again() {
     let mut d = deployment().await;

@@ -178,6 +178,7 @@ async fn long_an_approved_restore_can_be_cancelled_and_outlives_its_node_and_its
         last_restore(d, "running").await
     };
     start().await;
+    assert!(ok(d, "restore features --cancel --dry-run").await.contains("cancel restore"));
     let other = refused(d, &format!("{RESTORE} --keys orders"), 3).await;
     assert_eq!(remedy::command(d, "restore_under_way").await, printed(&other, "or run: "));
     remedy::follow(d, "restore_under_way").await;

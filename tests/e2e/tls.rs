@@ -53,12 +53,12 @@ impl Certificates {
         )
     }
 
-    /// The keys of a gate that ends TLS, and reads at its own site.
+    /// The keys of a gate that ends TLS, reads at its own site, and shares connections.
     fn gate_keys(&self) -> String {
         let Certificates { authority, certificate, key } = self;
         format!(
             "reads = \"session\"\ncert_file = {certificate:?}\nkey_file = {key:?}\nclient_ca_file = {authority:?}\n\
-             member_cert_file = {certificate:?}\nmember_key_file = {key:?}\n"
+             member_cert_file = {certificate:?}\nmember_key_file = {key:?}\nshare_connections = \"always\"\n"
         )
     }
 
@@ -204,6 +204,22 @@ async fn a_gate_ends_tls_and_a_tail_is_rescued_over_tls() {
     .await
     .unwrap();
     let north = servers.settled("east-a").await;
+    for (server, name, key) in [(north, "incr", "count"), (&servers.members[2], "llen", "jobs")] {
+        wait_for("a shared connection with TLS", PATIENCE, async || {
+            let replies = servers.through_gate(3, &format!("-r 50 {name} {key}"), true).await;
+            let numbers: Vec<u64> = replies.lines().map(str::parse).collect::<Result<_, _>>()?;
+            assert!(
+                numbers.windows(2).all(|pair| pair[1] == pair[0] + u64::from(name == "incr")),
+                "{replies}"
+            );
+            let clients: String = server.query("CLIENT LIST").await?;
+            let is_used = |line: &str| line.contains("name=primacy-shared") && !line.contains("cmd=hello");
+            ensure!(numbers.len() == 50 && clients.lines().any(is_used), "{replies}{clients}");
+            Ok(())
+        })
+        .await
+        .unwrap();
+    }
     // The tail begins where the witness attaches.
     servers.wait_for_witness(north).await;
 

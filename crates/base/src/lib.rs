@@ -7,6 +7,7 @@
 
 mod access;
 mod address;
+mod execution;
 mod kafka;
 mod lineage;
 mod loss;
@@ -17,6 +18,7 @@ mod time;
 
 pub use access::{AccessRole, Grant, GroupPattern, GroupPatternError, Identity, IdentityError, Scope, Token};
 pub use address::{Address, AddressError};
+pub use execution::Execution;
 pub use kafka::*;
 pub use lineage::{Lineage, Position};
 pub use loss::{Loss, LossBudget, LossBudgetError, Precision};

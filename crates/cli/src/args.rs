@@ -2,9 +2,9 @@
 
 use crate::command::{
     access, adopt, apply, approve, audit, backup, cert, check, clients, cluster, completions, demo, failback,
-    failover, groups, history, import_sentinel, init, kafka, man, pause, primary, redis_conf, redis_prepare,
-    redis_set, redis_try, release, reload, report, restore, resume, runs, serve, site, status, switchover,
-    users, watch,
+    failover, groups, help, history, import_sentinel, init, kafka, man, pause, primary, redis_conf,
+    redis_prepare, redis_set, redis_try, release, reload, report, restore, resume, runs, serve, site, status,
+    switchover, users, watch,
 };
 use crate::screen::Format;
 use clap::{ArgAction, Args, Parser, Subcommand};
@@ -29,19 +29,12 @@ Exit codes:
   4  no leader, or no node reachable
   5  timed out, outcome unknown; the message says how to find out
   6  status --check: a group or the cluster is at risk
-  7  status --check: clients of a group cannot write
-
-Where to begin:
-  primacy demo                            see it work on this machine, in under a minute
-  primacy check -c node.toml              validate a node's configuration
-  primacy serve -c node.toml              run a node
-  primacy apply -f groups.toml --dry-run  see what a change of the groups would do
-  primacy status                          see how everything is";
+  7  status --check: clients of a group cannot write";
 
 /// Decides which member of each group is the primary.
 #[derive(Debug, Parser)]
 #[command(name = "primacy", version, long_about = ABOUT, after_long_help = AFTER)]
-#[command(disable_help_subcommand = true)]
+#[command(disable_help_subcommand = true, max_term_width = 100)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -102,52 +95,53 @@ pub(crate) struct Global {
 /// The commands, in the order of the help.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    Demo(demo::DemoArgs),
+    Init(init::InitArgs),
     Status(status::StatusArgs),
     Groups(groups::GroupsArgs),
     Primary(primary::PrimaryArgs),
+    Clients(clients::ClientsArgs),
     Watch(watch::WatchArgs),
     History(history::HistoryArgs),
-    Clients(clients::ClientsArgs),
     Switchover(switchover::SwitchoverArgs),
     Failover(failover::FailoverArgs),
     Failback(failback::FailbackArgs),
-    Pause(pause::PauseArgs),
-    Resume(resume::ResumeArgs),
-    Apply(apply::ApplyArgs),
-    Users(users::UsersArgs),
-    #[command(subcommand)]
-    Backup(backup::BackupCommand),
-    Adopt(adopt::AdoptArgs),
-    Release(release::ReleaseArgs),
-    Restore(Box<restore::RestoreArgs>),
-    Report(report::ReportArgs),
-    Drill(runs::DrillArgs),
     Evacuate(runs::EvacuateArgs),
     Return(runs::ReturnArgs),
-    Init(init::InitArgs),
+    Pause(pause::PauseArgs),
+    Resume(resume::ResumeArgs),
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
+    Restore(Box<restore::RestoreArgs>),
+    #[command(subcommand)]
+    Kafka(kafka::KafkaCommand),
+    Check(check::CheckArgs),
+    Apply(apply::ApplyArgs),
+    Serve(serve::ServeArgs),
+    Reload(reload::ReloadArgs),
     #[command(subcommand)]
     Site(site::SiteCommand),
-    Approve(approve::ApproveArgs),
-    Audit(audit::AuditArgs),
     #[command(subcommand)]
-    Access(access::AccessCommand),
-    #[command(subcommand)]
-    Cert(cert::CertCommand),
-    Check(check::CheckArgs),
+    Cluster(cluster::ClusterCommand),
+    Adopt(adopt::AdoptArgs),
+    Release(release::ReleaseArgs),
+    ImportSentinel(import_sentinel::ImportSentinelArgs),
     RedisConf(redis_conf::RedisConfArgs),
     RedisSet(redis_set::RedisSetArgs),
     RedisPrepare(redis_prepare::RedisPrepareArgs),
     RedisTry(redis_try::RedisTryArgs),
-    ImportSentinel(import_sentinel::ImportSentinelArgs),
-    Serve(serve::ServeArgs),
-    Reload(reload::ReloadArgs),
-    #[command(subcommand)]
-    Cluster(cluster::ClusterCommand),
-    #[command(subcommand)]
-    Kafka(kafka::KafkaCommand),
-    Demo(demo::DemoArgs),
     Completions(completions::CompletionsArgs),
     Man(man::ManArgs),
+    Help(help::HelpArgs),
+    Drill(runs::DrillArgs),
+    Report(report::ReportArgs),
+    #[command(subcommand)]
+    Cert(cert::CertCommand),
+    #[command(subcommand)]
+    Access(access::AccessCommand),
+    Users(users::UsersArgs),
+    Approve(approve::ApproveArgs),
+    Audit(audit::AuditArgs),
 }
 
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {

@@ -46,11 +46,13 @@ pub(crate) struct Failure {
     pub(crate) rule: Option<String>,
     /// What to do about it.
     pub(crate) remedy: Option<String>,
+    /// Whether a node answers so to a name that no group has.
+    pub(crate) may_name_no_group: bool,
 }
 
 impl Failure {
     pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Self {
-        Failure { exit, message: message.into(), rule: None, remedy: None }
+        Failure { exit, message: message.into(), rule: None, remedy: None, may_name_no_group: false }
     }
 
     pub(crate) fn failed(message: impl Into<String>) -> Self {

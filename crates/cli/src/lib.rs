@@ -46,5 +46,5 @@ where
 
 /// The definition of the command line, for completions and for programs that print a manual.
 pub fn command() -> clap::Command {
-    args::Cli::command().max_term_width(100)
+    args::Cli::command().override_help(command::help::OVERVIEW)
 }

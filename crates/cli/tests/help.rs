@@ -20,6 +20,41 @@ fn help_matches_its_files() {
 }
 
 #[test]
+fn the_overview_has_each_command_once_on_one_screen() {
+    let mut command = primacy_cli::command();
+    let help = command.render_long_help().to_string();
+    assert!(help.lines().count() < 24 && help.lines().all(|line| line.len() <= 80), "{help}");
+    let rows = help.split("\n\n").nth(1).unwrap().lines();
+    let listed: Vec<_> = rows.flat_map(|row| row[8..].split("  ").next().unwrap().split(", ")).collect();
+    assert_eq!(listed, command.get_subcommands().map(clap::Command::get_name).collect::<Vec<_>>());
+}
+
+fn without_dry_run(command: &clap::Command) -> Vec<String> {
+    let name = command.get_name();
+    if command.has_subcommands() {
+        return command
+            .get_subcommands()
+            .flat_map(without_dry_run)
+            .map(|rest| format!("{name} {rest}"))
+            .collect();
+    }
+    let has_it = command.get_arguments().any(|argument| argument.get_long() == Some("dry-run"));
+    if has_it { vec![] } else { vec![name.to_owned()] }
+}
+
+/// `demo` changes only what it has created, and `check` is the dry run of `serve`. The others only read.
+#[test]
+fn every_command_that_changes_something_has_a_dry_run() {
+    let without: Vec<_> = primacy_cli::command().get_subcommands().flat_map(without_dry_run).collect();
+    assert_eq!(
+        without.join(", "),
+        "demo, status, groups, primary, clients, watch, history, backup list, backup find, backup verify, \
+         kafka duplicates, check, serve, cluster status, import-sentinel, completions, help, report, \
+         access list, audit"
+    );
+}
+
+#[test]
 fn every_documented_command_exists() {
     let contract = [
         "serve",
@@ -62,6 +97,7 @@ fn every_documented_command_exists() {
         "demo",
         "completions",
         "man",
+        "help",
     ];
     let command = primacy_cli::command();
     let mut there: Vec<_> = command.get_subcommands().map(clap::Command::get_name).collect();

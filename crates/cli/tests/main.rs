@@ -3,7 +3,9 @@
 
 mod backup;
 mod certificates;
+mod dry_run;
 mod help;
 mod live;
+mod manual;
 mod reference;
 mod usage;

@@ -62,12 +62,32 @@ fn compare(page: &str, in_page: &Set, in_code: &Set) {
     );
 }
 
+/// The pieces of a line that are in code font.
+fn codes(line: &str) -> impl Iterator<Item = &str> {
+    line.split('`').skip(1).step_by(2)
+}
+
+/// The keys of each section, by its name and its header. A heading or a line "Keys of" names the sections of the
+/// rows that follow, and a row may have several keys.
+fn sections(page: &str) -> BTreeMap<(&str, &str), Vec<&str>> {
+    let (mut sections, mut named) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+    for line in page.lines() {
+        if line.starts_with("##") || line.starts_with("Keys of ") {
+            let headers = codes(line).filter(|code| code.starts_with('['));
+            named = headers.map(|header| (header.trim_matches(['[', ']']), header)).collect();
+        }
+        let keys = if line.starts_with("| `") { line.split('|').nth(1).unwrap() } else { "" };
+        for section in &named {
+            sections.entry(*section).or_default().extend(codes(keys));
+        }
+    }
+    sections
+}
+
 /// Compares the keys on the page with those that the parser names when it refuses an unknown key.
 fn compare_keys(page: &str, parse: impl Fn(&str) -> Result<(), Problems>) {
-    let sections: Vec<_> =
-        tables(page).into_iter().filter(|(heading, _)| heading.starts_with("`[")).collect();
-    let headers = page.lines().filter_map(|line| line.strip_prefix("### ")).map(bare);
-    let headers = [""].into_iter().chain(headers.filter(|header| header.starts_with('[')));
+    let sections = sections(page);
+    let headers = [""].into_iter().chain(sections.keys().map(|(_, header)| *header));
     let text: String = headers.flat_map(|header| [header, "\n\"?\" = 0\n"]).collect();
     let problems = parse(&text).unwrap_err().0;
     let mut in_code = Set::new();
@@ -77,14 +97,13 @@ fn compare_keys(page: &str, parse: impl Fn(&str) -> Result<(), Problems>) {
         in_code.extend(keys.split(", ").map(|key| format!("{section}{key}")));
     }
     let mut in_page = Set::new();
-    for (heading, rows) in &sections {
-        let section = bare(heading).trim_matches(['[', ']']);
-        in_page.extend(rows.iter().map(|row| format!("{section}.{}", bare(&row[0]))));
-        // The parser also names the keys that hold sections. The operator chooses the names `default` and `features`.
+    for ((section, _), keys) in sections {
+        in_page.extend(keys.iter().map(|key| format!("{section}.{key}")));
+        // The parser also names the keys that hold sections, but not the names that the operator chooses.
         let ends = section.match_indices('.').map(|(end, _)| end).chain([section.len()]);
         in_page.extend(
             ends.map(|end| section[..end].to_owned())
-                .filter(|key| !key.ends_with(".default") && !key.ends_with(".features")),
+                .filter(|key| !matches!(key.rsplit_once('.'), Some((_, "default" | "features")))),
         );
     }
     compare("configuration.md", &in_page, &in_code);
@@ -249,6 +268,7 @@ fn fields(item: &str) -> Option<Vec<String>> {
             "#[serde(skip_serializing_if = \"Option::is_none\")]" => {
                 Some(row(field, &kind.replace("null", "absent")))
             }
+            "#[serde(skip_serializing_if = \"Vec::is_empty\")]" => Some(row(field, &(kind + " or absent"))),
             // An enum that is printed as its word.
             other if other.contains("serialize_with") => Some(row(
                 field,
@@ -328,11 +348,11 @@ fn the_page_has_every_metric() {
 
 #[test]
 fn the_page_has_every_finding() {
-    let rows = &tables(&read("deploy/manual/status.md"))["Findings"];
+    let rows = &tables(&read("deploy/manual/alerts.md"))["Findings"];
     let in_page = rows.iter().map(|row| format!("{} {}", bare(&row[0]), row[1])).collect();
     let kinds = primacy_core::assess::FindingKind::ALL.iter();
     compare(
-        "status.md",
+        "alerts.md",
         &in_page,
         &kinds.map(|kind| format!("{} {}", kind.word(), kind.severity().word())).collect(),
     );
@@ -362,6 +382,8 @@ fn no_command_in_a_message_lacks_an_argument_or_has_an_unknown_one() {
     let code: Vec<&str> =
         sources.lines().map(str::trim_start).filter(|line| !line.starts_with(['/', '#'])).collect();
     let code = code.join("\n").replace("\\\n", "");
+    // The synopsis of the help is no command.
+    let code = code.replace("Usage: primacy [OPTIONS] <COMMAND>", "");
     let lines = code
         .split(": primacy ")
         .skip(1)

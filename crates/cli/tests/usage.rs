@@ -31,15 +31,14 @@ fn file(dir: &tempfile::TempDir, name: &str, text: &str) -> PathBuf {
 
 #[test]
 fn help_and_version_go_to_standard_output() {
-    for args in [&["--help"][..], &["switchover", "--help"], &["help"][..1]] {
-        let (code, out, err) = run(args);
-        if args == ["help"] {
-            assert_eq!((code, out.as_str()), (2, ""), "there is --help; {err}");
-        } else {
-            assert_eq!((code, err.as_str()), (0, ""));
-            assert!(out.contains("primacy"), "{out}");
-        }
+    for command in [&[][..], &["switchover"], &["cluster", "add"]] {
+        let (code, out, err) = run(&[command, &["--help"]].concat());
+        assert_eq!((code, err.as_str()), (0, ""));
+        assert!(out.contains(&format!("Usage: primacy {}", command.join(" "))), "{out}");
+        assert_eq!(run(&[&["help"], command].concat()), (code, out, err));
     }
+    let (_, all, _) = run(&["help", "--all"]);
+    assert!(all.contains("--endpoints") && all.contains("Exit codes"), "{all}");
     assert_eq!(run(&["--version"]), (0, format!("primacy {}\n", env!("CARGO_PKG_VERSION")), String::new()));
 }
 
@@ -47,6 +46,8 @@ fn help_and_version_go_to_standard_output() {
 fn bad_usage_exits_with_2_and_says_what_is_right() {
     for (args, says) in [
         (&["swichover", "features"][..], "switchover"),
+        (&["help", "swichover"], "switchover"),
+        (&["approve", "--dry-run"], "<ID>"),
         (&["switchover"], "<GROUP>"),
         (&["primary", "features", "--consistency", "strong"], "linearizable"),
         (&["groups", "--timeout", "10"], "a number with a unit"),

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use tokio::time::timeout;
 use tonic::{Response, Status, Streaming};
 use v1::admin_client::AdminClient;
+use v1::dry_runs_client::DryRunsClient;
 
 /// The operator's requests. The client finds the leader, and repeats a request until its deadline where
 /// repeating is safe.
@@ -68,6 +69,12 @@ unary! {
     transfer_leadership(TransferLeadershipRequest) -> ClusterStatusResponse, Once, "cluster transfer";
     /// Takes a snapshot on the node that answers.
     snapshot(SnapshotRequest) -> SnapshotResponse, Once, "cluster snapshot";
+}
+
+unary! {
+    DryRunsClient:
+    /// Says what a request would do, and changes nothing. The node and its leader need version 0.5.0.
+    dry_run(DryRunRequest) -> ChangeResponse, Download, "dry run";
 }
 
 impl Admin {

@@ -25,7 +25,7 @@ use tonic::Status;
 pub(crate) enum RetryPolicy {
     /// It changes nothing.
     Read,
-    /// The same with a large answer. One node is asked at a time, and may take the whole deadline.
+    /// The same with a large or slow answer. One node is asked at a time, and may take the whole deadline.
     Download,
     /// Executed twice, it has the same effect as once.
     Repeatable,

@@ -7,7 +7,7 @@ pub(super) mod tls;
 use super::Problems;
 use super::section::{Findings, Section, ValueError, string};
 use super::text;
-use primacy_core::GroupName;
+use primacy_core::{GroupName, GroupPattern};
 use primacy_redis::Passwords;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -94,12 +94,33 @@ pub struct ByGroup<T> {
     pub default: T,
     /// For single groups. Such a section takes nothing from the default.
     pub groups: BTreeMap<GroupName, T>,
+    /// For the other groups that match, such as the shards of a Redis Cluster. The longest pattern counts.
+    pub patterns: Vec<(GroupPattern, T)>,
 }
 
 impl<T> ByGroup<T> {
     /// The setting of a group.
     pub fn of(&self, group: &GroupName) -> &T {
-        self.groups.get(group).unwrap_or(&self.default)
+        self.section_of(group).1
+    }
+
+    /// The same with the name of its section.
+    pub fn section_of(&self, group: &GroupName) -> (&str, &T) {
+        let own = self.groups.get_key_value(group).map(|(name, setting)| (name.as_str(), setting));
+        let matching = self.patterns.iter().filter(|(pattern, _)| pattern.matches(group));
+        let matching = matching.map(|(pattern, setting)| (pattern.as_str(), setting));
+        own.or_else(|| matching.max_by_key(|(name, _)| name.len())).unwrap_or(("default", &self.default))
+    }
+
+    /// Fails if `section` is neither a name nor a pattern.
+    pub(super) fn insert(&mut self, section: &str, setting: T) -> Result<(), ValueError> {
+        match (GroupName::new(section), section.parse()) {
+            _ if section == "default" => self.default = setting,
+            (Ok(group), _) => drop(self.groups.insert(group, setting)),
+            (Err(_), Ok(pattern)) => self.patterns.push((pattern, setting)),
+            (Err(e), Err(_)) => return Err(ValueError::new(e.reason, "name the section like the group")),
+        }
+        Ok(())
     }
 }
 
@@ -118,15 +139,8 @@ pub(super) fn read_by_group<T: Default>(
     let mut access = ByGroup::default();
     for name in section.names() {
         let Some(child) = section.child(name) else { continue };
-        if name == "default" {
-            access.default = read_one(child);
-            continue;
-        }
-        match GroupName::new(name) {
-            Ok(group) => {
-                access.groups.insert(group, read_one(child));
-            }
-            Err(e) => section.wrong(name, ValueError::new(e.reason, "name the section like the group")),
+        if let Err(wrong) = access.insert(name, read_one(child)) {
+            section.wrong(name, wrong);
         }
     }
     access

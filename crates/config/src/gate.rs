@@ -1,4 +1,4 @@
-//! `[[gate]]`: a port that leads to the primary of a group. With `ports` it is a gate for Kafka.
+//! `[[gate]]`: a port that leads to the primary of a group. With `ports` it is a gate for Kafka, or for a Redis Cluster.
 
 use super::Problem;
 use super::credentials::{file_of, read_certificate, tls};
@@ -23,11 +23,12 @@ const STALE_MAX: Duration = Duration::from_secs(1);
 /// Below this, the gate would do little else than measure the standby.
 const STALE_MAX_LEAST: Duration = Duration::from_millis(100);
 
-/// The most ports of a gate for Kafka.
+/// The most ports of a gate.
 const PORTS_MAX: usize = 1_024;
 
 /// Each key that needs another one.
-const NEEDS: [(&str, &str); 12] = [
+const NEEDS: [(&str, &str); 13] = [
+    ("cluster", "ports"),
     ("ports", "announce"),
     ("announce", "ports"),
     ("announce_peers", "ports"),
@@ -56,7 +57,7 @@ const REDIS_KEYS: [&str; 7] = [
 /// A TCP port that leads to the primary of a group.
 #[derive(Clone, Debug)]
 pub struct GateConfig {
-    /// The group.
+    /// The group, or the Redis Cluster.
     pub group: GroupName,
     /// The address at which clients connect.
     pub listen: SocketAddr,
@@ -86,6 +87,8 @@ pub struct GateConfig {
     pub upstream_certificate: Option<Arc<CertifiedKey>>,
     /// Set for a gate to a Kafka group.
     pub kafka: Option<KafkaGateConfig>,
+    /// Set for a gate to a Redis Cluster, and for its part for one shard.
+    pub cluster: Option<ClusterGateConfig>,
 }
 
 /// What a read through a gate to Redis sees.
@@ -130,11 +133,48 @@ pub struct KafkaGateConfig {
     pub announce_peers: bool,
 }
 
+/// What a gate to a Redis Cluster needs besides.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterGateConfig {
+    /// The cluster.
+    pub name: GroupName,
+    /// The address that applications are given.
+    pub listen: SocketAddr,
+    /// One port for each shard, from the number 1 on.
+    pub ports: RangeInclusive<u16>,
+    /// The host that clients are told to connect to, if not the one that they have reached.
+    pub announce: Option<String>,
+}
+
 impl GateConfig {
-    /// The addresses at which a gate for Kafka listens for the clients of single brokers.
-    pub fn broker_addresses(&self) -> impl Iterator<Item = SocketAddr> {
-        let ports = self.kafka.iter().flat_map(|kafka| kafka.ports.clone());
-        ports.map(|port| SocketAddr::new(self.listen.ip(), port))
+    /// The addresses at which it listens for the clients of single brokers or shards.
+    pub fn further_addresses(&self) -> impl Iterator<Item = SocketAddr> {
+        let ports =
+            self.kafka.iter().map(|kafka| &kafka.ports).chain(self.cluster.iter().map(|it| &it.ports));
+        ports.cloned().flatten().map(|port| SocketAddr::new(self.listen.ip(), port))
+    }
+
+    /// The key that has the name in `group`.
+    pub fn name_key(&self) -> &'static str {
+        if self.cluster.is_some() { "cluster" } else { "group" }
+    }
+
+    /// Whether it names this group, or its Redis Cluster.
+    pub fn names(&self, spec: &GroupSpec) -> bool {
+        self.group == spec.name || spec.shard().is_some_and(|shard| shard.cluster == self.group)
+    }
+
+    /// The part of a gate to a Redis Cluster that serves one shard. None if it has no port for that number.
+    pub fn for_shard(&self, number: u16) -> Option<GateConfig> {
+        let ClusterGateConfig { name, ports, .. } = self.cluster.as_ref()?;
+        let listen = SocketAddr::new(self.listen.ip(), ports.clone().nth(number.checked_sub(1)?.into())?);
+        Some(GateConfig { group: format!("{name}-{number}").parse().ok()?, listen, ..self.clone() })
+    }
+
+    /// This gate or its part, if that leads to this group.
+    pub fn for_group(&self, spec: &GroupSpec) -> Option<GateConfig> {
+        let gate = spec.shard().map_or_else(|| Some(self.clone()), |shard| self.for_shard(shard.number));
+        gate.filter(|gate| gate.group == spec.name)
     }
 
     /// Whether clients speak TLS with `rediss://` members themselves, so that the gate cannot read their commands.
@@ -147,7 +187,7 @@ impl GateConfig {
         self.tls.is_some() || self.passes_tls_on() && spec.members.iter().all(|member| member.address.tls)
     }
 
-    /// Whether both differ at most in their certificates, which a running gate takes up.
+    /// Whether both differ at most in their certificates, which a running gate takes up. A part counts as the whole.
     pub fn is_same_gate(&self, other: &GateConfig) -> bool {
         let of = |gate: &GateConfig| {
             let kafka = gate
@@ -162,13 +202,52 @@ impl GateConfig {
                 gate.on_missed_messages,
                 gate.share_connections,
             );
-            (gate.group.clone(), gate.listen, gate.proxy_protocol, gate.connections_max, redis, kafka)
+            let place = gate.cluster.is_none().then(|| (gate.group.clone(), gate.listen));
+            (place, gate.cluster.clone(), gate.proxy_protocol, gate.connections_max, redis, kafka)
         };
         of(self) == of(other) && self.standby_commands == other.standby_commands
     }
 
     /// The key for which clients of this group could not use this gate.
     pub fn unusable_for(&self, spec: &GroupSpec) -> Option<Problem> {
+        self.misfit_of_cluster(spec).or_else(|| self.misfit_of_kind(spec))
+    }
+
+    fn misfit_of_cluster(&self, spec: &GroupSpec) -> Option<Problem> {
+        let group = &spec.name;
+        let (key, reason, remedy) = match (&self.cluster, spec.shard()) {
+            (None, Some(shard)) => (
+                "group",
+                format!("{group} is a shard of a Redis Cluster, whose clients need a port for each shard"),
+                format!(
+                    "write cluster = \"{}\" instead, and add ports = \"6401-6416\" in node.toml",
+                    shard.cluster
+                ),
+            ),
+            (Some(cluster), shard) if shard.is_none_or(|shard| shard.cluster != cluster.name) => (
+                "cluster",
+                format!("{group} is no shard of a Redis Cluster with the name {}", cluster.name),
+                "correct the name in node.toml, or write group instead and remove ports".to_owned(),
+            ),
+            (Some(cluster), Some(shard)) if usize::from(shard.number) > cluster.ports.len() => (
+                "ports",
+                format!("it has no port for {group}, so clients cannot reach the slots of that shard"),
+                format!("give the gate in node.toml {} ports or more", shard.number),
+            ),
+            (Some(_), Some(_)) if self.passes_tls_on() && spec.members.iter().any(|it| it.address.tls) => (
+                "cert_file",
+                format!(
+                    "the servers of {group} speak TLS, and a gate that passes TLS on cannot hide their addresses"
+                ),
+                "add cert_file, key_file and announce to the gate in node.toml, or plain_clients = true"
+                    .to_owned(),
+            ),
+            (None, None) | (Some(_), _) => return None,
+        };
+        Some(Problem { key: key.to_owned(), reason, remedy })
+    }
+
+    fn misfit_of_kind(&self, spec: &GroupSpec) -> Option<Problem> {
         let (group, kind) = (&self.group, &spec.kind);
         let speaks_tls = spec.members.iter().all(|member| member.address.tls);
         let (key, reason, remedy) = match (kind, &self.kafka) {
@@ -230,9 +309,13 @@ impl GateConfig {
 }
 
 pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Option<GateConfig> {
-    let group = section.required("group", "group = \"features\"", |v| {
-        parsed::<GroupName>(v, "a group's name", "\"features\"")
-    });
+    let name = |v: &Value| parsed::<GroupName>(v, "a group's name", "\"features\"");
+    let cluster = section.optional("cluster", name);
+    let group = if section.names().any(|key| key == "cluster") {
+        section.optional("group", name).or(cluster.clone())
+    } else {
+        section.required("group", "group = \"features\"", name)
+    };
     let listen = section.required("listen", "listen = \"0.0.0.0:6400\"", socket);
     let proxy_protocol = section.optional("proxy_protocol", boolean).unwrap_or(false);
     let connections_max = section.optional("connections_max", |v| integer(v, 1, 1_000_000));
@@ -261,9 +344,17 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
     }
     check_keys(&section, relays_bytes);
     section.finish();
+    let listen = listen?;
+    let (cluster, kafka) = match cluster {
+        Some(name) => (Some(ClusterGateConfig { name, listen, ports: ports?, announce }), None),
+        None => (
+            None,
+            ports.zip(announce).map(|(ports, announce)| KafkaGateConfig { ports, announce, announce_peers }),
+        ),
+    };
     Some(GateConfig {
         group: group?,
-        listen: listen?,
+        listen,
         proxy_protocol,
         connections_max: connections_max.unwrap_or(CONNECTIONS_MAX) as usize,
         relays_bytes,
@@ -276,20 +367,30 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
         tls,
         has_plain_clients,
         upstream_certificate,
-        kafka: ports.zip(announce).map(|(ports, announce)| KafkaGateConfig {
-            ports,
-            announce,
-            announce_peers,
-        }),
+        kafka,
+        cluster,
     })
 }
 
 /// Refuses keys that lack another one, or have no effect beside another one.
 fn check_keys(section: &Section<'_>, relays_bytes: bool) {
     let given = |key: &str| section.names().any(|name| name == key);
-    for (has, lacks) in NEEDS.into_iter().filter(|(has, lacks)| given(has) && !given(lacks)) {
+    let needs = NEEDS.into_iter().filter(|(_, lacks)| *lacks != "announce" || !given("cluster"));
+    // A client compares the certificate with the host that it is told.
+    let needs = needs.chain(given("cluster").then_some(("cert_file", "announce")));
+    for (has, lacks) in needs.filter(|(has, lacks)| given(has) && !given(lacks)) {
         let remedy = format!("add {lacks}, or remove {has}");
         section.wrong(lacks, ValueError::new(format!("it is missing, and {has} is set"), remedy));
+    }
+    if given("cluster") {
+        let others = ["group", "announce_peers", "broker_cert_file", "sentinel_announce"];
+        for key in others.into_iter().chain(relays_bytes.then_some("relay")).filter(|key| given(key)) {
+            section.wrong(
+                key,
+                ValueError::new("a gate to a Redis Cluster cannot have it", format!("remove {key}")),
+            );
+        }
+        return;
     }
     let (further, reason, other) = match (given("ports"), relays_bytes) {
         (true, _) => (
@@ -358,8 +459,9 @@ fn ports(value: &Value) -> Result<RangeInclusive<u16>, ValueError> {
     let text = string(value, "a range of ports", EXAMPLE)?;
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let port = |text: &str| text.trim().parse::<u16>().ok().filter(|port| *port > 0);
-    let remedy =
-        format!("write FIRST-LAST with a port for each broker and {PORTS_MAX} at most, such as {EXAMPLE}");
+    let remedy = format!(
+        "write FIRST-LAST with a port for each broker or shard and {PORTS_MAX} at most, such as {EXAMPLE}"
+    );
     let ports = port(first).zip(port(last)).map(|(first, last)| first..=last);
     let ports = ports.filter(|ports| (1..=PORTS_MAX).contains(&ports.len()));
     ports.ok_or_else(|| ValueError::new(format!("{text:?} is no such range of ports"), remedy))

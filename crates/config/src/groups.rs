@@ -1,6 +1,7 @@
 //! `groups.toml`: the groups, the same file for every node.
 
 mod kafka;
+mod shards;
 
 use super::section::{
     self, Findings, Section, ValueError, boolean, duration, integer, parsed, plain_address, string, word,
@@ -19,6 +20,8 @@ use toml::{Table, Value};
 
 const DOWN_AFTER: Duration = Duration::from_secs(1);
 const PRIORITY: u64 = 100;
+const REDIS_MEMBER: MemberKeys =
+    MemberKeys { example: "east-a", addresses: one_address, probe: |_, _| Probe::Native };
 
 /// The file with the groups.
 pub struct GroupsFile;
@@ -54,8 +57,8 @@ impl GroupsFile {
         let root = Section::new("", table, &findings);
         let listed: [(Reader, Vec<Section<'_>>); 3] = [
             (read_redis, root.sections(Kind::Redis.key())),
-            (kafka::read, root.sections(Kind::Kafka.key())),
-            (read_endpoint, root.sections(Kind::Endpoint.key())),
+            (|section| kafka::read(section).map(|group| vec![group]), root.sections(Kind::Kafka.key())),
+            (|section| read_endpoint(section).map(|group| vec![group]), root.sections(Kind::Endpoint.key())),
         ];
         let settings = settings::read(&root);
         root.finish();
@@ -65,17 +68,18 @@ impl GroupsFile {
             listed.into_iter().flat_map(|(read, all)| all.into_iter().map(move |s| (read, s)))
         {
             match read(section) {
-                Some(group) => groups.push(group),
+                Some(read) => groups.extend(read),
                 None => whole = false,
             }
         }
+        shards::expand_after(&mut groups);
         let mut problems = findings.into_vec();
         problems.extend(check(&groups).into_iter().chain(circles(&groups)));
         if whole && problems.is_empty() { Ok((groups, settings)) } else { Err(Problems(problems)) }
     }
 }
 
-type Reader = fn(Section<'_>) -> Option<GroupSpec>;
+type Reader = fn(Section<'_>) -> Option<Vec<GroupSpec>>;
 
 /// The kind of the group that a table describes.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -180,7 +184,8 @@ fn circles(groups: &[GroupSpec]) -> Option<Problem> {
     }
 }
 
-fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
+/// One group, or one for each shard.
+fn read_redis(mut section: Section<'_>) -> Option<Vec<GroupSpec>> {
     let common = read_common(&mut section, Kind::Redis, FailoverMode::Automatic);
     let default = RedisSpec::default();
     let max_loss = section.optional("max_loss", |v| parsed(v, "a duration or a size", "\"15s\""));
@@ -209,11 +214,16 @@ fn read_redis(mut section: Section<'_>) -> Option<GroupSpec> {
         users: section.optional("users", |v| word(v, &policies)).unwrap_or(default.users),
         backup: super::backup::read_spec(&section),
         announced: default.announced,
+        shard: None,
     };
-    let shape = MemberKeys { example: "east-a", addresses: one_address, probe: |_, _| Probe::Native };
-    let members = read_members(&section, &shape, Some(&mut redis.announced));
+    let members = read_members(&section, &REDIS_MEMBER, Some(&mut redis.announced));
+    let shards = shards::read(&section, common.name.as_ref());
     section.finish();
-    common.into_spec(GroupKind::Redis(redis), members?)
+    let (whole, shards) = (common.into_spec(GroupKind::Redis(redis), members?)?, shards?);
+    if shards.is_empty() {
+        return Some(vec![whole]);
+    }
+    Some(shards.into_iter().map(|shard| shard.into_spec(&whole)).collect())
 }
 
 /// An endpoint has no data, so there is nothing to lose or to copy. Gates lead to it only under a lease.

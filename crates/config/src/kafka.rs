@@ -137,10 +137,8 @@ pub(super) fn digests(sections: Option<&toml::Value>, base: &Path) -> ByGroup<u6
     for (name, section) in sections.and_then(toml::Value::as_table).into_iter().flatten() {
         let mut digest = DefaultHasher::new();
         add_to_digest(&mut digest, (name, section), base);
-        match name.parse() {
-            Ok(group) if name != "default" => drop(digests.groups.insert(group, digest.finish())),
-            Ok(_) | Err(_) => digests.default = digest.finish(),
-        }
+        // The reader of the sections reports a wrong name.
+        digests.insert(name, digest.finish()).ok();
     }
     digests
 }

@@ -30,7 +30,7 @@ pub use backup::{BackupConfig, BackupStore, Pruner};
 pub use canary::CanaryLogin;
 pub use credentials::NAME_CERTIFICATE;
 pub use credentials::{ByGroup, Credentials, RedisAccess, Secret, Tls};
-pub use gate::{GateConfig, KafkaGateConfig, OnMissedMessages, Reads, ShareConnections};
+pub use gate::{ClusterGateConfig, GateConfig, KafkaGateConfig, OnMissedMessages, Reads, ShareConnections};
 pub use groups::GroupsFile;
 pub use groups::problem_of;
 pub use hook::Hook;

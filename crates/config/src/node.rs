@@ -252,8 +252,8 @@ impl NodeConfig {
     /// The gates that would not work for clients of these groups.
     pub fn unusable_gates(&self, groups: &[GroupSpec]) -> Vec<Problem> {
         let of_gate = |(n, gate): (usize, &GateConfig)| {
-            let group = groups.iter().find(|group| group.name == gate.group)?;
-            let Problem { key, reason, remedy } = gate.unusable_for(group)?;
+            let mut named = groups.iter().filter(|group| gate.names(group));
+            let Problem { key, reason, remedy } = named.find_map(|group| gate.unusable_for(group))?;
             Some(Problem { key: format!("gate[{n}].{key}"), reason, remedy })
         };
         self.gates.iter().enumerate().filter_map(of_gate).collect()
@@ -348,8 +348,8 @@ fn check_listeners(findings: &Findings, node: Option<&NodeSection>, gates: &[Opt
     });
     let of_gates =
         gates.iter().enumerate().filter_map(|(n, gate)| Some((n, gate.as_ref()?))).flat_map(|(n, gate)| {
-            let of_brokers = gate.broker_addresses().map(move |at| (format!("gate[{n}].ports"), at));
-            std::iter::once((format!("gate[{n}].listen"), gate.listen)).chain(of_brokers)
+            let further = gate.further_addresses().map(move |at| (format!("gate[{n}].ports"), at));
+            std::iter::once((format!("gate[{n}].listen"), gate.listen)).chain(further)
         });
     let mut reported = BTreeSet::new();
     let mut taken: Vec<(String, SocketAddr)> = Vec::new();

@@ -191,7 +191,13 @@ pub(super) fn read(
 }
 
 fn sections(redis: &mut RedisAccess) -> impl Iterator<Item = (&str, &mut Credentials)> {
-    redis.groups.iter_mut().map(|(group, of)| (group.as_str(), of)).chain([("default", &mut redis.default)])
+    let patterns = redis.patterns.iter_mut().map(|(pattern, of)| (pattern.as_str(), of));
+    redis
+        .groups
+        .iter_mut()
+        .map(|(group, of)| (group.as_str(), of))
+        .chain(patterns)
+        .chain([("default", &mut redis.default)])
 }
 
 fn read_group(section: Section<'_>, control: Option<&str>, base: &Path, warned: &Findings) -> GroupPasswords {

@@ -2,7 +2,7 @@
 
 mod groups;
 
-pub use groups::groups;
+pub use groups::{groups, with_shard};
 
 use crate::{NodeSection, Peer};
 use primacy_core::Address;

@@ -4,6 +4,10 @@
 //! of a client that connects for each request, or reads after each write. The idea: two comparisons. A connection that no
 //! gate claims is direct. And writes that the server counts beyond those that the gates have sent are direct too.
 //!
+//! A client that shows no write is found only by chance while scripts or modules write in every second, if it writes
+//! less than about 1 % of what the gates write, or if it sends only `DEL` or blocking commands. Behind NAT the counts
+//! alone decide, and the leader waits a silent primary out while they cannot be compared.
+//!
 //! This module must not know how the server and the nodes are asked.
 
 use crate::{CollectOrdered, Moment};

@@ -30,6 +30,7 @@ pub mod restore;
 pub mod run;
 pub mod sentinel_gate;
 pub mod series;
+pub mod shards;
 pub mod shared_clusters;
 pub mod short_leases;
 pub mod stale_replicas;

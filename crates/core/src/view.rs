@@ -15,6 +15,7 @@ mod of_group;
 mod period;
 mod rate;
 mod reports;
+mod shard;
 mod turns;
 mod unlinked;
 
@@ -34,6 +35,9 @@ pub use primacy_base::{Alignment, MirrorLag, MirrorMode};
 pub use primacy_base::{ClusterStatus, OrphanExport, PartitionList, Reset};
 pub use rate::StreamRate;
 pub use reports::{AppliedRevision, GateReport, GateRequests, RemoteCopyReport, WitnessGrant, WitnessReport};
+pub use shard::{
+    MoveDirection, MoveMethod, ReplicationLogin, ShardClaim, ShardStatus, SlotMove, WrongSetting,
+};
 pub use turns::{TURN_COVERED, Turns};
 pub use unlinked::UnlinkedStandby;
 
@@ -242,6 +246,8 @@ pub struct View {
     /// The answer of a group's primary with the highest offset in its own lineage. A process that was
     /// restarted reports another lineage, and must not replace this answer.
     pub last_of_primary: BTreeMap<GroupName, (Moment, Arc<MemberStatus>)>,
+    /// The slots of each shard of a Redis Cluster.
+    pub claims: BTreeMap<GroupName, ShardClaim>,
     /// How fast each node saw the streams of the group's present and earlier primaries grow.
     pub rates: BTreeMap<(GroupName, NodeId), Vec<StreamRate>>,
     /// How the stream of a group's primary grew until its last answer.
@@ -334,6 +340,7 @@ impl View {
         let longest = state.leadership.map_or(0, |l| l.lease_ttl_us);
         self.times.lease_ttl_before = Duration::from_micros(longest);
         self.evacuated = crate::run::evacuated::sites(state);
+        self.claims.retain(|name, _| state.groups.get(name).is_some_and(|group| group.primary.is_some()));
         self.site_watch.follow(&state.admin.journal.progress);
         let open = state.admin.journal.progress.open.iter();
         let earlier = open.filter(|p| {
@@ -398,6 +405,7 @@ impl View {
         let counts = group.spec.is_redis();
         if counts && group.primary.as_ref().is_some_and(|p| p.member == *member) {
             self.note_attached(group, &observation);
+            self.note_claim(group, &observation);
         }
         let key = (name.clone(), member.clone());
         self.note_link(&key, &observation);

@@ -233,6 +233,9 @@ fn digest(status: &MemberStatus) -> u64 {
     (syncing, obstacle.as_ref().map(discriminant), discriminant(persistence), from_disk, writes_wait)
         .hash(hasher);
     mark.as_ref().map(|mark| mark.epoch.0).hash(hasher);
+    if let Some(shard) = &status.condition.shard {
+        shard.hash(hasher);
+    }
     match &status.role {
         MemberRole::Primary { replicas } => {
             for replica in replicas {

@@ -131,9 +131,9 @@ pub struct Deployment {
     pub cluster: Cluster,
     /// The Redis servers.
     pub group: RedisGroup,
-    group_settings: Vec<String>,
+    pub(crate) group_settings: Vec<String>,
     // Last, so that the processes end before their data is removed.
-    workdir: Workdir,
+    pub(crate) workdir: Workdir,
 }
 
 impl Deployment {

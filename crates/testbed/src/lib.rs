@@ -31,6 +31,7 @@ pub mod process;
 pub mod programs;
 pub mod redis_address;
 pub mod redis_application;
+pub mod redis_cluster;
 pub mod redis_group;
 pub mod redis_sentinel;
 pub mod redis_server;
@@ -61,6 +62,10 @@ pub use newest_servers::{REDIS_8_VERSION, VALKEY_VERSION, minio_server, redis_8_
 pub use process::{Process, ProcessSpec, Signal};
 pub use redis_address::{Credentials, RedisAddress};
 pub use redis_application::RedisApplication;
+pub use redis_cluster::{
+    RedisCluster, RedisClusterOptions, ServerTls, Shard, ShardedDeployment, ShardedLoad, ShardedOptions,
+    key_slot,
+};
 pub use redis_group::RedisGroup;
 pub use redis_sentinel::{RedisSentinel, SentinelOptions};
 pub use redis_server::{RedisOptions, RedisServer};

@@ -42,6 +42,14 @@ impl RedisAddress {
             .with_context(|| format!("cannot connect to Redis at {}", self.address))
     }
 
+    /// The answer to a command whose words have spaces between them, on a new connection.
+    pub async fn query<T: redis::FromRedisValue>(&self, words: &str) -> Result<T> {
+        let mut command = redis::Cmd::new();
+        command.arg(words.split(' ').collect::<Vec<_>>());
+        let answer = command.query_async(&mut self.connect().await?).await;
+        answer.with_context(|| format!("{words} at {} failed", self.address))
+    }
+
     /// Deletes all keys.
     pub async fn flush_all(&self) -> Result<()> {
         Ok(redis::cmd("FLUSHALL").exec_async(&mut self.connect().await?).await?)

@@ -9,7 +9,7 @@ use futures::future::try_join_all;
 
 use crate::host::Host;
 use crate::load::Target;
-use crate::redis_server::{RedisOptions, RedisServer};
+use crate::redis_server::{RedisOptions, RedisServer, info_fields};
 use crate::wait::wait_for;
 
 /// The running members, in order of preference.
@@ -93,6 +93,37 @@ impl RedisGroup {
         self.members.iter().map(|member| &member.server)
     }
 
+    /// The members' sites, in the same order.
+    pub fn sites(&self) -> impl Iterator<Item = &str> {
+        self.members.iter().map(|member| member.site.as_str())
+    }
+
+    /// The primary, according to the servers.
+    ///
+    /// # Errors
+    /// Unless there is one primary, and all other members have their link up and its stream.
+    pub async fn primary(&self) -> Result<&RedisServer> {
+        let (mut primaries, mut streams) = (Vec::new(), Vec::new());
+        for server in self.servers() {
+            let mut info = info_fields(&server.query::<String>("INFO replication").await?);
+            match info.get("master_link_status") {
+                None => primaries.push(server),
+                Some(link) => {
+                    ensure!(link == "up", "the link of {} in {} is {link}", server.name(), self.name);
+                }
+            }
+            streams.push(info.remove("master_replid"));
+        }
+        streams.dedup();
+        ensure!(
+            primaries.len() == 1 && streams.len() == 1,
+            "{} has {} primaries, and the streams {streams:?}",
+            self.name,
+            primaries.len()
+        );
+        Ok(primaries[0])
+    }
+
     /// A member's server by its name.
     pub fn member(&self, name: &str) -> Result<&RedisServer> {
         self.servers().find(|server| server.name() == name).ok_or_else(|| self.unknown(name))
@@ -151,12 +182,18 @@ pub(crate) fn groups_toml<'a>(
     for line in settings {
         let _ = writeln!(text, "{line}");
     }
+    text + &members_toml("redis", members)
+}
+
+/// The tables of these members below the table `parent`.
+pub(crate) fn members_toml<'a>(parent: &str, members: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+    let mut text = String::new();
     for (index, (site, address)) in members.enumerate() {
         let member = RedisGroup::member_name(site);
         let priority = 100_usize.saturating_sub(index * 10).max(1);
         let _ = write!(
             text,
-            "\n[[redis.member]]\nname = {member:?}\nsite = {site:?}\naddress = {address:?}\npriority = {priority}\n"
+            "\n[[{parent}.member]]\nname = {member:?}\nsite = {site:?}\naddress = {address:?}\npriority = {priority}\n"
         );
     }
     text

@@ -131,6 +131,11 @@ impl RedisServer {
         &self.spec.log
     }
 
+    /// Its directory: redis.conf, log and data.
+    pub fn dir(&self) -> &Path {
+        &self.spec.dir
+    }
+
     /// SIGKILL; returns when the process has ended.
     pub fn kill(&self) -> Result<()> {
         self.process.kill()
@@ -163,6 +168,11 @@ impl RedisServer {
     /// A new connection with 5 s for each answer.
     pub async fn connection(&self) -> Result<MultiplexedConnection> {
         self.address.connect().await
+    }
+
+    /// See [`RedisAddress::query`].
+    pub async fn query<T: redis::FromRedisValue>(&self, words: &str) -> Result<T> {
+        self.address.query(words).await
     }
 
     /// All fields of `INFO`.

@@ -3,6 +3,8 @@
 //! rustls asks only the first list of an authority, so an older list before a newer one would hide a revocation. Here
 //! a certificate is revoked if any list names it. A list can only refuse, and is a local file like the authorities. So
 //! it also counts when its authority is not at hand.
+//!
+//! Only a certificate that is on hold comes back when no list names it any more.
 
 use crate::subject::Subject;
 use crate::{Unusable, pem};

@@ -14,6 +14,7 @@ pub fn promotion_to(promotion: &Promotion) -> v1::RescuePromotion {
         admit: promotion.admit.iter().map(ToString::to_string).collect(),
         refuse: promotion.refuse.iter().map(ToString::to_string).collect(),
         witness: promotion.witness.map(|node| node.0),
+        slots: promotion.slots.as_ref().map(Into::into),
     }
 }
 
@@ -26,6 +27,7 @@ pub fn promotion_from(promotion: v1::RescuePromotion) -> Result<Promotion, WireE
         admit: members(&promotion.admit, "admit")?,
         refuse: members(&promotion.refuse, "refuse")?,
         witness: promotion.witness.map(NodeId),
+        slots: promotion.slots.map(Into::into),
         // Only a switchover pauses its candidate, and it recovers no tail.
         pause: None,
     })
@@ -68,6 +70,7 @@ mod tests {
             admit: vec![member("west-a")],
             refuse: vec![member("east-a")],
             witness: Some(NodeId(2)),
+            slots: Some(primacy_core::Slots::all()),
             pause: None,
         };
         let sent = promotion_to(&promotion);

@@ -1,6 +1,7 @@
 # deploy/manual/kubernetes.md shows these values at work.
 
 # For the `condition` of a parent chart. This chart does not read it.
+# A subchart that an upgrade switches on counts as a new installation. A second one needs an alias and a nameOverride.
 enabled: true
 # Neither can change after the installation.
 nameOverride: ""
@@ -24,12 +25,14 @@ imagePullSecrets: []
 # One pod for each site. The first site begins as the primary.
 # sites, localSite, clusterName and redis.group cannot change after the installation.
 # For one site in each Kubernetes cluster, give each site an `address`, and name the own one in localSite.
+# With an IP address instead of a name, a node cannot recognise the process of its server.
 sites:
   - name: a
   - name: b
   - name: c
 localSite: ""
 # No two pods share a value of this node label. Use kubernetes.io/hostname in a cluster with one zone.
+# A Kubernetes node without the label takes any number of pods.
 topologyKey: topology.kubernetes.io/zone
 clusterDomain: cluster.local
 
@@ -39,6 +42,7 @@ profile: lan
 rejoin: automatic
 
 # A Secret with redis.password and app.password. For tls.source secret it also has ca.crt, node-ID.crt and node-ID.key.
+# monitoring.serviceMonitor needs client-prometheus.crt and client-prometheus.key there.
 # It may be a template. Empty: the chart creates one, and keeps it through upgrades.
 existingSecret: ""
 # Without a cluster, as in `helm template`, the chart refuses to generate Secrets. With true it prints new ones each time.
@@ -61,8 +65,10 @@ tls:
   # The gates with TLS ask for a certificate of the authority below.
   requireClientCertificate: false
   # TLS to and between the servers: none or require. A running release changes by way of allow.
+  # Clients of Sentinel that connect to a server need both this and `enabled`, or neither.
   servers: none
   # The certificate of gates and servers, and its keys. Empty: the chart or cert-manager issues one.
+  # To change the authority, first put both into ca.crt.
   existingSecret: ""
   serverPublicKey: server.crt
   serverKey: server.key
@@ -88,11 +94,14 @@ redis:
   shareConnections: ""
 
   # If one of the next seven is empty, a new installation takes its first word, and an upgrade keeps what the release has.
+  # That holds also after you remove a value. 0.4.0 has server, ignore, compare, direct and no maxmemory.
+  # `helm template` assumes a new installation, or with --is-upgrade one of 0.4.0. Its hook needs sh in this image.
   # `durability` of the group: site, local or async.
   durability: ""
   # The append-only file: yes or no.
   appendonly: ""
   # auto, none, or a size such as 2gb. auto is nearly half of resources.limits.memory, if that is set.
+  # An installation on existing claims derives none.
   maxmemory: ""
   # What the Sentinel port names as the primary: gate or server.
   sentinelPrimary: ""
@@ -145,7 +154,8 @@ service:
   # With tls.enabled: TLS has this port, and `port` stays without it. 0: only TLS, at `port`.
   tlsPort: 0
   sentinelPort: 26379
-  # With IPv6 or two families, the pods listen on both. They reach each other by the first.
+  # With IPv6 or two families, the pods listen on both. They reach each other by the first, which cannot change.
+  # Two families need the policy RequireDualStack.
   ipFamilies: []
   ipFamilyPolicy: ""
   # These two are for `port`.
@@ -186,6 +196,7 @@ persistence:
   # It may grow.
   size: 8Gi
   # The size at the installation. Only a rendering without a cluster needs it, once `size` has grown.
+  # To give new claims the larger size, delete the StatefulSet with --cascade=orphan, and upgrade without this value.
   initialSize: ""
   # An image with kubectl, as {repository, tag}, for a hook that enlarges the claims. Empty: Helm prints the command.
   kubectlImage: {}
@@ -204,10 +215,13 @@ monitoring:
   rules: false
   labels: {}
 
-# The hooks that try the new configuration before an upgrade.
+# The hooks that try the new configuration before an upgrade. With extraVolumeMounts they run extraInitContainers too.
+# Under Helm, a claim with ReadWriteOncePod is empty for them. They refuse a limit of memory that the data fills to
+# more than 90%, and a maxmemory below the data unless keys are evicted. If the Service does not answer, both pass.
 check:
   enabled: true
   # The Secrets, claims and ConfigMaps that these values name must exist before an upgrade.
+  # Set false if a parent chart creates one in the same upgrade. Without a cluster, only Secrets are checked.
   references: true
 
 # Of the node. Also of init containers and hooks, unless those have their own.

@@ -21,7 +21,7 @@ use crate::plan::Plan;
 use crate::progress;
 
 const SETTINGS: [&str; 2] = ["entrance = \"gate\"", "durability = \"site\""];
-const SITES: [&str; 3] = ["east", "north", "west"];
+pub(crate) const SITES: [&str; 3] = ["east", "north", "west"];
 const WARM_UP_RECORDS: u64 = 100;
 /// The clients of Sentinel must give a silent server up. Those of a gate wait.
 const SENTINEL_PATIENCE: Duration = Duration::from_millis(200);
@@ -85,6 +85,7 @@ pub(crate) fn busy_figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     over_a_wan(async |wan| {
         let mut ours = PrimacyDeployment::start_with(options_over(binary, &wan, &SETTINGS)).await?;
         let loads = gate_writers(&ours, Some(&wan), "busy", plan).await?;
+        ours.deployment.wait_fenced_by_gates(SETTLE_DEADLINE).await?;
         let before = transitions(&ours).await?;
         let window = Instant::now()..Instant::now() + plan.busy_for;
         let spin = move || {
@@ -130,6 +131,7 @@ async fn measure(binary: &Path, wan: Option<&Wan>, case: &Case, plan: &Plan) -> 
             SITES.into_iter().find(|site| (*site == site_of(&old)) == case.leader_too).unwrap_or_default();
         ours.lead(ours.node_at(leads)?.id()).await?;
         let loads = gate_writers(&ours, wan, &format!("lost-{round}"), plan).await?;
+        ours.deployment.wait_fenced_by_gates(SETTLE_DEADLINE).await?;
         let host = [ours.group().member(&old)?.process(), ours.node_at(site_of(&old))?.process()];
         let signal = |signal| host.iter().try_for_each(|process| process.signal(signal));
         let (struck, caused_us) = (Instant::now(), wall_us());
@@ -186,8 +188,8 @@ async fn of_sentinel(wan: &Wan) -> Result<SiteCost> {
     count(&mut peer, &old, loads, outages).await
 }
 
-/// Returns when the gates are the fence.
-async fn gate_writers(
+/// Writers at each site, which use its gate.
+pub(crate) async fn gate_writers(
     ours: &PrimacyDeployment,
     wan: Option<&Wan>,
     key: &str,
@@ -208,7 +210,6 @@ async fn gate_writers(
                 .await?,
         );
     }
-    ours.deployment.wait_fenced_by_gates(SETTLE_DEADLINE).await?;
     Ok(loads)
 }
 
@@ -232,7 +233,7 @@ async fn writers(
 }
 
 /// The outage at each other site than that of `old`, in milliseconds.
-async fn outages(loads: &[Load], old: &str, struck: Instant) -> Result<Vec<f64>> {
+pub(crate) async fn outages(loads: &[Load], old: &str, struck: Instant) -> Result<Vec<f64>> {
     let mut outages = Vec::new();
     for (site, load) in SITES.into_iter().zip(loads).filter(|(site, _)| *site != site_of(old)) {
         let written = async || first_ack_elsewhere(&load.ledger(), struck);

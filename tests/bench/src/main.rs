@@ -6,6 +6,7 @@
 
 mod backup;
 mod closed_loop;
+mod cluster;
 mod cut;
 mod failover;
 mod fault;
@@ -103,6 +104,14 @@ enum Subject {
     FrozenHost,
     /// Failovers and errors of such a group in ten minutes beside two busy loops.
     BusyLoops,
+    /// A killed primary of a Redis Cluster, compared with stock clusters.
+    ClusterKill,
+    /// A site of a Redis Cluster that is cut off, compared with stock clusters and a plain group.
+    ClusterCut,
+    /// The same for the loss of the site with most primaries.
+    ClusterSite,
+    /// The evacuation of 16 shards.
+    ClusterEvacuation,
     /// A switchover under load, compared with the same by plain Redis commands.
     Switchover,
     /// Errors, closed connections and the pause in a switchover, compared with Valkey Sentinel.
@@ -225,6 +234,10 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::LostLeader => lost_site::leader_figures(binary, plan),
         Subject::FrozenHost => Box::pin(lost_site::frozen_figures(binary, plan)).await,
         Subject::BusyLoops => lost_site::busy_figures(binary, plan),
+        Subject::ClusterKill => Box::pin(cluster::kill_figures(binary, plan)).await,
+        Subject::ClusterCut => cluster::cut_figures(binary, plan),
+        Subject::ClusterSite => cluster::site_figures(binary, plan),
+        Subject::ClusterEvacuation => Box::pin(cluster::evacuation_figures(binary, plan)).await,
         Subject::Switchover => switchover::figures(binary, plan).await,
         Subject::SwitchoverConnections => Box::pin(switchover::connections::figures(binary, plan)).await,
         Subject::Sentinel => Box::pin(sentinel::figures(binary, plan)).await,

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use primacy_testbed::Ledger;
+use primacy_testbed::{Ledger, RedisGroup};
 use primacy_wan::{Wan, WanOptions};
 
 use crate::calls::CallLog;
@@ -24,7 +24,8 @@ use crate::history::STALE_MAX;
 use crate::nemesis::Nemesis;
 use crate::outage;
 use crate::record::{Freshness, Record, RecordContent};
-use crate::schedule::{self, Entrance, RoundPlan, Setting, Step};
+use crate::schedule::{self, Entrance, RoundPlan, Setting, Step, Topology};
+use crate::shards::{self, ShardClients};
 use crate::world::World;
 
 /// The act begins after this many writes.
@@ -39,6 +40,8 @@ pub(crate) struct ActOptions<'a> {
     pub(crate) old_binary: Option<&'a Path>,
     /// How the clients reach a Redis group.
     pub(crate) entrance: Entrance,
+    /// What the Redis servers form.
+    pub(crate) topology: Topology,
     /// The seed of the whole run.
     pub(crate) seed: u64,
     /// The number of the act in the run.
@@ -81,6 +84,8 @@ pub(crate) struct Act {
     pub(crate) ledgers: (Ledger, Ledger),
     /// Lost records and transitions.
     pub(crate) account: LossAccount,
+    /// The writes, losses and transitions of each other shard, in words.
+    pub(crate) shards: Vec<String>,
     /// The writes of the history that are missing.
     pub(crate) missing: MissingWrites,
     /// What the applications saw. It is empty if a node of the old release ran until the end.
@@ -102,7 +107,8 @@ pub(crate) struct Act {
 /// # Errors
 /// When something could not be started or controlled. Then there is no verdict.
 pub(crate) fn run(options: ActOptions<'_>) -> Result<Act> {
-    let mut setting = schedule::setting(options.seed, options.number).with(options.entrance);
+    let mut setting =
+        schedule::setting(options.seed, options.number).with(options.entrance, options.topology);
     setting.upgraded_first = options.old_binary.and(setting.upgraded_first);
     let mut wan_options = WanOptions::with_rtt(Duration::from_millis(setting.rtt_ms));
     wan_options.seed = options.seed;
@@ -119,6 +125,8 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
     let mut world = World::start(options, wan, setting, mark(options)).await?;
     let record = Record::default();
     let clients = Clients::start(&world, &record)?;
+    let shards =
+        world.shards().iter().map(|shard| ShardClients::start(&world, shard)).collect::<Result<_>>()?;
     warm_up(&clients, &record).await?;
     let mut act_run = ActRun {
         began: Instant::now(),
@@ -133,6 +141,7 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
         rounds: Vec::new(),
         violations: Vec::new(),
         set_aside: 0,
+        shards,
         record,
     };
     lag_standby(&world, &act_run.record).await?;
@@ -141,7 +150,7 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
     while act_run.violations.is_empty() && Instant::now() < options.until {
         act_run.start_applications(&world).await?;
         let number = act_run.rounds.len() as u64;
-        let plan = setting.entrance.round(options.seed, options.number, number);
+        let plan = setting.round(options.seed, options.number, number);
         say!("act {} round {number}: {} faults", options.number, plan.steps().len());
         if let Err(error) = act_run.round(&mut world, &clients, &plan).await {
             world.keep_logs(&options.report.join("logs"))?;
@@ -168,6 +177,7 @@ async fn perform(wan: Wan, options: ActOptions<'_>, setting: Setting) -> Result<
         recorded,
         ledgers,
         account: act_run.account,
+        shards: act_run.shards.iter().map(ShardClients::summary).collect(),
         missing: act_run.missing,
         calls,
         findings: act_run.findings,
@@ -208,6 +218,7 @@ struct ActRun {
     after: Vec<ResourceUsage>,
     nemesis: Nemesis,
     record: Record,
+    shards: Vec<ShardClients>,
     account: LossAccount,
     missing: MissingWrites,
     applications: Option<Applications>,
@@ -248,6 +259,18 @@ impl ActRun {
             RoundPlan::Faults(steps) => self.nemesis.round(world, steps).await?,
             RoundPlan::Outage(step) => {
                 outages = outage::measure(world, &mut self.nemesis, clients, &self.record, step).await?;
+                // The fault still lasts.
+                for (clients, shard) in self.shards.iter().zip(world.shards()).filter(|_| !outages.is_empty())
+                {
+                    let stopped = clients.go_on(shard).await.err();
+                    self.violations
+                        .extend(stopped.map(|error| Violation::new("shards_go_on", format!("{error:#}"))));
+                }
+            }
+            RoundPlan::Reshard(from) => {
+                self.record.note("reshard", None, "operator: redis-cli --cluster reshard");
+                let failed = shards::reshard(world, *from).await.err();
+                self.violations.extend(failed.map(|error| Violation::new("reshards", format!("{error:#}"))));
             }
         }
         let healed = Instant::now();
@@ -271,9 +294,15 @@ impl ActRun {
             Ok(primary) => {
                 let member = primary.member.context("a primary without a name")?;
                 let spared = gates_lose_nothing(steps, world.setting);
+                if let Err(error) = self.check_shards(world, spared).await {
+                    self.violations.push(Violation::new("converges", format!("{error:#}")));
+                }
                 self.wait_for_applications().await;
                 let (ledgers, known) = (clients.ledgers(), self.account.transitions.len());
-                let (lost, mut allowance) = self.account.check(&world.d, &member, &ledgers, spared).await?;
+                let (lost, mut allowance) = self
+                    .account
+                    .check(&world.d.cluster.cli(), &world.d.group, &member, &ledgers, spared)
+                    .await?;
                 self.violations.extend(lost);
                 let failovers =
                     self.account.transitions[known..].iter().filter(|t| t["planned"] == false).count();
@@ -303,6 +332,14 @@ impl ActRun {
         self.violations.extend(overlaps);
         self.violations.extend(check::directory(&recorded));
         Ok(())
+    }
+
+    async fn check_shards(&mut self, world: &World, gates_lose_nothing: bool) -> Result<()> {
+        let Some(cluster) = &world.other_shards else { return Ok(()) };
+        for (clients, shard) in self.shards.iter_mut().zip(&cluster.shards) {
+            self.violations.extend(clients.check(world, shard, &self.record, gates_lose_nothing).await?);
+        }
+        cluster.wait_whole(converges::BOUND).await
     }
 
     /// Returns how many bytes of the reported loss were writes of the applications.
@@ -363,17 +400,18 @@ async fn keep(world: &World, report: &Path) -> Result<()> {
     world.keep_logs(&report.join("logs"))?;
     // Writing to a string cannot fail.
     let mut text = String::new();
-    for words in
-        ["status", "history features --last 100", "history features --last 100 -o json", "cluster status"]
-    {
+    let histories = world
+        .groups()
+        .flat_map(|group| ["", " -o json"].map(|form| format!("history {} --last 100{form}", group.name())));
+    for words in ["status", "cluster status"].map(str::to_owned).into_iter().chain(histories) {
         let said = world.d.cli(["--timeout", "5s"].into_iter().chain(words.split(' '))).await;
         let said = said.map_or_else(|error| format!("{error:#}"), |output| output.stdout + &output.stderr);
         let _ = write!(text, "$ primacy {words}\n{said}\n");
     }
-    for site in 0..SITES.len() {
-        let server = world.d.group.member(&World::member(site))?;
+    for server in world.groups().flat_map(RedisGroup::servers) {
         let info = server.info().await.map_or_else(|error| format!("{error:#}"), |info| format!("{info:#?}"));
-        let _ = write!(text, "INFO of {}\n{info}\n", server.name());
+        let _ = write!(text, "INFO of {} at {}\n{info}\n", server.name(), server.address());
+        text += &server.query::<String>("CLUSTER NODES").await.unwrap_or_default();
     }
     Ok(std::fs::write(report.join("at-the-end.txt"), text)?)
 }

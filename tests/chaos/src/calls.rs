@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 /// The key of the journal.
-pub(crate) const JOURNAL: &str = "journal";
+pub(crate) const JOURNAL: &str = "{b}journal";
 /// The key of the list from which consumers pop.
-pub(crate) const QUEUE: &str = "queue";
+pub(crate) const QUEUE: &str = "{b}queue";
 
 /// (node id, process id) of the node of a gate.
 pub(crate) type NodeProcess = (u64, u32);

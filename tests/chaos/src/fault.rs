@@ -92,6 +92,12 @@ pub(crate) enum Fault {
     Evacuate(SiteSelector),
     /// A node is replaced by one with a new id.
     Replace(SiteSelector),
+    /// SIGKILL of the servers of a Redis Cluster at a site, which come back without their nodes.conf.
+    LoseNodesConf(SiteSelector),
+    /// `CLUSTER BUMPEPOCH` at those servers.
+    BumpEpoch(SiteSelector),
+    /// `CLUSTER FAILOVER TAKEOVER` by hand at those servers.
+    Takeover(SiteSelector),
     /// A command of an operator.
     Operator(Command),
 }
@@ -135,6 +141,9 @@ impl Fault {
             Self::Reload(_) => "reload node",
             Self::Evacuate(_) => "evacuate, return",
             Self::Replace(_) => "replace node",
+            Self::LoseNodesConf(_) => "lose nodes.conf",
+            Self::BumpEpoch(_) => "bump epoch",
+            Self::Takeover(_) => "takeover by hand",
             Self::Operator(Command::Switchover | Command::SwitchoverTo(_)) => "operator: switchover",
             Self::Operator(Command::Failover) => "operator: failover",
             Self::Operator(Command::FailoverAtAnyPrice) => "operator: failover at any price",
@@ -171,6 +180,9 @@ impl Fault {
             | Self::Upgrade(place)
             | Self::Reload(place)
             | Self::Evacuate(place)
+            | Self::LoseNodesConf(place)
+            | Self::BumpEpoch(place)
+            | Self::Takeover(place)
             | Self::Replace(place) => Some(place),
             Self::Operator(_) => None,
         }
@@ -201,7 +213,14 @@ impl Fault {
     pub(crate) fn spares_witnesses(&self) -> bool {
         matches!(
             self,
-            Self::KillRedis(_) | Self::Operator(_) | Self::SlowDisk(..) | Self::Reload(_) | Self::Evacuate(_)
+            Self::KillRedis(_)
+                | Self::LoseNodesConf(_)
+                | Self::BumpEpoch(_)
+                | Self::Takeover(_)
+                | Self::Operator(_)
+                | Self::SlowDisk(..)
+                | Self::Reload(_)
+                | Self::Evacuate(_)
         )
     }
 }

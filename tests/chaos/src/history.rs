@@ -9,7 +9,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 /// The key of the stream.
-pub(crate) const KEY: &str = "history";
+pub(crate) const KEY: &str = "{b}history";
 /// The default of `stale_max`.
 pub(crate) const STALE_MAX: Duration = Duration::from_secs(1);
 

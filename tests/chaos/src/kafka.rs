@@ -2,13 +2,16 @@
 //!
 //! After each round, every record that an application had acknowledged or has read must be at its offset. While only
 //! one site fails, the applications must go on without an operator.
+//!
+//! In an act with two versions the old release founds the cluster, and one node is upgraded before the first fault. A
+//! killed node comes back upgraded, unless it is the last old one.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
-use primacy_testbed::KafkaCluster;
 use primacy_testbed::kafka::{Application, GROUP, KafkaDeployment, KafkaDeploymentOptions};
+use primacy_testbed::{KafkaCluster, Node};
 use primacy_wan::{Wan, WanOptions};
 use rand::RngExt;
 use rand::rngs::SmallRng;
@@ -73,6 +76,10 @@ async fn act(wan: Wan, options: ActOptions<'_>, note: &mut impl FnMut(String)) -
     let until = options.until.min(Instant::now() + ACT_MAX);
     let mut world = KafkaWorld::start(wan, options).await?;
     for round in (0..=u64::MAX).take_while(|_| Instant::now() < until) {
+        let old = world.old_nodes();
+        if !old.is_empty() {
+            note(format!("  nodes of the old release: {old:?}"));
+        }
         if let Err(violation) =
             world.round(&mut schedule::generator(options.seed, options.number, round), note).await
         {
@@ -90,12 +97,22 @@ async fn act(wan: Wan, options: ActOptions<'_>, note: &mut impl FnMut(String)) -
 impl KafkaWorld {
     async fn start(wan: Wan, options: ActOptions<'_>) -> Result<KafkaWorld> {
         let setting = schedule::setting(options.seed, options.number);
-        let mut options = KafkaDeploymentOptions::new(options.binary)?;
+        let (binary, mixed) = (options.binary, options.old_binary.zip(setting.upgraded_first));
+        let mut options = KafkaDeploymentOptions::new(mixed.map_or(binary, |(old, _)| old))?;
         setting.configure(&mut options.nodes);
         options.place_at(wan.hosts());
         options.group.push_str("\ndurability = \"site\"");
         let north = options.start_north().await?;
-        let d = KafkaDeployment::start(options).await?;
+        let gate_lines = options.nodes.gate_lines.clone();
+        let mut d = KafkaDeployment::start(options).await?;
+        if let Some((_, site)) = mixed {
+            d.nodes.set_binary(binary, gate_lines);
+            let node = d.nodes.node_mut(site as u64 + 1)?;
+            node.process().terminate(BOUND).await?;
+            node.set_binary(binary);
+            node.respawn()?;
+            node.wait_ready(BOUND).await?;
+        }
         let gates = d.gates(&[1, 2, 3])?;
         let start = |library| Application::start(library, d.dir.path(), (&gates, TOPIC), 20);
         let applications = vec![start("java-4.1")?, start("librdkafka")?];
@@ -167,7 +184,11 @@ impl KafkaWorld {
         self.wan.heal_all();
         let killed = std::mem::take(&mut self.killed);
         for site in 0..SITES.len() {
+            let (binary, may_upgrade) = (self.d.nodes.cli().binary, self.old_nodes().len() > 1);
             let node = self.d.nodes.node_mut(site as u64 + 1)?;
+            if may_upgrade && !node.process().is_running() {
+                node.set_binary(&binary);
+            }
             if node.process().is_running() { node.thaw() } else { node.respawn() }?;
             if killed.contains(&site) {
                 self.cluster(site).restart().await
@@ -176,6 +197,11 @@ impl KafkaWorld {
             }?;
         }
         Ok(())
+    }
+
+    fn old_nodes(&self) -> Vec<u64> {
+        let new = self.d.nodes.cli().binary;
+        self.d.nodes.nodes().iter().filter(|node| node.binary() != new).map(Node::id).collect()
     }
 
     async fn clients_go_on(&self) -> Result<()> {

@@ -31,6 +31,7 @@ mod production;
 mod record;
 mod report;
 mod schedule;
+mod shards;
 mod stalls;
 mod world;
 
@@ -43,7 +44,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Parser;
 
 use act::{Act, ActOptions};
-use schedule::Entrance;
+use schedule::{Entrance, Topology};
 
 /// The longest act. The limit is needed because the checks read all records after each round.
 const ACT_MAX: Duration = Duration::from_mins(8);
@@ -64,7 +65,7 @@ struct Args {
     /// The program under test. The `primacy` beside this program when not given.
     #[arg(long, env = "PRIMACY_BINARY")]
     binary: Option<PathBuf>,
-    /// The program of release 0.4.0. With it, half of the Redis acts have nodes of both versions.
+    /// The program of release 0.4.0. With it, half of the acts of a Redis group or of plain --kafka have nodes of both versions.
     #[arg(long, env = "PRIMACY_OLD_BINARY")]
     old_binary: Option<PathBuf>,
     /// Breaks a Kafka group with three clusters and `durability = "site"` instead of a Redis group.
@@ -74,6 +75,9 @@ struct Args {
     /// applications.
     #[arg(long, requires = "kafka")]
     production: bool,
+    /// Breaks a Redis Cluster of three shards instead of one group, and also tampers with its gossip.
+    #[arg(long, conflicts_with_all = ["kafka", "entrance"])]
+    cluster: bool,
     /// `entrance` of the Redis group.
     #[arg(long, value_enum, default_value_t = Entrance::Direct, conflicts_with = "kafka")]
     entrance: Entrance,
@@ -97,8 +101,9 @@ fn main() -> ExitCode {
 fn run(args: &Args) -> Result<bool> {
     let seed = args.seed.unwrap_or_else(|| rand::random_range(1..1_000_000));
     say!("chaos: {} minutes, seed {seed}", args.minutes);
+    let topology = if args.cluster { Topology::Cluster } else { Topology::Group };
     if args.dry_run {
-        return dry_run(seed, args.entrance).map(|()| true);
+        return dry_run(seed, args.entrance, topology).map(|()| true);
     }
     // Before this process starts another thread.
     disk::isolate_mounts()?;
@@ -115,8 +120,9 @@ fn run(args: &Args) -> Result<bool> {
         let run = if args.production { production::run } else { kafka::run };
         return run(ActOptions {
             binary: &binary,
-            old_binary: None,
+            old_binary: old_binary.as_deref(),
             entrance: args.entrance,
+            topology,
             seed,
             number: 0,
             until,
@@ -130,6 +136,7 @@ fn run(args: &Args) -> Result<bool> {
             binary: &binary,
             old_binary: old_binary.as_deref(),
             entrance: args.entrance,
+            topology,
             seed,
             number: acts.len() as u64,
             until: act_until,
@@ -152,13 +159,13 @@ fn binary(args: &Args) -> Result<PathBuf> {
     binary.canonicalize().with_context(|| format!("cannot resolve {}", binary.display()))
 }
 
-fn dry_run(seed: u64, entrance: Entrance) -> Result<()> {
-    let setting = schedule::setting(seed, 0).with(entrance);
+fn dry_run(seed: u64, entrance: Entrance, topology: Topology) -> Result<()> {
+    let setting = schedule::setting(seed, 0).with(entrance, topology);
     let mut out = std::io::stdout().lock();
     writeln!(out, "act 0: {}", serde_json::to_string(&setting)?)?;
     for round in 0..7 {
         writeln!(out, "round {round}")?;
-        for step in entrance.round(seed, 0, round).steps() {
+        for step in setting.round(seed, 0, round).steps() {
             writeln!(out, "  {:6} ms, for {:5} ms: {}", step.at_ms, step.for_ms, step.fault)?;
         }
     }

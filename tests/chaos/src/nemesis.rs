@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use primacy_testbed::RedisServer;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::sleep;
 
@@ -140,7 +141,7 @@ impl Nemesis {
             self.replaced(world, &addition, mark)?;
         }
         for site in std::mem::take(&mut self.evacuated) {
-            operator::end_evacuation(&world.d.cluster.cli(), &self.record, site).await?;
+            operator::end_evacuation(world, &self.record, site).await?;
         }
         Ok(())
     }
@@ -169,6 +170,16 @@ impl Nemesis {
     fn inject(&mut self, world: &mut World, fault: Fault, site: usize) -> Result<bool> {
         match fault {
             Fault::KillRedis(_) => return self.kill_redis(world, site),
+            Fault::LoseNodesConf(_) => {
+                if !self.kill_redis(world, site)? {
+                    return Ok(false);
+                }
+                world
+                    .servers(site)
+                    .try_for_each(|server| std::fs::remove_file(server.dir().join("nodes.conf")))?;
+            }
+            Fault::BumpEpoch(_) => self.tamper(world, site, "CLUSTER BUMPEPOCH"),
+            Fault::Takeover(_) => self.tamper(world, site, "CLUSTER FAILOVER TAKEOVER"),
             Fault::KillNode(_) => self.kill_node(world, site)?,
             Fault::KillBoth(_) | Fault::LoseSite(_) => {
                 if !self.kill_redis(world, site)? {
@@ -230,8 +241,19 @@ impl Nemesis {
         }
         self.killed.insert(site);
         self.down.redis.insert(site);
-        world.d.group.member(&World::member(site))?.kill()?;
+        world.servers(site).try_for_each(RedisServer::kill)?;
         Ok(true)
+    }
+
+    /// Sends a command to the servers at a site. One that is down or has another role refuses it.
+    fn tamper(&mut self, world: &World, site: usize, words: &'static str) {
+        for server in world.servers(site).map(|server| server.redis_address().clone()) {
+            let record = self.record.clone();
+            self.operators.spawn(async move {
+                let answer = server.query::<String>(words).await.unwrap_or_else(|error| format!("{error:#}"));
+                record.note("answer", Some(site), answer);
+            });
+        }
     }
 
     fn kill_node(&mut self, world: &World, site: usize) -> Result<()> {
@@ -263,8 +285,11 @@ impl Nemesis {
 
     fn command(&mut self, world: &World, command: Command) {
         self.paused |= command == Command::Pause;
-        let words = operator::arguments(command, |place| self.site(place));
-        self.run_command(world, words);
+        let moves_all = matches!(command, Command::SwitchoverTo(_) | Command::Failback);
+        for group in world.groups().take(if moves_all { usize::MAX } else { 1 }) {
+            let words = operator::arguments(command, group.name(), |place| self.site(place));
+            self.run_command(world, words);
+        }
     }
 
     fn run_command(&mut self, world: &World, words: Vec<String>) {
@@ -308,13 +333,18 @@ impl Nemesis {
         let held = |wanted: fn(&Fault) -> bool| -> BTreeSet<usize> {
             self.active.iter().filter(|active| wanted(&active.fault)).map(|active| active.sites.0).collect()
         };
-        let redis = held(|f| matches!(f, Fault::KillRedis(_) | Fault::KillBoth(_) | Fault::LoseSite(_)));
+        let redis = held(|f| {
+            matches!(
+                f,
+                Fault::KillRedis(_) | Fault::LoseNodesConf(_) | Fault::KillBoth(_) | Fault::LoseSite(_)
+            )
+        });
         let nodes = held(|f| matches!(f, Fault::KillNode(_) | Fault::KillBoth(_) | Fault::LoseSite(_)));
         for site in std::mem::take(&mut self.down.redis) {
             if redis.contains(&site) {
                 self.down.redis.insert(site);
             } else {
-                world.d.group.member_mut(&World::member(site))?.respawn()?;
+                world.respawn_servers(site)?;
                 self.fault_state.forget_redis(site);
             }
         }

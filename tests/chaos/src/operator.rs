@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use futures::future::try_join_all;
 use primacy_testbed::{Cli, CliOutput, wait_for};
 use serde_json::Value;
 use tokio::time::sleep;
@@ -21,14 +22,14 @@ const RETRY: Duration = Duration::from_millis(500);
 const REPLACE_WITHIN: Duration = Duration::from_secs(150);
 
 /// The arguments of a command; `at` returns the site of a place.
-pub(crate) fn arguments(command: Command, at: impl Fn(SiteSelector) -> usize) -> Vec<String> {
+pub(crate) fn arguments(command: Command, group: &str, at: impl Fn(SiteSelector) -> usize) -> Vec<String> {
     let text = match command {
-        Command::Switchover => format!("switchover {GROUP} --reason chaos"),
-        Command::SwitchoverTo(place) => format!("switchover {GROUP} --to {}", World::member(at(place))),
-        Command::Failover => format!("failover {GROUP} --reason chaos"),
-        Command::FailoverAtAnyPrice => format!("failover {GROUP} --allow-data-loss"),
-        Command::Failback => format!("failback {GROUP}"),
-        Command::Pause => format!("pause {GROUP}"),
+        Command::Switchover => format!("switchover {group} --reason chaos"),
+        Command::SwitchoverTo(place) => format!("switchover {group} --to {}", World::member(at(place))),
+        Command::Failover => format!("failover {group} --reason chaos"),
+        Command::FailoverAtAnyPrice => format!("failover {group} --allow-data-loss"),
+        Command::Failback => format!("failback {group}"),
+        Command::Pause => format!("pause {group}"),
         Command::Transfer => "cluster transfer".to_owned(),
         Command::Snapshot => "cluster snapshot".to_owned(),
     };
@@ -72,12 +73,12 @@ pub(crate) async fn resume(cli: &Cli, limit: Duration) -> Result<()> {
 ///
 /// # Errors
 /// When this takes too long.
-pub(crate) async fn end_evacuation(cli: &Cli, record: &Record, site: usize) -> Result<()> {
-    let site = SITES[site];
+pub(crate) async fn end_evacuation(world: &World, record: &Record, site: usize) -> Result<()> {
+    let (cli, site) = (&world.d.cluster.cli(), SITES[site]);
     wait_for(&format!("the return to {site}"), BOUND, async || {
-        follow_remedy(cli, record).await?;
+        follow_remedies(world, record).await?;
         let output = cli.run(["--timeout", PATIENCE, "return", site]).await?.success()?;
-        let notes = group(cli).await.context("no status")?["notes"].to_string();
+        let notes = group(cli, GROUP).await.context("no status")?["notes"].to_string();
         ensure!(!notes.contains(&format!("{site} is evacuated")), "{notes}");
         record.note("answer", None, outcome(&output));
         Ok(())
@@ -91,16 +92,21 @@ pub(crate) async fn end_evacuation(cli: &Cli, record: &Record, site: usize) -> R
 ///
 /// # Errors
 /// When the command line cannot be run.
-pub(crate) async fn follow_remedy(cli: &Cli, record: &Record) -> Result<()> {
+pub(crate) async fn follow_remedies(world: &World, record: &Record) -> Result<()> {
+    let cli = world.d.cluster.cli();
+    try_join_all(world.groups().map(|group| follow_remedy(&cli, group.name(), record))).await.map(drop)
+}
+
+async fn follow_remedy(cli: &Cli, of: &str, record: &Record) -> Result<()> {
     let began = Instant::now();
     while began.elapsed() < BLOCKED_FOR {
-        let Some(group) = group(cli).await else { return Ok(()) };
+        let Some(group) = group(cli, of).await else { return Ok(()) };
         if !matches!(group["blocked"]["code"].as_str(), Some("no_candidate" | "loss_over_budget")) {
             return Ok(());
         }
         sleep(RETRY).await;
     }
-    let Some(group) = group(cli).await else { return Ok(()) };
+    let Some(group) = group(cli, of).await else { return Ok(()) };
     let members = group["members"].as_array().context("a group without members")?;
     let most = members.iter().max_by_key(|member| member["offset_bytes"].as_u64());
     let Some(name) = most.and_then(|member| member["member"].as_str()) else { return Ok(()) };
@@ -109,15 +115,15 @@ pub(crate) async fn follow_remedy(cli: &Cli, record: &Record) -> Result<()> {
         None,
         format!("operator: blocked by {}, {name} has most", group["blocked"]["reason"]),
     );
-    let words = format!("failover {GROUP} --to {name} --allow-data-loss");
+    let words = format!("failover {of} --to {name} --allow-data-loss");
     let said = run(cli, words.split(' ').map(str::to_owned).collect()).await;
     record.note("answer", None, said);
     Ok(())
 }
 
 /// The group in the status.
-async fn group(cli: &Cli) -> Option<Value> {
-    let output = cli.run(["--timeout", "5s", "status", GROUP, "-o", "json"]).await.ok()?.success().ok()?;
+async fn group(cli: &Cli, name: &str) -> Option<Value> {
+    let output = cli.run(["--timeout", "5s", "status", name, "-o", "json"]).await.ok()?.success().ok()?;
     let status: Value = output.json().ok()?;
     Some(status["groups"][0].clone())
 }

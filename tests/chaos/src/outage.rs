@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use primacy_testbed::{Load, wait_for};
+use primacy_testbed::{Load, RedisGroup, wait_for};
 use serde_json::Value;
 use tokio::time::sleep;
 
@@ -39,7 +39,7 @@ pub(crate) async fn measure(
     let mut gates: Vec<_> =
         new.map(|(site, node)| (site, Pulse::start(node.gate(Level::Strong).to_owned()))).collect();
     sleep(Duration::from_millis(step.at_ms)).await;
-    let servers = world.d.group.servers().map(|server| server.process().pid());
+    let servers = world.groups().flat_map(RedisGroup::servers).map(|server| server.process().pid());
     // This process has the clients and the router between the sites.
     let meter =
         StallMeter::start(nodes.iter().map(|node| node.pid).chain(servers).chain([std::process::id()]));

@@ -36,6 +36,8 @@ pub(crate) enum RoundPlan {
     Faults(Vec<Step>),
     /// One fault at one site. It ends early when it has outlasted the forecast, and writes have returned.
     Outage(Step),
+    /// Slots move from this shard, modulo their number, to the next one.
+    Reshard(usize),
 }
 
 impl RoundPlan {
@@ -44,6 +46,7 @@ impl RoundPlan {
         match self {
             Self::Faults(steps) => steps,
             Self::Outage(step) => std::slice::from_ref(step),
+            Self::Reshard(_) => &[],
         }
     }
 }
@@ -70,7 +73,7 @@ pub(crate) enum Entrance {
 
 impl Entrance {
     /// Where gates are the fence, every second round silences the primary's site. Its clients and gates stay.
-    pub(crate) fn round(self, seed: u64, act: u64, number: u64) -> RoundPlan {
+    fn round(self, seed: u64, act: u64, number: u64) -> RoundPlan {
         match self {
             Entrance::Direct => round(seed, act, number),
             Entrance::Gate if number % 2 == 1 => round(seed, act, number / 2),
@@ -92,6 +95,15 @@ impl Entrance {
     }
 }
 
+/// What the Redis servers form.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub(crate) enum Topology {
+    /// One group.
+    Group,
+    /// A Redis Cluster of three shards. A fault of Redis hits all servers at its site. "The primary" is that of the first shard.
+    Cluster,
+}
+
 /// The settings of an act's deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Setting {
@@ -101,6 +113,8 @@ pub(crate) struct Setting {
     pub(crate) durability: &'static str,
     /// `entrance` of the group.
     pub(crate) entrance: Entrance,
+    /// What the servers form.
+    pub(crate) topology: Topology,
     /// The `profile` that the manual names for the round trip.
     pub(crate) profile: &'static str,
     /// Whether the nodes require TLS of each other and of the clients of their API.
@@ -112,11 +126,25 @@ pub(crate) struct Setting {
 }
 
 impl Setting {
-    /// The same for that entrance. The old release does not know the key.
-    pub(crate) fn with(self, entrance: Entrance) -> Setting {
-        match entrance {
-            Entrance::Direct => self,
-            Entrance::Gate => Setting { entrance, durability: "site", upgraded_first: None, ..self },
+    /// The same for that entrance and topology. The old release knows neither the key nor shards.
+    pub(crate) fn with(self, entrance: Entrance, topology: Topology) -> Setting {
+        match (entrance, topology) {
+            (Entrance::Direct, Topology::Group) => self,
+            (Entrance::Direct, Topology::Cluster) => Setting { topology, upgraded_first: None, ..self },
+            (Entrance::Gate, _) => {
+                Setting { entrance, topology, durability: "site", upgraded_first: None, ..self }
+            }
+        }
+    }
+
+    /// The faults of a round. In a Redis Cluster, every third round is about gossip.
+    pub(crate) fn round(self, seed: u64, act: u64, number: u64) -> RoundPlan {
+        match self.topology {
+            Topology::Group => self.entrance.round(seed, act, number),
+            Topology::Cluster if number % 3 == 2 => {
+                gossip_round(seed.wrapping_add(act + number / 3), generator(seed, act, number))
+            }
+            Topology::Cluster => self.entrance.round(seed, act, number - number / 3),
         }
     }
 
@@ -142,6 +170,7 @@ pub(crate) fn setting(seed: u64, act: u64) -> Setting {
         profile,
         durability: ["local", "local", "site", "local", "site"][turn % 5],
         entrance: Entrance::Direct,
+        topology: Topology::Group,
         tls: turn % 2 == 1,
         shares: !matches!(turn % 15, 0 | 3 | 7 | 11),
         upgraded_first: (turn % 4 >= 2).then(|| generator(seed, act, u64::MAX).random_range(0..3)),
@@ -162,6 +191,21 @@ pub(crate) fn round(seed: u64, act: u64, round: u64) -> RoundPlan {
         }]),
         _ => drawn_round(seed, act, round - earlier_switches - 2),
     }
+}
+
+fn gossip_round(turn: u64, mut rng: SmallRng) -> RoundPlan {
+    let (primary, standby) = (SiteSelector::Primary, SiteSelector::Beyond(rng.random_range(1..=2)));
+    let (first, second) = match turn % 5 {
+        0 => (Fault::Isolate(primary), Fault::BumpEpoch(primary)),
+        1 => (Fault::LoseNodesConf(primary), Fault::BumpEpoch(standby)),
+        2 => return RoundPlan::Reshard(rng.random_range(0..3)),
+        3 => (Fault::Takeover(standby), Fault::BumpEpoch(standby)),
+        _ => (Fault::LoseNodesConf(standby), Fault::Operator(Command::Switchover)),
+    };
+    RoundPlan::Faults(vec![
+        Step { at_ms: 0, for_ms: rng.random_range(0..FROZEN_MS), fault: first },
+        Step { at_ms: rng.random_range(0..900), for_ms: 0, fault: second },
+    ])
 }
 
 fn switchover(number: u64) -> Step {

@@ -9,8 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use primacy_testbed::redis_cluster::shard_gate;
 use primacy_testbed::{
-    Cli, Credentials, Deployment, DeploymentOptions, FaultPlan, Node, PrimaryAnswer, RedisGroup, Shim,
+    Cli, Credentials, Deployment, DeploymentOptions, FaultPlan, Node, PrimaryAnswer, RedisCluster,
+    RedisClusterOptions, RedisGroup, RedisServer, Shard, ShardedDeployment, ShardedOptions, Shim,
 };
 use primacy_wan::{Wan, WanLink};
 use tempfile::TempDir;
@@ -20,10 +22,11 @@ use crate::dialer::Dialer;
 use crate::disk::Disk;
 use crate::fault::SITES;
 use crate::history::Level;
-use crate::schedule::{Entrance, Setting};
+use crate::schedule::{Entrance, Setting, Topology};
 
-/// The only group.
-pub(crate) const GROUP: &str = "features";
+/// The only group, or the first shard of [`CLUSTER`]. The keys of its clients have the hash tag `{b}`, which is of that shard.
+pub(crate) const GROUP: &str = "features-1";
+const CLUSTER: &str = "features";
 /// The user and the password of the nodes at the Redis servers.
 pub(crate) const REDIS_LOGIN: [&str; 2] = ["primacy", "secret"];
 /// The processes of an act have this environment variable, so that remaining ones can be found.
@@ -82,6 +85,8 @@ impl AddressBook {
 pub(crate) struct World {
     /// The nodes and the servers.
     pub(crate) d: Deployment,
+    /// With [`Topology::Cluster`], all shards but the first.
+    pub(crate) other_shards: Option<RedisCluster>,
     /// The network.
     pub(crate) wan: Wan,
     /// The addresses of the nodes, for clients.
@@ -125,6 +130,7 @@ impl World {
         let env = |plan: &FaultPlan| plan.env().into_iter().chain([marked.clone()]).collect::<Vec<_>>();
         let old_binary = setting.upgraded_first.and(act.old_binary);
         let mut options = DeploymentOptions::new(old_binary.unwrap_or(act.binary));
+        GROUP.clone_into(&mut options.group);
         let cluster = &mut options.cluster;
         cluster.redis =
             Some(Credentials { username: REDIS_LOGIN[0].into(), password: REDIS_LOGIN[1].into() });
@@ -142,13 +148,20 @@ impl World {
         options
             .group_settings
             .extend((setting.entrance == Entrance::Gate).then(|| "entrance = \"gate\"".to_owned()));
-        let d = Deployment::start_serving(options).await?;
+        let (d, other_shards) = match setting.topology {
+            Topology::Group => (Deployment::start_serving(options).await?, None),
+            Topology::Cluster => {
+                let (d, others) = ShardedDeployment::start_serving(sharded(options)).await?.split_first();
+                (d, Some(others))
+            }
+        };
         let mut world = Self {
             dialer: Dialer::new(&d.cluster)?,
             binary: act.binary.to_owned(),
             new_gate_lines: maintenance::new_gate_lines(act.binary, setting)?,
             reloads: BTreeMap::new(),
             d,
+            other_shards,
             wan,
             address_book: AddressBook::default(),
             node_plans,
@@ -215,6 +228,28 @@ impl World {
         self.d.cluster.discard(addition.old)
     }
 
+    /// The shards beside the first.
+    pub(crate) fn shards(&self) -> &[Shard] {
+        self.other_shards.as_ref().map_or(&[], |cluster| &cluster.shards)
+    }
+
+    /// The group, and then the other shards.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = &RedisGroup> {
+        std::iter::once(&self.d.group).chain(self.shards().iter().map(|shard| &shard.group))
+    }
+
+    /// The Redis servers at a site.
+    pub(crate) fn servers(&self, site: usize) -> impl Iterator<Item = &RedisServer> {
+        self.groups().filter_map(move |group| group.member(&Self::member(site)).ok())
+    }
+
+    /// Starts them again. Returns before they answer.
+    pub(crate) fn respawn_servers(&mut self, site: usize) -> Result<()> {
+        self.d.group.member_mut(&Self::member(site))?.respawn()?;
+        let mut shards = self.other_shards.iter_mut().flat_map(|cluster| &mut cluster.shards);
+        shards.try_for_each(|shard| shard.at_mut(SITES[site])?.respawn())
+    }
+
     /// The name of the member at a site.
     pub(crate) fn member(site: usize) -> String {
         RedisGroup::member_name(SITES[site])
@@ -232,15 +267,20 @@ impl World {
         for node in self.d.cluster.nodes() {
             copy(node.process().log(), &into.join(format!("node-{}.log", node.id())))?;
         }
-        for server in self.d.group.servers() {
-            copy(server.log(), &into.join(format!("redis-{}.log", server.name())))?;
+        for group in self.groups() {
+            for server in group.servers() {
+                copy(server.log(), &into.join(format!("{}-{}.log", group.name(), server.name())))?;
+            }
         }
         Ok(())
     }
 
     fn list(&self, site: usize) -> Result<()> {
         let node = self.node(site)?;
-        let gates = node.gates().map(str::to_owned).collect();
+        let gates = match self.setting.topology {
+            Topology::Group => node.gates().map(str::to_owned).collect(),
+            Topology::Cluster => node.gates().map(|listen| shard_gate(listen, 1)).collect::<Result<_>>()?,
+        };
         let (grpc, http) = (node.address().to_owned(), node.http().to_owned());
         let is_old = node.binary() != self.binary;
         self.address_book
@@ -260,6 +300,20 @@ pub(crate) struct Replacement {
     pub(crate) site: usize,
     /// `host:port` of the new node.
     pub(crate) address: String,
+}
+
+/// The same deployment with a Redis Cluster in place of the group.
+fn sharded(options: DeploymentOptions) -> ShardedOptions {
+    let DeploymentOptions { mut cluster, group_settings: settings, member_env: env, .. } = options;
+    cluster.gates.clear();
+    cluster.sharded_gates = cluster.gate_lines.drain(..).map(|lines| (CLUSTER.to_owned(), lines)).collect();
+    let redis = RedisClusterOptions {
+        name: CLUSTER.to_owned(),
+        hosts: cluster.hosts.clone(),
+        env,
+        ..RedisClusterOptions::default()
+    };
+    ShardedOptions { cluster, redis, settings }
 }
 
 fn copy(from: &Path, to: &Path) -> Result<()> {

@@ -44,6 +44,38 @@ fn says(output: &CliOutput, status: i32, words: &[&str]) {
     assert!(!text.contains("s3cret"), "a password in\n{text}");
 }
 
+/// Changes a file of the report. `password` replaces its placeholder.
+pub fn edit_as_printed(file: &Value, password: &str) {
+    let list = |name: &str| file[name].as_array().unwrap().iter();
+    for command in list("run").map(|command| command.as_str().unwrap()) {
+        let command = command.replace("primacy redis-conf", &format!("{} redis-conf", harness::BINARY));
+        assert!(std::process::Command::new("sh").args(["-c", &command]).status().unwrap().success());
+    }
+    if list("remove").chain(list("add")).next().is_some() {
+        let path = file["file"].as_str().unwrap();
+        let text = std::fs::read_to_string(path).unwrap();
+        let kept =
+            (1_u64..).zip(text.lines()).filter(|(n, _)| list("remove").all(|line| line["number"] != *n));
+        let lines = kept.map(|(_, line)| line).chain(list("add").map(|line| line.as_str().unwrap()));
+        let text = lines.collect::<Vec<_>>().join("\n").replace("PASSWORD", password);
+        std::fs::write(path, text + "\n").unwrap();
+    }
+}
+
+/// The settings and the users of a server, without its role.
+pub async fn state_of(at: &str, login: &Credentials) -> (BTreeMap<String, String>, Vec<String>) {
+    let mut settings: BTreeMap<String, String> = ask(at, Some(login), "CONFIG GET *").await.unwrap();
+    settings.retain(|name, _| !["replicaof", "slaveof"].contains(&name.as_str()));
+    let users: Vec<String> = ask(at, Some(login), "ACL LIST").await.unwrap();
+    // Redis 7.0 lists the commands in no certain order.
+    let sorted = |user: &String| {
+        let mut rules: Vec<&str> = user.split(' ').filter(|rule| *rule != "sanitize-payload").collect();
+        rules[2..].sort_unstable();
+        rules.join(" ")
+    };
+    (settings, users.iter().map(sorted).collect())
+}
+
 impl Site {
     /// Starts the nodes, and a primary with `replicas`. `prepare` completes the options of each server.
     async fn start(replicas: usize, login: Credentials, prepare: impl Fn(&mut RedisOptions)) -> Site {
@@ -109,22 +141,7 @@ impl Site {
             report["files"].as_array().unwrap().clone()
         };
         for file in files().await {
-            let list = |name: &str| file[name].as_array().unwrap().iter();
-            for command in list("run").map(|command| command.as_str().unwrap()) {
-                let command =
-                    command.replace("primacy redis-conf", &format!("{} redis-conf", harness::BINARY));
-                assert!(std::process::Command::new("sh").args(["-c", &command]).status().unwrap().success());
-            }
-            if list("remove").chain(list("add")).next().is_some() {
-                let path = file["file"].as_str().unwrap();
-                let text = std::fs::read_to_string(path).unwrap();
-                let kept = (1_u64..)
-                    .zip(text.lines())
-                    .filter(|(n, _)| list("remove").all(|line| line["number"] != *n));
-                let lines = kept.map(|(_, line)| line).chain(list("add").map(|line| line.as_str().unwrap()));
-                let text = lines.collect::<Vec<_>>().join("\n").replace("PASSWORD", &self.login.password);
-                std::fs::write(path, text + "\n").unwrap();
-            }
+            edit_as_printed(&file, &self.login.password);
         }
         let files = files().await;
         assert!(
@@ -153,22 +170,10 @@ impl Site {
         .unwrap()
     }
 
-    /// The settings and the users of each server, without its role.
     async fn state(&self) -> Vec<(BTreeMap<String, String>, Vec<String>)> {
         let mut all = Vec::new();
         for at in self.servers.iter().map(RedisServer::address) {
-            let mut settings: BTreeMap<String, String> =
-                ask(at, Some(&self.login), "CONFIG GET *").await.unwrap();
-            settings.retain(|name, _| !["replicaof", "slaveof"].contains(&name.as_str()));
-            let users: Vec<String> = ask(at, Some(&self.login), "ACL LIST").await.unwrap();
-            // Redis 7.0 lists the commands in no certain order.
-            let sorted = |user: &String| {
-                let mut rules: Vec<&str> =
-                    user.split(' ').filter(|rule| *rule != "sanitize-payload").collect();
-                rules[2..].sort_unstable();
-                rules.join(" ")
-            };
-            all.push((settings, users.iter().map(sorted).collect()));
+            all.push(state_of(at, &self.login).await);
         }
         all
     }

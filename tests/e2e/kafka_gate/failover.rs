@@ -75,6 +75,8 @@ async fn what_a_failover_lost_is_counted_exported_and_replayed() {
     let listed =
         cli.run(["kafka", "export"].into_iter().chain(printed.split(' '))).await.unwrap().success().unwrap();
     assert!(listed.stdout.contains(TOPIC), "{listed:?}");
+    let foreseen = cli.run(["kafka", "export", GROUP, "-c", &config, "--replay", "--dry-run"]).await.unwrap();
+    assert!(foreseen.success().unwrap().stdout.contains(&format!("the active cluster: {lost}\n")));
     // The second replay finds nothing to do.
     for _ in 0..2 {
         let words = ["kafka", "export", GROUP, "-c", &config, "--replay", "-o", "json"];

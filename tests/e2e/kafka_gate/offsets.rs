@@ -96,6 +96,9 @@ async fn a_translated_topic_needs_a_flag_until_it_is_copied_anew() {
     d.apply("topics = [\".*\"]").await.unwrap();
     let refusal = is_refused_at("east").await;
     let recopy = remedy::printed(&refusal, "primacy kafka recopy");
+    let foreseen =
+        remedy::run_on_host(&cli, d.nodes.node(2).unwrap().dir(), &format!("{recopy} --dry-run")).await;
+    assert!(foreseen.stdout.contains("would delete orders on east"), "{foreseen:?}");
     let told = remedy::run_on_host(&cli, d.nodes.node(2).unwrap().dir(), recopy).await.success().unwrap();
     assert!(told.stdout.contains("east gets a new copy of orders"), "{told:?}");
     let before = read_all(&gates, TOPIC).await;

@@ -40,6 +40,10 @@ async fn what_can_lose_data_waits_for_a_second_person_or_an_emergency() {
     harness::place_leader(&d).await;
     let failover = waits(&bob, "failover features --to west-a --allow-data-loss").await;
     refused(&bob, &failover, "a user other than bob").await;
+    refused(&bob, &format!("{failover} --dry-run"), "a user other than bob").await;
+    assert!(ok(&alice, &format!("{failover} --dry-run")).await.contains("failover features: to west-a"));
+    assert!(ok(&alice, &format!("{failover} --reject --dry-run")).await.contains("would do: reject"));
+    refused(&bob, "cluster remove 3 --dry-run", "bob lacks the role admin").await;
     assert_eq!(d.primary().await.unwrap().member.as_deref(), Some("east-a"));
     ok(&alice, &failover).await;
     harness::wait_other(&d, "east-a").await;
@@ -51,6 +55,7 @@ async fn what_can_lose_data_waits_for_a_second_person_or_an_emergency() {
     let lowering = waits(&admin, &apply("approvals = 2")).await;
     assert!(ok(&bob, "approve").await.contains("down_after"));
     refused(&bob, &lowering, "bob lacks the role admin").await;
+    assert!(ok(&alice, &format!("{lowering} --dry-run")).await.contains("down_after"));
     ok(&alice, &lowering).await;
     assert!(ok(&admin, &apply("approvals = 2")).await.contains("nothing to change"));
 
@@ -70,6 +75,7 @@ async fn what_can_lose_data_waits_for_a_second_person_or_an_emergency() {
     let approval = waits(&admin, &pruning).await;
     ok(&alice, &add("payments", &services[..2])).await;
     wait_settled(&admin, "payments").await;
+    refused(&alice, &format!("{approval} --dry-run"), "payments removed").await;
     refused(&alice, &approval, "payments removed").await;
     refused(&alice, &approval, "no request").await;
     let (approval, adding) = (waits(&admin, &pruning).await, add("orders", &services[2..]));
@@ -103,6 +109,10 @@ async fn what_can_lose_data_waits_for_a_second_person_or_an_emergency() {
         .await;
 
     // An admin cannot make up a second person, or take the rule away.
+    assert!(
+        ok(&admin, "access grant mallory admin --dry-run").await.contains("would wait for a second admin")
+    );
+    assert!(!ok(&alice, "approve").await.contains("mallory"));
     let grant = waits(&admin, "access grant mallory admin").await;
     ok(&alice, &format!("{grant} --reject")).await;
     assert!(!ok(&admin, "access list").await.contains("mallory"));

@@ -36,7 +36,7 @@ const ROUTES: [(Who, &str); 9] = [
     ),
     (
         Who::Operator,
-        "Admin/Switchover Admin/Failover Admin/Pause Admin/Resume Access/Approve Recovery/StartRun",
+        "Admin/Switchover Admin/Failover Admin/Pause Admin/Resume Access/Approve Recovery/StartRun DryRuns/DryRun",
     ),
     (
         Who::Admin,

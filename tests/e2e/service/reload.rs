@@ -22,6 +22,8 @@ async fn a_reload_changes_gates_and_hooks_and_a_wrong_file_changes_nothing() {
     let taken = d.cluster.node(1).unwrap().gate(GROUP).unwrap();
     edit(node, |text| text.replace("conections_max = 1\n", "").replace(&second, taken));
     let command = format!("reload -c {} --timeout 1m", node.dir().join("node.toml").display());
+    let dry_run = format!("{command} --dry-run");
+    assert!(harness::refused(&d, &dry_run, 1).await.contains("would be refused: gate.listen: cannot listen"));
     assert!(harness::refused(&d, &command, 1).await.contains("gate.listen: cannot listen"));
     status_says(&d, "stays in force: gate.listen: cannot listen", true).await;
     assert_eq!(ask(&mut added, "SET k v").await.unwrap(), "+OK\r\n");
@@ -45,6 +47,11 @@ async fn a_reload_changes_gates_and_hooks_and_a_wrong_file_changes_nothing() {
     let copy = node.dir().join("copy.toml");
     std::fs::copy(node.dir().join("node.toml"), &copy).unwrap();
     edit(node, |text| text.replace("connections_max = 7\n", reads));
+    for _ in 0..2 {
+        assert!(
+            harness::ok(&d, &dry_run).await.contains(&format!("would close the gate of {GROUP} at {second}"))
+        );
+    }
     assert!(harness::ok(&d, &command).await.contains("node.toml is reloaded"));
     assert!(harness::refused(&d, &format!("reload -c {}", copy.display()), 1).await.contains("differs"));
     status_says(&d, "no standby answers evalsha_r0 for the gate", true).await;

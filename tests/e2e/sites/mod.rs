@@ -1,6 +1,7 @@
 //! `primacy site`, on hosts that `primacy init` and `setup` have prepared, under a writer that loses nothing.
 
 mod hosts;
+mod manual;
 mod writer;
 
 use crate::harness;

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Stands in for systemctl and journalctl on a host of boot.sh. It restarts nothing by itself.
+# Stands in for systemctl and journalctl on a host of boot.sh. It restarts a unit only after `start --no-block`.
 unit=${*: -1}
 unit=${unit%.service}
 log=/var/lib/$unit.log
@@ -24,13 +24,26 @@ start() {
     done
 }
 
+keep_starting() {
+    while [ -e "/run/$unit.wanted" ]; do
+        start
+        sleep 1
+    done
+}
+
 stop() {
+    rm -f "/run/$unit.wanted"
     runs || return 0
     sed -n 's/^ExecStop=[-+]*//p' "/etc/systemd/system/$unit.service.d/primacy.conf" 2>/dev/null | sh
     kill "$(cat "/run/$unit.pid")"
     while runs; do sleep 0.1; done
 }
 
+if [ "$1 $2" = "start --no-block" ]; then
+    touch "/run/$unit.wanted"
+    keep_starting </dev/null >/dev/null 2>&1 &
+    exit
+fi
 case $1 in
     start | enable) start ;;
     stop) stop ;;

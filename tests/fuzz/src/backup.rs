@@ -4,8 +4,9 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, ready};
 use futures::{StreamExt, TryStreamExt};
 use primacy_backup_store::{
-    Backup, Entry, Fault, Keys, Location, Objects, Pruning, Result, Search, Store, Subject, Versions,
+    Backup, Entry, Fault, Keys, Location, Objects, Result, Search, Store, Subject, Versions,
 };
+use primacy_core::Execution;
 use primacy_core::{GroupName, WallTime};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,7 +44,7 @@ pub fn backup(input: &[u8]) -> Result<bool, Box<dyn Error>> {
 async fn read(backup: &Backup) -> Result<()> {
     let catalogue = backup.catalogue().await?;
     drop((catalogue.branches(), catalogue.proof(), backup.verify(&|_, _| {}).await));
-    drop(backup.prune(Duration::ZERO, WallTime(u64::MAX), Pruning::DryRun).await);
+    drop(backup.prune(Duration::ZERO, WallTime(u64::MAX), Execution::DryRun).await);
     for subject in [Subject::Destructive, Subject::Key(b"a".into())] {
         drop(backup.find(&catalogue, &Search { subject, since: None, until: None, limit: 2 }).await);
     }

@@ -163,6 +163,14 @@ defects! {
     LongLeaseForgotten,
     /// The gates of a degraded group count as its fence.
     DegradedGatesFence,
+    /// A server of a shard can log in wherever gossip points it.
+    LoginGoodAnywhere,
+    /// A server of a shard admits replicas from its start on.
+    UsersOnAtBoot,
+    /// A standby is reported with the slots of its primary, whatever its own table says.
+    ClaimNotChecked,
+    /// Open slots are not reported.
+    MovesHidden,
 }
 
 impl Defect {

@@ -10,7 +10,7 @@ pub(crate) use draw::{
 use crate::incident::restart::Stop;
 use crate::message::{Payload, Who};
 use crate::net::{ConnId, End, Kind};
-use crate::redis::Source;
+use crate::redis::{ShardFault, Source};
 use crate::setup::{SITES, Setup};
 use crate::world::World;
 use primacy_core::{FencePolicy, OnFailure, RunKind};
@@ -99,6 +99,7 @@ pub(crate) enum Act {
     },
     Unmanaged,
     DemoteByHand,
+    Shard(ShardFault),
     /// The next candidate restarts at the moment of its promotion.
     RestartCandidate,
     /// The next owner of a mirror freezes after it checked its lease and before it writes.
@@ -164,6 +165,7 @@ impl Act {
             Act::WallStep { .. } => "wall_step",
             Act::Unmanaged => "unmanaged",
             Act::DemoteByHand => "demote_by_hand",
+            Act::Shard(_) => "shard",
             Act::RestartCandidate => "restart_candidate",
             Act::FreezeOwner => "freeze_owner",
             Act::Operator(OperatorRequest::Switchover(_)) => "switchover",
@@ -251,6 +253,8 @@ impl World {
             }
             Act::WallStep { m, by_ms } => self.servers[m].wall_offset += by_ms * 1_000,
             Act::Unmanaged => self.attach_unmanaged_replica(i, primary),
+            Act::Shard(fault) => self.begin_shard_fault(fault),
+            Act::DemoteByHand if self.is_shard() => self.take_over_by_hand(),
             Act::DemoteByHand => {
                 if let Some(m) = primary.filter(|m| self.servers[*m].runs()) {
                     self.replicate_from(m, Source::Foreign);
@@ -436,6 +440,7 @@ impl World {
             }
             Act::RestartCandidate => self.truth.candidate_is_doomed = false,
             Act::FreezeOwner => self.truth.owner_is_doomed = false,
+            Act::Shard(fault) => self.end_shard_fault(fault),
             Act::WallStep { .. } | Act::DemoteByHand | Act::Operator(_) => {}
         }
         self.release_stalled();

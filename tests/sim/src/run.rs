@@ -27,6 +27,7 @@ impl Simulator for RulesSimulator {
             Family::HostOff => "sim --family host-off",
             Family::Unfenced => "sim --family unfenced",
             Family::Gates => "sim --family gates",
+            Family::Shard => "sim --family shard",
             Family::Flapping => "sim --family flapping",
         }
     }

@@ -9,7 +9,7 @@ use crate::kafka::TopicTrouble;
 use primacy_core::{
     Address, Durability, Entrance, FailoverMode, FencePolicy, GapPolicy, GroupKind, GroupName, GroupSpec,
     KafkaSpec, LagBudget, MaxLoss, MemberName, MemberSpec, MirrorEngine, MirrorSpec, NodeId, OnNoSite, Probe,
-    RedisSpec, SiteName,
+    RedisSpec, Shard, SiteName,
 };
 
 /// The timings of a cluster in microseconds, those of the two profiles that ship.
@@ -100,11 +100,16 @@ pub(crate) const MEMBERS_MAX: usize = 4;
 
 thread_local! {
     /// Created once, because every plan and every report needs it.
-    static GROUP: GroupName = name(GroupName::new("g"));
+    static GROUP: GroupName = name(GroupName::new("g-1"));
 }
 
 pub(crate) fn group() -> GroupName {
     GROUP.with(GroupName::clone)
+}
+
+/// The place of that group in a Redis Cluster.
+pub(crate) fn shard() -> Shard {
+    Shard { cluster: name(GroupName::new("g")), number: 1 }
 }
 
 pub(crate) fn site(n: usize) -> SiteName {

@@ -90,6 +90,10 @@ fn long_staged_incidents_find_their_defects() {
         (Family::Gates, Defect::ShortLeasesNotAwaited, "lease_exclusivity"),
         (Family::Gates, Defect::LongLeaseForgotten, "lease_exclusivity"),
         (Family::Gates, Defect::DegradedGatesFence, "acknowledged_survives"),
+        (Family::Shard, Defect::LoginGoodAnywhere, "gossip_moves_no_data"),
+        (Family::Shard, Defect::UsersOnAtBoot, "gossip_moves_no_data"),
+        (Family::Shard, Defect::ClaimNotChecked, "claims_own_slots"),
+        (Family::Shard, Defect::MovesHidden, "moving_slots_stay"),
     ] {
         let span = Span { from: 0, seeds: family.seeds(), jobs: 1, violations_max: 1, within: None };
         let found =

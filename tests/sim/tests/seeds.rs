@@ -45,6 +45,11 @@ fn long_gates_fence_a_silent_primary() {
     passes_and_covers(Family::Gates);
 }
 
+#[test]
+fn long_gossip_never_decides_which_member_of_a_shard_has_the_data() {
+    passes_and_covers(Family::Shard);
+}
+
 fn passes_and_covers(family: Family) {
     let simulator = RulesSimulator { defect: None, family };
     let jobs = std::thread::available_parallelism().map_or(1, usize::from);

@@ -1,4 +1,7 @@
 //! Keeps the catalogue current, and takes a base when one is due.
+//!
+//! One is due daily, after a gap, and when the stream has outgrown both the last base and 64 MiB, at most every ten
+//! minutes.
 
 use crate::shared::{Job, Shared};
 use crate::{Options, Standby, Trouble, base};

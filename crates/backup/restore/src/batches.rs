@@ -6,7 +6,7 @@
 use crate::connection::{Connection, bytes, cmd, items, number};
 use crate::copy::{Scan, Selection};
 use crate::error::Result;
-use crate::{Existing, marks};
+use crate::{Existing, marks, shard};
 use primacy_resp::Value;
 
 /// The other clients of the target wait for about so much at a time.
@@ -21,6 +21,7 @@ pub(crate) struct Batches<'a> {
     /// The keys whose values are on their way.
     asked: std::vec::IntoIter<Vec<u8>>,
     large: Vec<LargeKey>,
+    is_for_shard: bool,
 }
 
 #[derive(Default)]
@@ -34,6 +35,8 @@ pub(crate) struct Batch {
 
 struct LargeKey {
     name: Vec<u8>,
+    /// Its name until it is complete.
+    part: String,
     kind: Collection,
     cursor: Vec<u8>,
 }
@@ -55,7 +58,17 @@ impl Batch {
 
 impl<'a> Batches<'a> {
     pub(crate) fn new(selection: &'a Selection, existing: Existing) -> Batches<'a> {
-        Batches { scan: selection.scan(), existing, asked: Vec::new().into_iter(), large: Vec::new() }
+        Batches {
+            scan: selection.scan(),
+            existing,
+            asked: Vec::new().into_iter(),
+            large: Vec::new(),
+            is_for_shard: false,
+        }
+    }
+
+    pub(crate) fn for_server(self, target: &Connection) -> Batches<'a> {
+        Batches { is_for_shard: target.shard.is_some(), ..self }
     }
 
     pub(crate) async fn next(&mut self, source: &mut Connection) -> Result<Option<Batch>> {
@@ -98,7 +111,12 @@ impl<'a> Batches<'a> {
                 && self.existing == Existing::Overwrite
                 && let Some(kind) = Collection::of(&source.call(cmd!["TYPE", name]).await?)
             {
-                self.large.push(LargeKey { name, kind, cursor: b"0".to_vec() });
+                let part = if self.is_for_shard {
+                    shard::beside(marks::PART, &name)
+                } else {
+                    marks::PART.to_owned()
+                };
+                self.large.push(LargeKey { name, part, kind, cursor: b"0".to_vec() });
             } else {
                 whole.push(name);
             }
@@ -125,7 +143,7 @@ impl Collection {
 impl LargeKey {
     async fn add_piece(&mut self, source: &mut Connection, batch: &mut Batch) -> Result<()> {
         if self.cursor == b"0" {
-            batch.push(cmd!["UNLINK", marks::PART]);
+            batch.push(cmd!["UNLINK", self.part]);
         }
         let (scan, add) = match self.kind {
             Collection::Set => ("SSCAN", "SADD"),
@@ -145,9 +163,8 @@ impl LargeKey {
             Collection::SortedSet => words.reverse(),
             Collection::Hash => lifetimes = self.lifetimes(source, &words).await?,
         }
-        batch.push(primacy_resp::command(
-            &[&[add.as_bytes(), marks::PART.as_bytes()][..], &words[..]].concat(),
-        ));
+        batch
+            .push(primacy_resp::command(&[&[add.as_bytes(), self.part.as_bytes()][..], &words[..]].concat()));
         for command in lifetimes {
             batch.push(command);
         }
@@ -163,27 +180,27 @@ impl LargeKey {
         let commands = times.iter().flat_map(items).zip(fields).filter_map(|(time, field)| match time {
             Value::Number(-1) => None,
             Value::Number(at @ 0..) => {
-                Some(cmd!["HPEXPIREAT", marks::PART, at.to_string(), "FIELDS", "1", field])
+                Some(cmd!["HPEXPIREAT", self.part, at.to_string(), "FIELDS", "1", field])
             }
-            _ => Some(cmd!["HDEL", marks::PART, field]),
+            _ => Some(cmd!["HDEL", self.part, field]),
         });
         Ok(commands.collect())
     }
 
     async fn complete(self, source: &mut Connection, batch: &mut Batch) -> Result<()> {
         let Value::Number(expires_at @ -1..) = source.call(cmd!["PEXPIRETIME", self.name]).await? else {
-            batch.push(cmd!["UNLINK", marks::PART]);
+            batch.push(cmd!["UNLINK", self.part]);
             return Ok(());
         };
         batch.keys += 1;
         batch.push(cmd!["UNLINK", self.name]);
         // A hash whose fields have all expired is gone, and RENAME would fail.
         let is_hash = matches!(self.kind, Collection::Hash);
-        let keep = is_hash.then(|| cmd!["HSET", marks::PART, marks::PART, ""]);
-        let release = is_hash.then(|| cmd!["HDEL", self.name, marks::PART]);
+        let keep = is_hash.then(|| cmd!["HSET", self.part, self.part, ""]);
+        let release = is_hash.then(|| cmd!["HDEL", self.name, self.part]);
         let expire = (expires_at >= 0).then(|| cmd!["PEXPIREAT", self.name, expires_at.to_string()]);
         for command in
-            [keep, Some(cmd!["RENAME", marks::PART, self.name]), release, expire].into_iter().flatten()
+            [keep, Some(cmd!["RENAME", self.part, self.name]), release, expire].into_iter().flatten()
         {
             batch.push(command);
         }

@@ -1,6 +1,7 @@
 //! A connection to a server, and what its replies mean for a restore.
 
 use crate::error::{Error, Result};
+use crate::shard::OwnSlots;
 use crate::{NAME, marks};
 use bytes::{Buf, BytesMut};
 use primacy_base::Address;
@@ -21,7 +22,18 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 const ANSWER_WITHIN: Duration = Duration::from_mins(30);
 const KEEP_ALIVE_EVERY: Duration = Duration::from_millis(500);
 /// The errors of a server that is changing its role, or is busy for now.
-const PASSING: [&str; 6] = ["READONLY", "NOREPLICAS", "LOADING", "BUSY", "MASTERDOWN", "UNBLOCKED"];
+const PASSING: [&str; 10] = [
+    "READONLY",
+    "NOREPLICAS",
+    "LOADING",
+    "BUSY",
+    "MASTERDOWN",
+    "UNBLOCKED",
+    "MOVED",
+    "ASK",
+    "TRYAGAIN",
+    "CLUSTERDOWN",
+];
 
 /// Encodes a command whose words have different types.
 macro_rules! cmd {
@@ -49,6 +61,8 @@ pub(crate) struct Connection {
     pub(crate) name: String,
     /// The address at which the server sees this host.
     pub(crate) local: IpAddr,
+    /// Set if the connection writes to a shard of a Redis Cluster.
+    pub(crate) shard: Option<OwnSlots>,
     stream: Box<dyn Stream>,
     decoder: Decoder,
     input: BytesMut,
@@ -143,11 +157,17 @@ impl Connection {
         Connection {
             name,
             local,
+            shard: None,
             stream,
             decoder: Decoder::new(&Limits::REPLIES),
             input: BytesMut::new(),
             output: BytesMut::new(),
         }
+    }
+
+    /// The key of a mark on this server.
+    pub(crate) fn mark(&self, mark: &str) -> String {
+        self.shard.as_ref().map_or_else(|| mark.to_owned(), |slots| slots.mark(mark))
     }
 
     pub(crate) async fn send(&mut self, bytes: &[u8]) -> Result<()> {
@@ -301,6 +321,10 @@ impl Info {
 
     pub(crate) fn is_primary(&self) -> bool {
         self.text("role") == Some("master")
+    }
+
+    pub(crate) fn is_in_cluster_mode(&self) -> bool {
+        self.number("cluster_enabled") > 0
     }
 
     pub(crate) fn has_module(&self, name: &str) -> bool {

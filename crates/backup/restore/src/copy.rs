@@ -60,17 +60,27 @@ impl Selection {
             Selection::All => "*",
             Selection::Matching(pattern) | Selection::MatchingOnly(pattern) => pattern,
         };
-        Scan { pattern, cursor: Some(b"0".to_vec()) }
+        Scan::new(pattern)
     }
 }
 
-impl Scan<'_> {
+impl<'a> Scan<'a> {
+    pub(crate) fn new(pattern: &'a str) -> Scan<'a> {
+        Scan { pattern, cursor: Some(b"0".to_vec()) }
+    }
+
     pub(crate) async fn next(&mut self, server: &mut Connection) -> Result<Option<Vec<Vec<u8>>>> {
+        let page = self.next_with_marks(server).await?;
+        Ok(page
+            .map(|keys| keys.into_iter().filter(|key| !key.starts_with(marks::PREFIX.as_bytes())).collect()))
+    }
+
+    pub(crate) async fn next_with_marks(&mut self, server: &mut Connection) -> Result<Option<Vec<Vec<u8>>>> {
         let Some(cursor) = self.cursor.take() else { return Ok(None) };
         let page = server.call(cmd!["SCAN", cursor, "MATCH", self.pattern, "COUNT", "1000"]).await?;
         self.cursor = items(&page).first().map(|next| bytes(next).to_vec()).filter(|next| next != b"0");
         let keys = items(&page).iter().skip(1).flat_map(items).map(bytes);
-        Ok(Some(keys.filter(|key| !key.starts_with(marks::PREFIX.as_bytes())).map(<[u8]>::to_vec).collect()))
+        Ok(Some(keys.map(<[u8]>::to_vec).collect()))
     }
 }
 
@@ -136,7 +146,8 @@ impl Copier<'_> {
     pub(crate) async fn copy(&mut self, from: u32, to: u32) -> Result<u64> {
         self.source.select(from).await?;
         self.enter(to).await?;
-        let (mut batches, mut count) = (Batches::new(self.selection, self.existing), 0);
+        let (mut batches, mut count) =
+            (Batches::new(self.selection, self.existing).for_server(self.target), 0);
         while let Some(batch) = self.target.keep_during(batches.next(self.source)).await? {
             count += batch.keys as u64;
             self.write(batch).await?;

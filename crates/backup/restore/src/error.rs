@@ -75,6 +75,8 @@ pub enum Check {
     Indexes,
     /// The backup has what an undo needs.
     Undo,
+    /// The way fits cluster mode, and the shard has the slots of the keys.
+    Slots,
 }
 
 impl Check {
@@ -92,6 +94,7 @@ impl Check {
             Check::Scratch => "restore_scratch",
             Check::Indexes => "restore_indexes",
             Check::Undo => "restore_undo",
+            Check::Slots => "restore_slots",
         }
     }
 

@@ -1,4 +1,7 @@
 //! A restore as the append-only files of a server.
+//!
+//! In such a file, `HINCRBY`, `HSETEX FXX` and `SORT` of Redis 7.4 or later take a hash field whose time has passed
+//! meanwhile for missing. Where that would change the data, the keys come from a scratch server instead.
 
 use crate::batches::Batches;
 use crate::commands::FieldUse;

@@ -151,6 +151,12 @@ pub(crate) async fn check_free(server: &mut Connection) -> Result<()> {
             server.name
         )));
     }
+    if info.is_in_cluster_mode() {
+        return Err(Check::Slots.refusal(format!(
+            "{} is in cluster mode, which has no REPLICAOF; name a plain server, or start this one from --files",
+            server.name
+        )));
+    }
     let own = number(&server.call(cmd!["CLIENT", "ID"]).await?);
     if clients.iter().any(|client| client.name == NAME && client.id != own) {
         return Err(Check::Busy.refusal(format!("another restore uses {}; wait for its end", server.name)));

@@ -1,4 +1,7 @@
 //! Counts the writes that a restore in place sets aside.
+//!
+//! The command of `--before` and the writes of a canary do not count. With `--keys` the count is a bound: the writes
+//! with a matching argument, and those that replace a database.
 
 use crate::commands::{Command, Commands};
 use crate::error::{Error, Result};
@@ -6,7 +9,7 @@ use crate::in_place::Mark;
 use crate::recipe::mark_of;
 use crate::{Moment, Recipe, RestoreId, RestoreOutcome, Selection, marks};
 use futures::future::BoxFuture;
-use primacy_backup_store::{Backup, Catalogue, Point};
+use primacy_backup_store::{Backup, Catalogue, EMPTY_DUMP_BYTES, Point};
 use primacy_base::WallTime;
 use primacy_runtime::sleep;
 use std::collections::BTreeMap;
@@ -127,7 +130,9 @@ impl Counter<'_> {
             "SELECT" => self.database = command.selects().unwrap_or(0),
             "MULTI" => self.author = Author::Undecided,
             "EXEC" => self.author = Author::Application,
-            "HINCRBY" if command.word(1) == b"primacy:canary" => {}
+            "HINCRBY" if command.word(1).starts_with(b"primacy:canary") => {}
+            // The empty write of a gate at a shard.
+            "FUNCTION" if command.word(1) == b"RESTORE" && command.word(2).len() == EMPTY_DUMP_BYTES => {}
             "FUNCTION" if command.word(2).starts_with(b"primacy") || marks::is_of_epoch(command.word(3)) => {}
             _ => {
                 let is_mark = command.word(1).starts_with(marks::PREFIX.as_bytes());

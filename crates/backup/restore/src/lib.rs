@@ -22,6 +22,7 @@ mod progress;
 mod proof;
 mod recipe;
 mod scratch;
+mod shard;
 
 pub use connection::Endpoint;
 pub use copy::{KeyCount, Selection};
@@ -34,6 +35,7 @@ pub use progress::{Phase, Progress, Step};
 pub use proof::{Proof, prove};
 pub use recipe::{Moment, Recipe};
 pub use scratch::{Scratch, rehearse};
+pub use shard::has_later_imports;
 
 /// What a restore does with data that is in its way.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

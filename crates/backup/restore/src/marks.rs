@@ -2,6 +2,7 @@
 //! backup too, so every restore leaves them out.
 
 use crate::connection::{Connection, cmd, number, text};
+use crate::copy::Scan;
 use crate::error::{Check, Error, Result};
 
 /// A database with this key holds copies that wait for their swap, and no data of applications. It counts them.
@@ -24,13 +25,23 @@ pub(crate) fn is_of_epoch(code: &[u8]) -> bool {
         && String::from_utf8_lossy(code).contains("function_name='primacy_epoch")
 }
 
-/// The databases that have the key.
-pub(crate) async fn databases_with(server: &mut Connection, key: &str) -> Result<Vec<u32>> {
-    let mut found = Vec::new();
+/// The databases that have the mark.
+pub(crate) async fn databases_with(server: &mut Connection, mark: &str) -> Result<Vec<u32>> {
+    Ok(find(server, mark).await?.into_iter().map(|(database, _)| database).collect())
+}
+
+/// Each key of the mark, with its database. On a shard it may have any hash tag.
+pub(crate) async fn find(server: &mut Connection, mark: &str) -> Result<Vec<(u32, Vec<u8>)>> {
+    let (mut found, pattern) = (Vec::new(), format!("{mark}*"));
     for database in server.info().await?.keys().into_keys() {
         server.select(database).await?;
-        if number(&server.call(cmd!["EXISTS", key]).await?) > 0 {
-            found.push(database);
+        if server.shard.is_some() {
+            let mut scan = Scan::new(&pattern);
+            while let Some(keys) = scan.next_with_marks(server).await? {
+                found.extend(keys.into_iter().map(|key| (database, key)));
+            }
+        } else if number(&server.call(cmd!["EXISTS", mark]).await?) > 0 {
+            found.push((database, mark.into()));
         }
     }
     Ok(found)
@@ -73,13 +84,14 @@ pub(crate) async fn clear_staging(server: &mut Connection) -> Result<()> {
 
 /// Removes all that restores have left on a primary.
 pub(crate) async fn clear(server: &mut Connection) -> Result<()> {
-    for mark in SINGLE {
-        for database in databases_with(server, mark).await? {
+    let marks: &[&str] = if server.shard.is_some() { &[PREFIX] } else { &SINGLE };
+    for mark in marks {
+        for (database, key) in find(server, mark).await? {
             server.select(database).await?;
-            server.call(cmd!["UNLINK", mark]).await?;
+            server.call(cmd!["UNLINK", key]).await?;
         }
     }
-    clear_staging(server).await
+    if server.shard.is_some() { Ok(()) } else { clear_staging(server).await }
 }
 
 /// The same as the last command of an append-only file, whose writer cannot look into the base.

@@ -144,10 +144,8 @@ pub(crate) async fn mark_of(
     mark: Mark,
     searched_until: Option<WallTime>,
 ) -> Result<Option<Found>> {
-    let (subject, since) = (
-        Subject::Command(format!("SET {}", id.key(mark))),
-        searched_until.or(Some(id.0.before(CLOCKS_DIFFER_MAX))),
-    );
+    let (subject, since) =
+        (Subject::Mark(id.key(mark)), searched_until.or(Some(id.0.before(CLOCKS_DIFFER_MAX))));
     let mut matches = backup.find(catalogue, &Search { subject, since, until: None, limit: 1_000 }).await?;
     match matches.found.into_iter().find(|found| !found.is_abandoned) {
         None => matches.unreadable.pop().map_or(Ok(None), |error| Err(error.into())),

@@ -28,13 +28,13 @@ pub use backup::{Backup, Objects};
 pub use catalogue::{Branch, Catalogue, Window};
 pub use commands::{Commands, Malformed};
 pub use error::{Error, Fault, Result};
-pub use find::{Found, Matches, Search, Subject};
+pub use find::{EMPTY_DUMP_BYTES, Found, Matches, Search, Subject};
 pub use format::{
     Base, BaseInfo, Mark, OBJECT_BYTES_MAX, PAYLOAD_BYTES_MAX, Segment, Timing, buffer_capacity,
 };
 pub use keys::{KeyId, Keys};
 pub use moment::Point;
-pub use prune::{Pruned, Pruning};
+pub use prune::Pruned;
 pub use read::Pieces;
 pub use routes::Plan;
 pub use store::{Entry, Location, Store, Versions};

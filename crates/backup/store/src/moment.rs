@@ -1,4 +1,7 @@
 //! Finds the position that the data had at a time. It never includes a write that arrived later.
+//!
+//! A write has the time at which it reached the recorder. Where that is not certain within 10 ms, it has the latest
+//! possible time: after a stall or a change of node, and for about 100 ms before the first write after a pause.
 
 use crate::catalogue::Span;
 use crate::routes::Routes;

@@ -2,26 +2,20 @@
 //!
 //! A name proves nothing. So a base is read whole before anything is removed that it replaces. Pruning can be
 //! interrupted anywhere, and can run beside a recorder and beside another pruning.
+//!
+//! `primacy backup prune` counts the retention from ten minutes after the end of the backup at the latest, so a wrong
+//! clock or a stopped recording does not empty the store.
 
 use crate::format::names::{FOLDER_SEGMENTS, PARTS, WriterId};
 use crate::routes::Routes;
 use crate::{Backup, Base, Catalogue, Error, Result, Segment};
 use futures::future::{BoxFuture, ready};
 use futures::{StreamExt, TryStreamExt};
-use primacy_base::WallTime;
+use primacy_base::{Execution, WallTime};
 use std::time::Duration;
 
 /// How long the upload of a base may take. Its parts, and the stream behind it, stay that long.
 const UPLOAD_MAX: Duration = Duration::from_hours(24);
-
-/// Whether objects are removed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pruning {
-    /// They are only counted.
-    DryRun,
-    /// They are removed.
-    Delete,
-}
 
 /// What was removed, or would be.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,7 +43,7 @@ impl Backup {
         &self,
         retention: Duration,
         now: WallTime,
-        pruning: Pruning,
+        execution: Execution,
     ) -> BoxFuture<'_, Result<Pruned>> {
         Box::pin(async move {
             let (catalogue, horizon) = (self.catalogue().await?, now.before(retention));
@@ -72,8 +66,8 @@ impl Backup {
             }
             let mut pruned = Pruned::default();
             for base in old {
-                self.remove(vec![base.name()], pruning).await?;
-                self.remove_parts(base.id(), pruning).await?;
+                self.remove(vec![base.name()], execution).await?;
+                self.remove_parts(base.id(), execution).await?;
                 pruned.bases += 1;
                 pruned.bytes += base.stored_bytes;
             }
@@ -84,7 +78,7 @@ impl Backup {
                 let mut batches = spare.chunks(FOLDER_SEGMENTS as usize).boxed();
                 while let Some(batch) = batches.next().await {
                     let batch = batch.into_iter().collect::<Result<Vec<_>>>()?;
-                    self.remove(batch.iter().map(Segment::name).collect(), pruning).await?;
+                    self.remove(batch.iter().map(Segment::name).collect(), execution).await?;
                     pruned.segments += batch.len() as u64;
                     pruned.bytes += batch.iter().map(|segment| segment.stored_bytes).sum::<u64>();
                 }
@@ -94,7 +88,7 @@ impl Backup {
                     && id.time < horizon.min(now.before(UPLOAD_MAX))
                     && all.iter().all(|base| base.id() != id)
                 {
-                    let bytes = self.remove_parts(id, pruning).await?;
+                    let bytes = self.remove_parts(id, execution).await?;
                     pruned.bases += u64::from(bytes > 0);
                     pruned.bytes += bytes;
                 }
@@ -103,16 +97,16 @@ impl Backup {
         })
     }
 
-    async fn remove_parts(&self, id: WriterId, pruning: Pruning) -> Result<u64> {
+    async fn remove_parts(&self, id: WriterId, execution: Execution) -> Result<u64> {
         let folder = id.parts_folder();
         let mut parts = self.objects().list(&folder).await?;
         parts.retain(|part| part.name.bytes().all(|digit| digit.is_ascii_digit()));
-        self.remove(parts.iter().map(|part| format!("{folder}{}", part.name)).collect(), pruning).await?;
+        self.remove(parts.iter().map(|part| format!("{folder}{}", part.name)).collect(), execution).await?;
         Ok(parts.iter().map(|part| part.bytes).sum())
     }
 
-    async fn remove(&self, names: Vec<String>, pruning: Pruning) -> Result<()> {
-        if pruning == Pruning::DryRun {
+    async fn remove(&self, names: Vec<String>, execution: Execution) -> Result<()> {
+        if execution.is_dry() {
             return Ok(());
         }
         let folder = self.direct()?;

@@ -1,7 +1,8 @@
 //! A damaged, missing or foreign object is named, and never gives wrong data.
 
 use crate::history::{Recording, in_directory, keys, ms, restore, restore_at};
-use primacy_backup_store::{Error, Fault, Keys, Location, Pruning, Window};
+use primacy_backup_store::{Error, Fault, Keys, Location, Window};
+use primacy_base::Execution;
 use primacy_testbed::Workdir;
 use std::fs;
 use std::time::Duration;
@@ -65,7 +66,7 @@ async fn an_older_base_stands_in_for_a_damaged_one_and_is_not_pruned() {
     let part = folders.map(|folder| folder.unwrap().path()).max().unwrap().join("000001");
     fs::write(&part, "rot").unwrap();
     let error = restore_at(&backup, 30).await.unwrap_err();
-    let prune = || backup.prune(Duration::from_secs(1), ms(9_000), Pruning::Delete);
+    let prune = || backup.prune(Duration::from_secs(1), ms(9_000), Execution::Real);
     assert!(prune().await.unwrap_err().to_string().contains(&error.to_string()));
     let catalogue = backup.catalogue_without(&[error.object().unwrap().into()]).await.unwrap();
     assert_eq!(restore(&backup, &catalogue, &catalogue.latest().unwrap()).await.unwrap(), chain.data);

@@ -4,7 +4,8 @@ use crate::history::{Recording, encode, in_directory, ms, replid, restore, resto
 use bytes::Bytes;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
-use primacy_backup_store::{Backup, Entry, Error, Objects, Pruned, Pruning, Result, Timing, Window};
+use primacy_backup_store::{Backup, Entry, Error, Objects, Pruned, Result, Timing, Window};
+use primacy_base::Execution;
 use primacy_base::Position;
 use primacy_testbed::Workdir;
 use proptest::prelude::*;
@@ -101,7 +102,7 @@ proptest! {
             compare(&backup, &truth, 0).await;
             for horizon in horizons {
                 let prune = |pruning| backup.prune(Duration::from_millis(100 - horizon), ms(100), pruning);
-                assert_eq!(prune(Pruning::DryRun).await.unwrap(), prune(Pruning::Delete).await.unwrap());
+                assert_eq!(prune(Execution::DryRun).await.unwrap(), prune(Execution::Real).await.unwrap());
                 compare(&backup, &truth, horizon).await;
             }
         });
@@ -126,7 +127,7 @@ async fn pruning_leaves_the_newest_moment_and_an_upload_under_way() {
     chain.write(&[(1_101, "INCR n")]).await;
     chain.unfinished_base(1_102).await;
     let prune =
-        async |now_ms| backup.prune(Duration::from_secs(1), ms(now_ms), Pruning::Delete).await.unwrap();
+        async |now_ms| backup.prune(Duration::from_secs(1), ms(now_ms), Execution::Real).await.unwrap();
     assert_eq!(prune(2_099).await, Pruned::default());
     assert!(matches!(prune(9_000).await, Pruned { bases: 1, segments: 1_099, .. }));
     assert!(matches!(prune(90_000_000).await, Pruned { bases: 1, segments: 0, .. }));
@@ -230,7 +231,7 @@ async fn a_pruning_beside_a_verification_is_no_damage() {
         chain.base(at).await;
     }
     let prune = |_, _| {
-        let pruning = backup.prune(Duration::ZERO, ms(100), Pruning::Delete);
+        let pruning = backup.prune(Duration::ZERO, ms(100), Execution::Real);
         tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(pruning)).unwrap();
     };
     let verified = backup.verify(&prune).await.unwrap();

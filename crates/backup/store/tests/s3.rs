@@ -7,7 +7,8 @@ use http_body_util::BodyExt;
 use object_store::aws::{AwsAuthorizer, AwsCredential};
 use object_store::client::HttpRequestBody;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use primacy_backup_store::{Backup, Error, Pruning, Result, Store, Versions};
+use primacy_backup_store::{Backup, Error, Result, Store, Versions};
+use primacy_base::Execution;
 use primacy_runtime::{Task, spawn, wall};
 use primacy_testbed::{Minio, Workdir, on_loopback, wait_for};
 use primacy_tls::issue::Authority;
@@ -160,7 +161,7 @@ async fn a_locked_bucket_takes_a_backup_and_gives_back_what_was_hidden() {
     chain.write(&[(20, &format!("SET a {large}"))]).await;
     let base = chain.base(25).await;
     let last = chain.write(&[(30, "SET a 3")]).await;
-    let prune = || backup.prune(Duration::from_secs(1), ms(9_000), Pruning::Delete);
+    let prune = || backup.prune(Duration::from_secs(1), ms(9_000), Execution::Real);
     let said = prune().await.unwrap_err().to_string();
     assert!(said.contains("cannot delete") && said.contains("AccessDenied"), "{said}");
     assert_eq!(restore_at(&backup, 10).await.unwrap(), early);

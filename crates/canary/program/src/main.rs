@@ -73,7 +73,9 @@ fn follow(runtime: &Runtime, all: &mut BTreeMap<PathId, Clients>, targets: Vec<T
         let clients = kept.unwrap_or_else(|| {
             let starts_within = match route.service {
                 Service::KafkaGate { .. } => kafka::STARTS_WITHIN,
-                Service::RedisGate | Service::Sentinel { .. } => tally::WRITES_WITHIN,
+                Service::RedisGate | Service::ShardGate { .. } | Service::Sentinel { .. } => {
+                    tally::WRITES_WITHIN
+                }
             };
             let tally = Arc::new(Mutex::new(Tally::new(mark.clone(), starts_within)));
             Clients { task: runtime.spawn(run(route.clone(), tally.clone())), route, tally }
@@ -86,7 +88,9 @@ fn follow(runtime: &Runtime, all: &mut BTreeMap<PathId, Clients>, targets: Vec<T
 async fn run(route: Route, tally: SharedTally) {
     match &route.service {
         Service::KafkaGate { topic, sasl } => kafka::run(&route, topic, sasl.as_deref(), &tally).await,
-        Service::RedisGate | Service::Sentinel { .. } => redis::run(&route, &tally).await,
+        Service::RedisGate | Service::ShardGate { .. } | Service::Sentinel { .. } => {
+            redis::run(&route, &tally).await;
+        }
     }
 }
 

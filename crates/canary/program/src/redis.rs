@@ -4,7 +4,7 @@
 
 use crate::tally::{SharedTally, pause};
 use anyhow::{Context, Result, ensure};
-use primacy_canary_protocol::{Login, Route, Service, TlsPaths};
+use primacy_canary_protocol::{KEY, Login, Route, Service, TlsPaths};
 use redis::aio::MultiplexedConnection;
 use redis::sentinel::{SentinelClientBuilder, SentinelServerType};
 use redis::{
@@ -14,8 +14,6 @@ use redis::{
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// The only key that the canary touches.
-const KEY: &str = "primacy:canary";
 /// A server that is silent for longer is given up, and the canary connects again.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(3);
 
@@ -58,8 +56,12 @@ impl Counter {
             Some(connection) => connection,
             None => tokio::time::timeout(ANSWERS_WITHIN, connect(route)).await.context("no connection")??,
         };
+        let key = match &route.service {
+            Service::ShardGate { key } => key.as_str(),
+            Service::RedisGate | Service::Sentinel { .. } | Service::KafkaGate { .. } => KEY,
+        };
         let count: u64 =
-            redis::cmd("HINCRBY").arg(KEY).arg(&route.writer).arg(1).query_async(&mut connection).await?;
+            redis::cmd("HINCRBY").arg(key).arg(&route.writer).arg(1).query_async(&mut connection).await?;
         if count <= self.count {
             let lost = (self.count - count + 1).min(self.kept);
             tally.lock().note_lost(lost, |number| number >= self.base + count);
@@ -69,7 +71,7 @@ impl Counter {
         tally.lock().note_acknowledged(self.base + count, epoch, Instant::now());
 
         let read: Option<u64> =
-            redis::cmd("HGET").arg(KEY).arg(&route.writer).query_async(&mut connection).await?;
+            redis::cmd("HGET").arg(key).arg(&route.writer).query_async(&mut connection).await?;
         self.connection = Some(connection);
         // A standby that answers local reads may be behind, or still have the count from before a loss.
         let read = read.unwrap_or(0);
@@ -82,7 +84,7 @@ impl Counter {
 async fn connect(route: &Route) -> Result<MultiplexedConnection> {
     let client = match &route.service {
         Service::Sentinel { name, login } => ask_sentinel(route, name, login).await?,
-        Service::RedisGate | Service::KafkaGate { .. } => gate_client(route)?,
+        Service::RedisGate | Service::ShardGate { .. } | Service::KafkaGate { .. } => gate_client(route)?,
     };
     let config = AsyncConnectionConfig::new()
         .set_connection_timeout(Some(ANSWERS_WITHIN))

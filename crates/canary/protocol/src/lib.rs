@@ -11,6 +11,9 @@ use std::path::PathBuf;
 /// The name of the program.
 pub const PROGRAM: &str = "primacy-canary";
 
+/// The only key that the canary touches in Redis. In a shard a colon and a number follow.
+pub const KEY: &str = "primacy:canary";
+
 /// A group, and the name of one of the node's gates or of its Sentinel port.
 pub type PathId = (String, String);
 
@@ -55,6 +58,11 @@ pub struct Route {
 pub enum Service {
     /// A gate to Redis.
     RedisGate,
+    /// A gate to one shard of a Redis Cluster.
+    ShardGate {
+        /// A key in one of its slots.
+        key: String,
+    },
     /// The port for clients of Sentinel.
     Sentinel {
         /// The name of the group there.

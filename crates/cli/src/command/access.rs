@@ -1,3 +1,4 @@
+use super::dry_run::{self, DryRun, Request};
 use super::{Ask, Emergency, failure_of, now_us, requested_by};
 use crate::args::duration;
 use crate::exit::Failure;
@@ -48,6 +49,9 @@ struct RoleArgs {
 
     #[command(flatten)]
     emergency: Emergency,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 /// Gives an identity a role
@@ -78,6 +82,9 @@ pub(crate) struct RevokeArgs {
 
     #[command(flatten)]
     emergency: Emergency,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 /// Creates a token with a role, and prints it once
@@ -111,16 +118,19 @@ pub(crate) struct RetentionArgs {
 
     #[command(flatten)]
     emergency: Emergency,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(crate) async fn run(command: AccessCommand, ask: &Ask) -> Result<(), Failure> {
     let mut request = v1::ChangeSettingsRequest { requested_by: requested_by(), ..Default::default() };
-    let emergency = match command {
+    let (emergency, dry_run) = match command {
         AccessCommand::List => return list(ask).await,
         AccessCommand::Token(args) => return token(args, request, ask).await,
         AccessCommand::Grant(args) => {
             request.grant = args.granted.to(&args.identity);
-            args.granted.emergency
+            (args.granted.emergency, args.granted.dry_run)
         }
         AccessCommand::Revoke(args) => {
             let groups = args.groups.as_ref().map_or("", GroupPattern::as_str).to_owned();
@@ -130,16 +140,19 @@ pub(crate) async fn run(command: AccessCommand, ask: &Ask) -> Result<(), Failure
                 groups,
             }];
             check_revokes_something(&args.identity, request.clone(), ask).await?;
-            args.emergency
+            (args.emergency, args.dry_run)
         }
         AccessCommand::Retention(args) => {
             let bytes = args
                 .size
                 .map_or(0, |size| if let LossBudget::Bytes(bytes) = size { bytes.max(1) } else { u64::MAX });
             request.retention = Some(v1::Retention { days: args.days.unwrap_or(0), bytes });
-            args.emergency
+            (args.emergency, args.dry_run)
         }
     };
+    if dry_run.is_set {
+        return foresee(request, &emergency, ask).await;
+    }
     let answer = ask
         .client_in(&emergency)?
         .admin()
@@ -156,13 +169,26 @@ async fn check_revokes_something(
     request: v1::ChangeSettingsRequest,
     ask: &Ask,
 ) -> Result<(), Failure> {
-    let planned =
-        ask.client.admin().change_settings(v1::ChangeSettingsRequest { dry_run: true, ..request }).await;
-    if planned.map_err(|error| failure_of(&error))?.lines.is_empty() {
+    if planned(request, ask).await?.is_empty() {
         return Err(Failure::usage(format!("{identity} has no such grant; nothing was changed"))
             .remedy("`primacy access list` shows the grants"));
     }
     Ok(())
+}
+
+/// The changes of a request. Every version with settings knows this field.
+pub(super) async fn planned(request: v1::ChangeSettingsRequest, ask: &Ask) -> Result<Vec<String>, Failure> {
+    let answer =
+        ask.client.admin().change_settings(v1::ChangeSettingsRequest { dry_run: true, ..request }).await;
+    Ok(answer.map_err(|error| failure_of(&error))?.lines)
+}
+
+async fn foresee(
+    request: v1::ChangeSettingsRequest,
+    emergency: &Emergency,
+    ask: &Ask,
+) -> Result<(), Failure> {
+    dry_run::show(dry_run::foresee(Request::Settings(request), emergency, ask).await?, ask.screen)
 }
 
 impl RoleArgs {
@@ -204,6 +230,9 @@ async fn token(args: TokenArgs, mut request: v1::ChangeSettingsRequest, ask: &As
         ends_at_us,
         created_by: String::new(),
     });
+    if args.granted.dry_run.is_set {
+        return foresee(request, &args.granted.emergency, ask).await;
+    }
     let answer = ask.client_in(&args.granted.emergency)?.admin().change_settings(request).await;
     // A token that waits for an approval can never be shown again either.
     let changes = match &answer {

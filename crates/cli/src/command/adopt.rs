@@ -1,14 +1,16 @@
+mod from;
+
 use super::Ask;
-use super::adoption::{self, GroupArgs, Journal};
+use super::adoption::{self, GroupArgs, Journal, Part};
 use crate::command::apply::ApplyOptions;
 use crate::exit::{Exit, Failure};
-use crate::show::adoption::{AdoptionOutcome, AdoptionReport};
+use crate::show::adoption::{AdoptionOutcome, AdoptionReport, in_group};
 use crate::show::apply::ProblemReport;
 use clap::Args;
 use primacy_config::Secret;
 use primacy_core::users::DEFAULT_USER;
-use primacy_core::{GroupName, GroupSpec};
-use primacy_redis::adoption::{Adoption, Plan, Servers};
+use primacy_core::{Address, GroupName, GroupSpec, SiteName};
+use primacy_redis::adoption::{Adoption, Record};
 use primacy_wire::note::Note;
 use primacy_wire::v1;
 use std::path::{Path, PathBuf};
@@ -30,6 +32,7 @@ const VERDICTS_WITHIN: Duration = Duration::from_secs(2);
 #[command(after_long_help = "Examples:
   primacy adopt features --dry-run    the lines to change, and the steps
   primacy adopt features --password-file app.password --admin-password-file admin.password
+  primacy adopt shop --from 10.0.0.1:7000 --site 10.0.0.1=east,10.0.1.1=north
 
 Exits with 3 when a server or a file must change first.")]
 pub(crate) struct AdoptArgs {
@@ -39,68 +42,108 @@ pub(crate) struct AdoptArgs {
     /// Create a user `admin` with all rights, and with the password in this file
     #[arg(long, value_name = "FILE")]
     admin_password_file: Option<PathBuf>,
+
+    /// A server of a Redis Cluster: first add its shards to the groups file, as far as that lacks them
+    #[arg(long, value_name = "ADDRESS")]
+    from: Option<Address>,
+
+    /// The site of a host, or of one HOST:PORT; without it that of the node on the host
+    #[arg(long, value_name = "HOST=SITE,...", value_delimiter = ',', value_parser = super::import_sentinel::site, requires = "from")]
+    site: Vec<(String, SiteName)>,
 }
 
-pub(crate) async fn run(args: AdoptArgs, ask: &Ask) -> Result<(), Failure> {
+pub(crate) async fn run(mut args: AdoptArgs, ask: &Ask) -> Result<(), Failure> {
+    if args.from.is_some() && !args.of.groups_path().exists() {
+        args.of.file.get_or_insert_with(|| "groups.toml".into());
+    }
+    let of = &args.of;
+    let mut report = AdoptionReport::new(of.group.as_str(), of.dry_run);
+    let specs = match &args.from {
+        Some(address) => from::write_shards(of, address, &args.site, &mut report, ask).await?,
+        None => of.specs_in_file()?,
+    };
+    let file = of.record_file(&specs[0]);
+    let before = file.read()?;
+    let mut record = before.clone();
+    let parts = plan(&args, &specs, &mut record, &mut report, ask).await?;
+    let mut result = Ok(());
+    if !report.problems.is_empty() || report.files_wrong() > 0 {
+        result = Err(adoption::refusal(
+            &mut report,
+            DONE,
+            if args.from.is_some() { "no server" } else { "nothing" },
+        ));
+    } else if !of.dry_run {
+        let mut journal = Journal::start()?;
+        if record != before
+            && let Err(error) = file.write(&record)
+        {
+            report.notes.push(format!(
+                "{} cannot be written: {error}; a release will lack these settings",
+                file.0.display()
+            ));
+        }
+        result = carry_out(&parts, &mut journal, &mut report, ask).await;
+        if report.outcome == AdoptionOutcome::Undone {
+            // A record that stays is replaced by the next adoption.
+            let _ = file.write(&before);
+        }
+    }
+    adoption::show(&report, DONE, ask)?;
+    result
+}
+
+async fn plan(
+    args: &AdoptArgs,
+    specs: &[GroupSpec],
+    record: &mut Record,
+    report: &mut AdoptionReport,
+    ask: &Ask,
+) -> Result<Vec<Part>, Failure> {
     let (of, admin_password) = (&args.of, adoption::secret(args.admin_password_file.as_deref())?);
-    let servers = of.servers(of.spec_in_file()?, ask)?;
-    if servers.control.username.as_deref().is_none_or(|name| name == DEFAULT_USER) {
+    let all = specs.iter().map(|spec| of.servers(spec.clone(), ask)).collect::<Result<Vec<_>, _>>()?;
+    if all.iter().any(|servers| servers.control.username.as_deref().is_none_or(|name| name == DEFAULT_USER)) {
         return Err(Failure::usage(format!(
             "{} gives the nodes no user of their own",
             of.node_path().display()
         ))
         .remedy("set username = \"primacy\" and password_file under [redis.default], on every node"));
     }
-    super::users::check_key(std::slice::from_ref(&servers.spec), &ask.client).await?;
-    let checked =
-        adoption::apply(ask, vec![(&servers.spec).into()], ApplyOptions { prune: false, dry_run: true })
-            .await?;
-    let known = of.spec_in_cluster(ask).await?;
+    super::users::check_key(specs, &ask.client).await?;
+    let checked = adoption::apply(
+        ask,
+        specs.iter().map(Into::into).collect(),
+        ApplyOptions { prune: false, dry_run: true },
+    )
+    .await?;
+    let in_cluster = of.specs_in_cluster(ask).await?;
     let whole =
         |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string();
-    let adoption = Adoption {
-        known: known.as_ref(),
-        admin_password: admin_password.as_ref().map(Secret::expose),
-        file_options: &format!("-f {} -c {}", whole(&of.groups_path()), whole(&of.node_path())),
-    };
-    let before = of.read_record()?;
-    let mut record = before.clone();
-    let plan = servers.plan_adoption(&adoption, &mut record).await;
-    let mut report = AdoptionReport::new(of.group.as_str(), of.dry_run, &plan);
-    report.steps.extend(plan.steps.iter().filter_map(|step| step.what.clone()));
-    if known.as_ref() != Some(&servers.spec) {
-        report.steps.push(format!(
-            "{} the group {}",
-            if known.is_some() { "change" } else { "create" },
-            of.group
-        ));
-    }
-    // The leader cannot log in to a new member yet. The plan has the checks of its inspection.
-    report
-        .problems
-        .extend(checked.problems.into_iter().filter(|problem| !is_of_inspection(problem, &servers.spec)));
-    let mut result = Ok(());
-    if !report.problems.is_empty() || report.files_wrong() > 0 {
-        result = Err(adoption::refusal(&mut report, DONE));
-    } else if !of.dry_run {
-        let mut journal = Journal::start(&servers)?;
-        if record != before
-            && let Err(error) = of.write_record(&record)
-        {
-            let file = of.record_path();
-            report.notes.push(format!(
-                "{} cannot be written: {error}; a release will lack these settings",
-                file.display()
+    let file_options = &format!("-f {} -c {}", whole(&of.groups_path()), whole(&of.node_path()));
+    let mut parts = Vec::new();
+    for (servers, spec) in all.into_iter().zip(specs) {
+        let known = in_cluster.iter().find(|known| known.name == spec.name);
+        let adoption =
+            Adoption { known, admin_password: admin_password.as_ref().map(Secret::expose), file_options };
+        let plan = servers.plan_adoption(&adoption, record).await;
+        report.add(spec, &plan);
+        if known != Some(spec) {
+            report.steps.push(format!(
+                "{} the group {}",
+                if known.is_some() { "change" } else { "create" },
+                spec.name
             ));
         }
-        result = carry_out(&servers, &plan, known.is_none(), &mut journal, &mut report, ask).await;
-        if report.outcome == AdoptionOutcome::Undone {
-            // A record that stays is replaced by the next adoption.
-            let _ = of.write_record(&before);
-        }
+        parts.push(Part { servers, plan, is_known: known.is_some() });
     }
-    adoption::show(&report, DONE, ask)?;
-    result
+    // The leader cannot log in to a new member yet. The plan has the checks of its inspection.
+    report.problems.extend(
+        checked
+            .problems
+            .into_iter()
+            .filter(|problem| !specs.iter().any(|spec| is_of_inspection(problem, spec))),
+    );
+    Ok(parts)
 }
 
 fn is_of_inspection(problem: &ProblemReport, spec: &GroupSpec) -> bool {
@@ -112,20 +155,18 @@ fn is_of_inspection(problem: &ProblemReport, spec: &GroupSpec) -> bool {
 }
 
 async fn carry_out<'a>(
-    servers: &Servers,
-    plan: &'a Plan,
-    is_new: bool,
+    parts: &'a [Part],
     journal: &mut Journal<'a>,
     report: &mut AdoptionReport,
     ask: &Ask,
 ) -> Result<(), Failure> {
-    let group = &servers.spec.name;
     let mut may_exist = false;
     let tried = async {
-        journal.perform(&plan.steps).await?;
+        for part in parts {
+            journal.perform(&part.servers, &part.plan.steps).await?;
+        }
         let applied =
-            adoption::apply(ask, vec![(&servers.spec).into()], ApplyOptions { prune: false, dry_run: false })
-                .await;
+            adoption::apply(ask, adoption::specs(parts), ApplyOptions { prune: false, dry_run: false }).await;
         may_exist =
             applied.as_ref().map_or_else(|failure| failure.exit == Exit::Unknown, |a| a.problems.is_empty());
         let lines = adoption::accepted(applied?)?.changes.into_iter().flat_map(|change| change.lines);
@@ -134,19 +175,26 @@ async fn carry_out<'a>(
             Note::Sentinel(_) | Note::FenceUnproven(_) => None,
             Note::Other(text) => Some(text.to_owned()),
         }));
-        if plan.primary.is_some() { until(serves, group, journal, ask).await } else { Ok(()) }
+        for part in parts.iter().filter(|part| part.plan.primary.is_some()) {
+            until(serves, &part.servers.spec.name, journal, ask).await?;
+        }
+        Ok(())
     };
     let Err(cause) = tried.await else {
         report.outcome = AdoptionOutcome::Done;
         // Servers that had no primary would have none after an undo either.
-        let is_ready = if is_new { serves } else { has_primary };
-        until(is_ready, group, journal, ask).await.map_err(|mut failure| {
-            failure.message = format!("{group} is adopted, but {}", failure.message);
-            failure
-        })?;
-        return check_files(group, report, ask).await;
+        for part in parts {
+            let (group, is_ready) =
+                (&part.servers.spec.name, if part.is_known { has_primary } else { serves });
+            until(is_ready, group, journal, ask).await.map_err(|mut failure| {
+                failure.message = format!("{group} is adopted, but {}", failure.message);
+                failure
+            })?;
+        }
+        return check_files(parts, report, ask).await;
     };
-    let errors = if is_new && may_exist { take_back(servers, plan, ask).await.err() } else { None };
+    let new: Vec<_> = parts.iter().filter(|part| !part.is_known).collect();
+    let errors = if !new.is_empty() && may_exist { take_back(&new, ask).await.err() } else { None };
     let errors = if let Some(error) = errors { vec![error] } else { journal.undo().await };
     Err(adoption::after_undo(report, "adopt", cause, &errors))
 }
@@ -195,27 +243,31 @@ async fn until(
 }
 
 /// Removes the new group. The undo opens the server that was the primary, so no other may be one by now.
-async fn take_back(servers: &Servers, plan: &Plan, ask: &Ask) -> Result<(), String> {
-    let primary =
-        plan.primary.as_ref().ok_or("the group stays, because the servers had no primary before")?;
+async fn take_back(parts: &[&Part], ask: &Ask) -> Result<(), String> {
+    if parts.iter().any(|part| part.plan.primary.is_none()) {
+        return Err("the group stays, because the servers had no primary before".to_owned());
+    }
     let stays = |why: &str| format!("the group stays in the cluster: {}", why.trim_end());
-    servers.check_primary(primary).await.map_err(|why| stays(&why))?;
-    adoption::remove_group(ask, &servers.spec.name, adoption::Removal::Commit)
+    adoption::check_primaries(parts).await.map_err(|why| stays(&why))?;
+    adoption::remove_groups(ask, parts, adoption::Removal::Commit)
         .await
         .map_err(|failure| stays(&failure.message))?;
-    servers.check_primary(primary).await.map_err(|why| format!("the group is removed, and {why}"))
+    adoption::check_primaries(parts).await.map_err(|why| format!("the group is removed, and {why}"))
 }
 
 /// Asks the nodes about the files that cannot be read here.
-async fn check_files(group: &GroupName, report: &mut AdoptionReport, ask: &Ask) -> Result<(), Failure> {
+async fn check_files(parts: &[Part], report: &mut AdoptionReport, ask: &Ask) -> Result<(), Failure> {
     let deadline = Instant::now() + VERDICTS_WITHIN;
     while report.files_unseen() > 0 && Instant::now() < deadline {
-        let status = adoption::status(ask, group).await.ok().flatten().unwrap_or_default();
-        for (member, boot) in status.members.iter().filter_map(|m| Some((&m.name, m.boot.as_ref()?))) {
-            match boot.verdict() {
-                v1::boot_fence::Verdict::Fenced => report.seen_by_node(member, None),
-                v1::boot_fence::Verdict::Open => report.seen_by_node(member, Some(&boot.why)),
-                v1::boot_fence::Verdict::Unproven | v1::boot_fence::Verdict::Unspecified => {}
+        for spec in parts.iter().map(|part| &part.servers.spec) {
+            let status = adoption::status(ask, &spec.name).await.ok().flatten().unwrap_or_default();
+            for (member, boot) in status.members.iter().filter_map(|m| Some((&m.name, m.boot.as_ref()?))) {
+                let member = &in_group(spec, member);
+                match boot.verdict() {
+                    v1::boot_fence::Verdict::Fenced => report.seen_by_node(member, None),
+                    v1::boot_fence::Verdict::Open => report.seen_by_node(member, Some(&boot.why)),
+                    v1::boot_fence::Verdict::Unproven | v1::boot_fence::Verdict::Unspecified => {}
+                }
             }
         }
         sleep(POLL_PAUSE).await;
@@ -223,7 +275,7 @@ async fn check_files(group: &GroupName, report: &mut AdoptionReport, ask: &Ask) 
     if report.files_wrong() == 0 {
         return Ok(());
     }
-    Err(Failure::failed(format!("{group} is adopted, but a server would not restart as it should")).remedy(
+    Err(Failure::failed(format!("{} is adopted, but a server would not restart as it should", report.group)).remedy(
         "change its files as listed; the nodes read them every 30 s, and `primacy status` shows what is left",
     ))
 }

@@ -1,3 +1,4 @@
+use super::dry_run::{self, DryRun, Request};
 use super::{Ask, failure_of};
 use crate::exit::Failure;
 use crate::show::access::{ApprovalReport, ChangedReport, approvals_text};
@@ -9,6 +10,7 @@ use primacy_wire::v1;
 /// In a group with approvals = 2, a failover with --allow-data-loss, the group's removal and a lowered safety setting wait
 /// 15 minutes for a second person with the same role. So does a change of the grants.
 #[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("of_request").arg("dry_run").requires("id"))]
 #[command(after_long_help = "Examples:
   primacy approve
   primacy approve 5f0c93a1
@@ -21,15 +23,19 @@ pub(crate) struct ApproveArgs {
     /// End the request without carrying it out
     #[arg(long, requires = "id")]
     reject: bool,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(crate) async fn run(args: ApproveArgs, ask: &Ask) -> Result<(), Failure> {
     let admin = ask.client.admin();
     if let Some(id) = args.id {
-        let answer = admin
-            .approve(v1::ApproveRequest { id, reject: args.reject, reason: None })
-            .await
-            .map_err(|error| failure_of(&error))?;
+        let request = v1::ApproveRequest { id, reject: args.reject, reason: None };
+        if args.dry_run.is_set {
+            return dry_run::show_request(Request::Approve(request), ask).await;
+        }
+        let answer = admin.approve(request).await.map_err(|error| failure_of(&error))?;
         return ChangedReport { changes: answer.lines, token: None }.show(ask.screen);
     }
     let answer = admin.get_settings(v1::GetSettingsRequest {}).await.map_err(|error| failure_of(&error))?;

@@ -8,6 +8,7 @@ use primacy_client::{Builder, Client, ClientError};
 use primacy_config::{NodeConfig, Secret, TlsFiles};
 use primacy_core::{GroupSpec, SiteName};
 use primacy_tls::Pems;
+use primacy_wire::refusal::MISSING_ROLE;
 use primacy_wire::{WireError, v1};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -110,12 +111,17 @@ impl Ask {
 
     /// The client for a request that may go without its approval.
     pub(crate) fn client_in(&self, emergency: &Emergency) -> Result<Client, Failure> {
-        let Some(reason) = &emergency.emergency else { return Ok(self.client.clone()) };
-        self.login
-            .builder(&self.login.endpoints, self.timeout)
-            .emergency(reason)
-            .build()
-            .map_err(|error| failure_of(&error))
+        if emergency.emergency.is_none() {
+            return Ok(self.client.clone());
+        }
+        self.client_for(&self.login.endpoints, emergency)
+    }
+
+    /// The same for these nodes.
+    pub(super) fn client_for(&self, endpoints: &[String], emergency: &Emergency) -> Result<Client, Failure> {
+        let builder =
+            emergency.emergency.iter().fold(self.login.builder(endpoints, self.timeout), Builder::emergency);
+        builder.build().map_err(|error| failure_of(&error))
     }
 
     /// A client of one node alone.
@@ -155,12 +161,14 @@ pub(crate) fn understood<T>(converted: Result<T, WireError>) -> Result<T, Failur
 pub(crate) fn failure_of(error: &ClientError) -> Failure {
     let message = error.to_string();
     match error {
-        ClientError::Refused { rule, message } => Failure::refused(rule, message),
+        ClientError::Refused { rule, message } => {
+            Failure { may_name_no_group: rule == MISSING_ROLE, ..Failure::refused(rule, message) }
+        }
         ClientError::Invalid { field, reason, remedy } => {
             Failure::usage(format!("{field}: {reason}")).remedy(remedy)
         }
         // The message already says what to do.
-        ClientError::NotFound { .. } => Failure::usage(message),
+        ClientError::NotFound { .. } => Failure { may_name_no_group: true, ..Failure::usage(message) },
         ClientError::Other(status) if status.code() == Code::Unimplemented => {
             Failure::failed("the node at that address does not offer this command").remedy(
                 "name the `listen` address of a node by --endpoints, not its `directory`; update older nodes",

@@ -7,7 +7,8 @@ pub(crate) use catch_up::{Reach, catch_up};
 pub(crate) use store::StoreArgs;
 
 use super::bar::Bar;
-use super::{Ask, cert, now_us, records};
+use super::dry_run::{self, DryRun};
+use super::{Ask, cert, now_us, records, shards};
 use crate::args::{Global, duration};
 use crate::exit::Failure;
 use crate::screen::Screen;
@@ -15,8 +16,8 @@ use crate::show::catalogue::{
     BackupKeyReport, BackupSearchReport, CatalogueReport, PruningReport, VerificationReport,
 };
 use clap::{Args, Subcommand};
-use primacy_backup_store::{Keys, Pruning, Search, Subject};
-use primacy_core::{GroupName, WallTime};
+use primacy_backup_store::{Keys, Search, Subject};
+use primacy_core::{Execution, GroupName, WallTime};
 use serde::Serialize;
 use std::ffi::OsString;
 use std::fmt::Display;
@@ -27,6 +28,8 @@ use store::{Purpose, failure};
 
 /// The end of a backup that is being recorded is younger than this.
 const IDLE_MAX: Duration = Duration::from_mins(10);
+
+const KEY_REMEDY: &str = "name a file in a directory that you may write";
 
 /// Shows, searches, verifies and prunes the backup of a Redis group
 ///
@@ -63,12 +66,15 @@ pub(crate) enum BackupCommand {
         /// The file; it is never replaced
         #[arg(value_name = "FILE")]
         file: PathBuf,
+
+        #[command(flatten)]
+        dry_run: DryRun,
     },
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct Target {
-    /// The group
+    /// The group, or a Redis Cluster
     #[arg(value_name = "GROUP")]
     group: GroupName,
 
@@ -76,7 +82,7 @@ pub(crate) struct Target {
     store: StoreArgs,
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct FindArgs {
     /// Find the writes of this key
     #[arg(long, value_name = "KEY")]
@@ -118,16 +124,43 @@ pub(crate) struct PruneArgs {
 
 pub(crate) async fn run(command: BackupCommand, global: &Global, screen: Screen) -> Result<(), Failure> {
     match command {
-        BackupCommand::List(Target { group, store }) => {
-            let catalogue = store.open(global, &group).await?.catalogue().await.map_err(failure)?;
-            print(screen, &CatalogueReport::of(&group, &catalogue))?;
-            catalogue.latest().map(drop).map_err(failure)
+        BackupCommand::List(target) => target.each(global, async |one| list(one, global, screen).await).await,
+        BackupCommand::Find(args) => {
+            args.target
+                .each(global, async |target| find(FindArgs { target, ..args.clone() }, global, screen).await)
+                .await
         }
-        BackupCommand::Find(args) => find(args, global, screen).await,
-        BackupCommand::Verify(target) => verify(target, global, screen).await,
+        BackupCommand::Verify(target) => {
+            target.each(global, async |one| verify(one, global, screen).await).await
+        }
         BackupCommand::Prune(args) => prune(args, global, screen).await,
-        BackupCommand::Key { file } => print(screen, &key(&file)?),
+        BackupCommand::Key { file, dry_run } if dry_run.is_set => dry_run::show(foresee_key(&file)?, screen),
+        BackupCommand::Key { file, .. } => print(screen, &key(&file)?),
     }
+}
+
+impl Target {
+    async fn each(
+        &self,
+        global: &Global,
+        work: impl AsyncFn(Target) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        // The store knows only groups.
+        if !self.store.needs_node() {
+            return work(self.clone()).await;
+        }
+        let ask = Ask::new(global, Screen::stdout(global.output))?;
+        shards::each(self.group.as_str(), &ask, async |group, _| {
+            work(Target { group: shards::name(group)?, ..self.clone() }).await
+        })
+        .await
+    }
+}
+
+async fn list(Target { group, store }: Target, global: &Global, screen: Screen) -> Result<(), Failure> {
+    let catalogue = store.open(global, &group).await?.catalogue().await.map_err(failure)?;
+    print(screen, &CatalogueReport::of(&group, &catalogue))?;
+    catalogue.latest().map(drop).map_err(failure)
 }
 
 async fn find(args: FindArgs, global: &Global, screen: Screen) -> Result<(), Failure> {
@@ -165,8 +198,8 @@ async fn verify(Target { group, store }: Target, global: &Global, screen: Screen
 
 async fn prune(args: PruneArgs, global: &Global, screen: Screen) -> Result<(), Failure> {
     let PruneArgs { retention, dry_run, target: Target { group, store } } = args;
-    let (purpose, pruning) =
-        if dry_run { (Purpose::Read, Pruning::DryRun) } else { (Purpose::Delete, Pruning::Delete) };
+    let (purpose, execution) =
+        if dry_run { (Purpose::Read, Execution::DryRun) } else { (Purpose::Delete, Execution::Real) };
     let backup = store.open_for(purpose, global, &group).await?;
     let retention = match retention {
         Some(retention) => retention,
@@ -177,8 +210,8 @@ async fn prune(args: PruneArgs, global: &Global, screen: Screen) -> Result<(), F
     // Nothing checks the clock of this host, and one that is ahead must not delete the whole retention.
     let end = backup.catalogue().await.and_then(|catalogue| catalogue.latest()).map_err(failure)?.time;
     let now = WallTime(now_us()).min(end.after(IDLE_MAX));
-    let pruned = backup.prune(retention, now, pruning).await.map_err(failure)?;
-    print(screen, &PruningReport::of(&group, pruning, pruned))
+    let pruned = backup.prune(retention, now, execution).await.map_err(failure)?;
+    print(screen, &PruningReport::of(&group, execution, pruned))
 }
 
 async fn retention_of(group: &GroupName, ask: &Ask) -> Result<Duration, Failure> {
@@ -188,12 +221,18 @@ async fn retention_of(group: &GroupName, ask: &Ask) -> Result<Duration, Failure>
         .ok_or_else(|| Failure::usage(format!("{group} has no backup_store")))
 }
 
+fn foresee_key(file: &Path) -> Result<Vec<String>, Failure> {
+    if file.exists() {
+        return Keys::read(file).map(|_| vec![]).map_err(failure);
+    }
+    Ok(vec![cert::foresee_write(file).map_err(|why| why.remedy(KEY_REMEDY))?])
+}
+
 fn key(file: &Path) -> Result<BackupKeyReport, Failure> {
     let created = !file.exists();
     if created {
         let line = Keys::new_line().map_err(failure)?;
-        cert::create(file, &line, 0o600)
-            .map_err(|why| why.remedy("name a file in a directory that you may write"))?;
+        cert::create(file, &line, 0o600).map_err(|why| why.remedy(KEY_REMEDY))?;
     }
     let ids = Keys::read(file).map_err(failure)?.ids().iter().map(ToString::to_string).collect();
     Ok(BackupKeyReport { file: file.display().to_string(), created, ids })

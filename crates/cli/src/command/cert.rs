@@ -1,7 +1,8 @@
 mod files;
 
-pub(super) use files::{create, keep_copy, unwritten, write};
+pub(super) use files::{create, foresee_write, keep_copy, unwritten, write};
 
+use super::dry_run::{self, DryRun};
 use super::{invalid_file, now_us};
 use crate::args::duration;
 use crate::exit::Failure;
@@ -9,7 +10,7 @@ use crate::screen::Screen;
 use crate::show::Stamp;
 use crate::show::access::CertificateReport;
 use clap::{Args, Subcommand};
-use files::{REPLACED, replace};
+use files::{REPLACED, check_place, replace};
 use primacy_config::NodeConfig;
 use primacy_core::{Address, Identity, WallTime};
 use primacy_tls::issue::{Authority, IssueError, IssuedCertificate};
@@ -41,6 +42,9 @@ struct Place {
     /// The directory of the authority and the new files
     #[arg(long, value_name = "DIR", default_value = "certs")]
     dir: PathBuf,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 /// Creates an authority: ca.crt, ca.key, and the empty list of revoked certificates ca.crl
@@ -101,12 +105,17 @@ pub(crate) struct RevokeArgs {
 
 pub(crate) fn run(command: CertCommand, screen: Screen) -> Result<(), Failure> {
     let now = WallTime(now_us());
-    let (report, next) = match command {
-        CertCommand::CreateCa(args) => create_ca(&args, now)?,
-        CertCommand::CreateNode(args) => create_node(args, now)?,
-        CertCommand::CreateClient(args) => create_client(&args, now)?,
-        CertCommand::Revoke(args) => revoke(&args, now)?,
+    let (dry_run, (report, next)) = match command {
+        CertCommand::CreateCa(args) => (args.place.dry_run, create_ca(&args, now)?),
+        CertCommand::CreateNode(args) => (args.place.dry_run, create_node(args, now)?),
+        CertCommand::CreateClient(args) => (args.place.dry_run, create_client(&args, now)?),
+        CertCommand::Revoke(args) => (args.place.dry_run, revoke(&args, now)?),
     };
+    if dry_run.is_set {
+        let verb = |file: &str| if Path::new(file).exists() { "replace" } else { "write" };
+        let files = report.files.iter().map(|file| format!("would {} {file}", verb(file)));
+        return dry_run::show(files.chain(report.details()).collect(), screen);
+    }
     if screen.json() {
         return Ok(screen.object(&report)?);
     }
@@ -118,8 +127,13 @@ type CertResult = Result<(CertificateReport, String), Failure>;
 
 fn create_ca(args: &CreateCaArgs, now: WallTime) -> CertResult {
     let dir = &args.place.dir;
-    DirBuilder::new().recursive(true).mode(0o755).create(dir).map_err(|e| unwritten(dir, &e))?;
-    let _lock = args.place.lock()?;
+    let _lock = if args.place.dry_run.is_set {
+        dry_run::check_creatable(dir).map_err(|e| unwritten(dir, &e))?;
+        None
+    } else {
+        DirBuilder::new().recursive(true).mode(0o755).create(dir).map_err(|e| unwritten(dir, &e))?;
+        Some(args.place.lock()?)
+    };
     if let Some(file) = ["ca.key", "ca.crt"].map(|name| dir.join(name)).iter().find(|file| file.exists()) {
         let message =
             format!("{} exists, and its certificates would be worthless without it", file.display());
@@ -129,7 +143,7 @@ fn create_ca(args: &CreateCaArgs, now: WallTime) -> CertResult {
     // The list of an earlier authority stays in the file.
     let list = args.place.lists(&Authority::open(&issued.certificate, &issued.key)?, None, now)?;
     let mut report = args.place.save("ca", &issued, vec![], now)?;
-    report.files.push(replace(&dir.join("ca.crl"), &list, 0o644)?);
+    report.files.push(args.place.put(&dir.join("ca.crl"), &list, 0o644)?);
     Ok((report, "Next, for each node: primacy cert create-node -c node.toml".to_owned()))
 }
 
@@ -181,7 +195,7 @@ fn revoke(args: &RevokeArgs, now: WallTime) -> CertResult {
     let list = args.place.lists(&authority, Some(&args.file), now)?;
     let file = args.place.dir.join("ca.crl");
     let is_new = !file.exists();
-    let files = vec![replace(&file, &list, 0o644)?];
+    let files = vec![args.place.put(&file, &list, 0o644)?];
     let mut lines = vec![
         "Copy it to crl_file of every node. The nodes then close the connections of that certificate."
             .to_owned(),
@@ -199,12 +213,12 @@ fn revoke(args: &RevokeArgs, now: WallTime) -> CertResult {
 
 /// The authority in `dir`.
 pub(super) fn authority_in(dir: PathBuf) -> Result<Authority, Failure> {
-    Place { dir }.authority()
+    Place::at(dir).authority()
 }
 
 /// Adds a certificate to the ca.crl in `dir`, with the valid ones of the same name that were created there.
 pub(super) fn revoke_with_namesakes(dir: PathBuf, file: PathBuf) -> Result<(), Failure> {
-    let (mut args, now) = (RevokeArgs { file, place: Place { dir } }, WallTime(now_us()));
+    let (mut args, now) = (RevokeArgs { file, place: Place::at(dir) }, WallTime(now_us()));
     revoke(&args, now)?;
     for file in args.place.valid_namesakes(&args.file, &read(&args.place.dir.join("ca.crl"))?, now) {
         args.file = file;
@@ -214,6 +228,18 @@ pub(super) fn revoke_with_namesakes(dir: PathBuf, file: PathBuf) -> Result<(), F
 }
 
 impl Place {
+    fn at(dir: PathBuf) -> Place {
+        Place { dir, dry_run: DryRun::default() }
+    }
+
+    /// Writes or replaces a file, unless this is a dry run. Returns its path.
+    fn put(&self, file: &Path, text: &str, mode: u32) -> Result<String, Failure> {
+        if !self.dry_run.is_set {
+            return replace(file, text, mode);
+        }
+        if self.dir.exists() { check_place(file) } else { Ok(file.display().to_string()) }
+    }
+
     fn authority(&self) -> Result<Authority, Failure> {
         let remedy = "run `primacy cert create-ca` first, or name the directory of the authority: --dir";
         let read = |name| read(&self.dir.join(name)).map_err(|failure| failure.remedy(remedy));
@@ -289,9 +315,10 @@ impl Place {
         now: WallTime,
     ) -> Result<CertificateReport, Failure> {
         let [certificate, key] = ["crt", "key"].map(|end| self.dir.join(format!("{stem}.{end}")));
-        let kept = [keep_copy(&certificate, now)?, keep_copy(&key, now)?].into_iter().flatten().collect();
-        let key = replace(&key, &issued.key, 0o600)?;
-        let files = vec![replace(&certificate, &issued.certificate, 0o644)?, key];
+        let keep = |file: &Path| if self.dry_run.is_set { Ok(None) } else { keep_copy(file, now) };
+        let kept = [keep(&certificate)?, keep(&key)?].into_iter().flatten().collect();
+        let key = self.put(&key, &issued.key, 0o600)?;
+        let files = vec![self.put(&certificate, &issued.certificate, 0o644)?, key];
         Ok(CertificateReport { files, names, ends_at: Some(Stamp(issued.ends_at.0)), kept })
     }
 }

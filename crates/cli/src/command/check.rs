@@ -133,9 +133,9 @@ fn translation_behind_gates(group: &GroupSpec) -> Option<Problem> {
 fn gates_without_group(node: &NodeConfig, groups: &[GroupSpec]) -> Vec<Problem> {
     let gates = node.gates.iter().enumerate();
     gates
-        .filter(|(_, gate)| groups.iter().all(|group| group.name != gate.group))
+        .filter(|(_, gate)| !groups.iter().any(|group| gate.names(group)))
         .map(|(n, gate)| Problem {
-            key: format!("gate[{n}].group"),
+            key: format!("gate[{n}].{}", gate.name_key()),
             reason: format!("the groups file has no group {}, so the gate never opens", gate.group),
             remedy: "correct the name, or add the group to the file".to_owned(),
         })

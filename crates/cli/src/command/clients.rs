@@ -1,12 +1,12 @@
 use super::rejoin::{is_older, status};
-use super::{Ask, failure_of, now_us};
+use super::{Ask, failure_of, now_us, shards};
 use crate::exit::{Exit, Failure};
 use clap::Args;
 use primacy_show::clients::ClientsReport;
 use primacy_wire::v1;
 
 /// Lists the clients of a Redis group's gates on all nodes
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy clients features
   primacy clients features --address 10.0.0.1:51234    who is behind this address of SLOWLOG
@@ -15,7 +15,7 @@ use primacy_wire::v1;
 A server sees the address of the gate. SERVER SEES is what CLIENT LIST, SLOWLOG and ACL LOG show for
 the client. Each gate remembers its last 2,000 closed connections until it restarts.")]
 pub(crate) struct ClientsArgs {
-    /// The group
+    /// The group, or a Redis Cluster
     #[arg(value_name = "GROUP")]
     group: String,
 
@@ -29,6 +29,11 @@ pub(crate) struct ClientsArgs {
 }
 
 pub(crate) async fn run(args: ClientsArgs, ask: &Ask) -> Result<(), Failure> {
+    shards::each(&args.group, ask, async |group, _| run_one(ClientsArgs { group, ..args.clone() }, ask).await)
+        .await
+}
+
+async fn run_one(args: ClientsArgs, ask: &Ask) -> Result<(), Failure> {
     let request = v1::ClientsRequest { group: args.group, address: args.address, closed: args.closed };
     let answer = match ask.client.admin().clients(request).await {
         Ok(answer) => answer,

@@ -1,3 +1,4 @@
+use super::dry_run::{self, DryRun, Request};
 use super::{Ask, failure_of};
 use crate::args::Global;
 use crate::exit::Failure;
@@ -58,6 +59,9 @@ pub(crate) struct AddArgs {
     /// The address at which the other nodes reach it
     #[arg(long, value_name = "HOST:PORT")]
     address: String,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 /// Makes a learner that has caught up a voter
@@ -66,6 +70,9 @@ pub(crate) struct PromoteArgs {
     /// The node
     #[arg(value_name = "ID", value_parser = node_id)]
     id: u64,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 /// Removes a node for good: its id cannot be used again
@@ -74,6 +81,9 @@ pub(crate) struct RemoveArgs {
     /// The node
     #[arg(value_name = "ID", value_parser = node_id)]
     id: u64,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 /// Transfers leadership to the best node, or to the one named
@@ -85,6 +95,9 @@ pub(crate) struct TransferArgs {
     /// The next leader
     #[arg(long, value_name = "ID", value_parser = node_id)]
     to: Option<u64>,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 /// Also reads an id as the tables print it: `n3`.
@@ -95,7 +108,10 @@ fn node_id(text: &str) -> Result<u64, &'static str> {
 
 /// Takes a snapshot of the replicated state and purges the log that it replaces
 #[derive(Debug, Args)]
-pub(crate) struct SnapshotArgs {}
+pub(crate) struct SnapshotArgs {
+    #[command(flatten)]
+    dry_run: DryRun,
+}
 
 pub(crate) async fn run(command: ClusterCommand, global: &Global, screen: Screen) -> Result<(), Failure> {
     if let ClusterCommand::Rejoin(args) = &command {
@@ -105,6 +121,15 @@ pub(crate) async fn run(command: ClusterCommand, global: &Global, screen: Screen
         return super::refound::run(args, global, screen).await;
     }
     let ask = &Ask::new(global, screen)?;
+    if let Some(request) = command.dry_request() {
+        dry_run::show_request(request, ask).await?;
+        if let ClusterCommand::Remove(RemoveArgs { id, .. }) = command {
+            let mut rest = super::rejoin::status(&ask.client).await?;
+            rest.nodes.retain(|node| node.id != id);
+            warn_of_deserted_sites(&rest.into(), ask).await?;
+        }
+        return Ok(());
+    }
     let admin = ask.client.admin();
     let removes = matches!(command, ClusterCommand::Remove(_));
     let needless = why_needless(&command, ask).await?;
@@ -112,17 +137,19 @@ pub(crate) async fn run(command: ClusterCommand, global: &Global, screen: Screen
         ClusterCommand::Status(StatusArgs {}) | ClusterCommand::Rejoin(_) | ClusterCommand::Refound(_) => {
             admin.cluster_status(v1::ClusterStatusRequest {}).await
         }
-        ClusterCommand::Add(AddArgs { id, site, address }) => {
+        ClusterCommand::Add(AddArgs { id, site, address, .. }) => {
             admin.add_node(v1::AddNodeRequest { id, site, address }).await
         }
-        ClusterCommand::Promote(PromoteArgs { id }) => {
+        ClusterCommand::Promote(PromoteArgs { id, .. }) => {
             admin.promote_node(v1::PromoteNodeRequest { id }).await
         }
-        ClusterCommand::Remove(RemoveArgs { id }) => admin.remove_node(v1::RemoveNodeRequest { id }).await,
-        ClusterCommand::Transfer(TransferArgs { to }) => {
+        ClusterCommand::Remove(RemoveArgs { id, .. }) => {
+            admin.remove_node(v1::RemoveNodeRequest { id }).await
+        }
+        ClusterCommand::Transfer(TransferArgs { to, .. }) => {
             admin.transfer_leadership(v1::TransferLeadershipRequest { to }).await
         }
-        ClusterCommand::Snapshot(SnapshotArgs {}) => return snapshot(ask).await,
+        ClusterCommand::Snapshot(_) => return snapshot(ask).await,
     };
     let mut answer = answer.map_err(|error| failure_of(&error))?;
     if let Some(why) = needless {
@@ -143,9 +170,31 @@ pub(crate) async fn run(command: ClusterCommand, global: &Global, screen: Screen
     Ok(())
 }
 
+impl ClusterCommand {
+    /// The request of a dry run that the cluster makes.
+    fn dry_request(&self) -> Option<Request> {
+        let (dry_run, request) = match self {
+            Self::Add(AddArgs { id, site, address, dry_run }) => {
+                let (site, address) = (site.clone(), address.clone());
+                (dry_run, Request::AddNode(v1::AddNodeRequest { id: *id, site, address }))
+            }
+            Self::Promote(args) => {
+                (&args.dry_run, Request::PromoteNode(v1::PromoteNodeRequest { id: args.id }))
+            }
+            Self::Remove(args) => (&args.dry_run, Request::RemoveNode(v1::RemoveNodeRequest { id: args.id })),
+            Self::Transfer(args) => {
+                (&args.dry_run, Request::Transfer(v1::TransferLeadershipRequest { to: args.to }))
+            }
+            Self::Snapshot(args) => (&args.dry_run, Request::Snapshot(v1::SnapshotRequest {})),
+            Self::Status(_) | Self::Rejoin(_) | Self::Refound(_) => return None,
+        };
+        dry_run.is_set.then_some(request)
+    }
+}
+
 /// `add` and `promote` can be repeated, so a wrong id succeeds too.
 async fn why_needless(command: &ClusterCommand, ask: &Ask) -> Result<Option<String>, Failure> {
-    let (ClusterCommand::Add(AddArgs { id, .. }) | ClusterCommand::Promote(PromoteArgs { id })) = command
+    let (ClusterCommand::Add(AddArgs { id, .. }) | ClusterCommand::Promote(PromoteArgs { id, .. })) = command
     else {
         return Ok(None);
     };

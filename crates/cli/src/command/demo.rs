@@ -26,6 +26,9 @@ pub(crate) struct DemoArgs {
     /// Show applications at three distant sites instead: each site has a group, and one site is cut off
     #[arg(long, conflicts_with = "kafka")]
     active_active: bool,
+    /// Show a Redis Cluster of three shards instead, which loses the site with most primaries
+    #[arg(long, conflicts_with_all = ["kafka", "active_active"])]
+    cluster: bool,
 }
 
 /// If set, the testbed keeps its directories and names them in the log.
@@ -39,6 +42,8 @@ pub(crate) async fn run(args: DemoArgs, screen: Screen) -> Result<(), Failure> {
         crate::demo::run_kafka(screen).await
     } else if args.active_active {
         crate::demo::run_active_active(screen).await
+    } else if args.cluster {
+        crate::demo::run_cluster(screen).await
     } else {
         crate::demo::run(screen).await
     }?;

@@ -1,5 +1,5 @@
 use super::transition::{TransitionRequest, follow};
-use super::{Ask, ReasonArgs, failure_of, requested_by};
+use super::{Ask, ReasonArgs, failure_of, requested_by, shards};
 use crate::exit::Failure;
 use clap::Args;
 use primacy_wire::v1;
@@ -8,12 +8,12 @@ use primacy_wire::v1;
 ///
 /// This is a switchover, with the same checks, to the member with the highest priority. With
 /// failback = "10m" in groups.toml, a group returns by itself.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy failback features --dry-run
   primacy failback features")]
 pub(crate) struct FailbackArgs {
-    /// The group
+    /// The group, or a Redis Cluster
     #[arg(value_name = "GROUP")]
     group: String,
 
@@ -30,6 +30,16 @@ pub(crate) struct FailbackArgs {
 }
 
 pub(crate) async fn run(args: FailbackArgs, ask: &Ask) -> Result<(), Failure> {
+    shards::each(&args.group, ask, async |group, shard| {
+        if shard.is_some_and(|shard| shard.away.is_none() && shard.primary().is_some()) {
+            return shards::say(ask, "it is at home: nothing is moved");
+        }
+        run_one(FailbackArgs { group, ..args.clone() }, ask).await
+    })
+    .await
+}
+
+async fn run_one(args: FailbackArgs, ask: &Ask) -> Result<(), Failure> {
     let wanted = TransitionRequest { verb: "failback", group: &args.group, dry_run: args.dry_run };
     let request = v1::SwitchoverRequest {
         group: args.group.clone(),

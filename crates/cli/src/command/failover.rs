@@ -1,11 +1,19 @@
 use super::transition::{TransitionRequest, follow};
-use super::{Ask, Emergency, ReasonArgs, failure_of, requested_by};
+use super::{Ask, Emergency, ReasonArgs, failure_of, requested_by, shards};
 use crate::exit::Failure;
 use clap::Args;
 use futures::StreamExt;
+use futures::future::join_all;
+use futures::stream::LocalBoxStream;
+use primacy_client::ClientError;
 use primacy_core::check::Rule;
+use primacy_show::vocabulary::Writes;
 use primacy_wire::v1;
 use primacy_wire::v1::transition_progress::News;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+type Progress = LocalBoxStream<'static, Result<v1::TransitionProgress, ClientError>>;
 
 /// Replaces a lost primary by hand
 ///
@@ -13,7 +21,7 @@ use primacy_wire::v1::transition_progress::News;
 /// Use this command in the other cases: the group has failover = "manual", or the loss would be above
 /// `max_loss`. It never promotes a member while the old primary may still accept writes: stop the old primary
 /// first, or declare that its host is off.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy failover features --dry-run
   primacy failover features
@@ -22,7 +30,7 @@ use primacy_wire::v1::transition_progress::News;
 
 Exits with 3 when a rule refuses it (it is named).")]
 pub(crate) struct FailoverArgs {
-    /// The group
+    /// The group, or a Redis Cluster
     #[arg(value_name = "GROUP")]
     group: String,
 
@@ -50,7 +58,35 @@ pub(crate) struct FailoverArgs {
 }
 
 pub(crate) async fn run(args: FailoverArgs, ask: &Ask) -> Result<(), Failure> {
-    let wanted = TransitionRequest { verb: "failover", group: &args.group, dry_run: args.dry_run };
+    let show = async |group: &str, news: Result<Progress, Failure>| {
+        follow(&TransitionRequest { verb: "failover", group, dry_run: args.dry_run }, news?, ask).await
+    };
+    let Err(failure) = show(&args.group, start(args.clone(), None, ask).await).await else { return Ok(()) };
+    let status = shards::instead_of(failure, &args.group, ask).await?;
+    // Each of these shards has an outage, so none waits for another.
+    let starts = status.groups.iter().filter(|shard| shard.assessment.writes == Writes::Fail).map(|shard| {
+        let (group, to) = (shard.group.group.clone(), shards::member(Some(shard), args.to.as_deref()));
+        // An epoch is an index of the log. The shard may have got its new primary since that status.
+        let seen_epoch = shard.group.primary.as_ref().map(|primary| primary.revision);
+        let args = FailoverArgs { group: group.clone(), to, ..args.clone() };
+        async move { (group, start(args, seen_epoch, ask).await) }
+    });
+    let started = RefCell::new(join_all(starts).await.into_iter().collect::<BTreeMap<_, _>>());
+    shards::in_turn(&args.group, &status.groups, ask, async |group, shard| {
+        let news = started.borrow_mut().remove(&group);
+        match news {
+            Some(news) => show(&group, news).await,
+            None if shard.is_some_and(|shard| shard.assessment.writes == Writes::Unknown) => {
+                Err(Failure::failed(format!("it is not known yet whether {group} accepts writes"))
+                    .remedy("repeat the command, or name that shard"))
+            }
+            None => shards::say(ask, "its primary accepts writes: nothing is moved"),
+        }
+    })
+    .await
+}
+
+async fn start(args: FailoverArgs, seen_epoch: Option<u64>, ask: &Ask) -> Result<Progress, Failure> {
     let request = v1::FailoverRequest {
         group: args.group.clone(),
         to: args.to,
@@ -59,7 +95,7 @@ pub(crate) async fn run(args: FailoverArgs, ask: &Ask) -> Result<(), Failure> {
         dry_run: args.dry_run,
         reason: args.asked.reason,
         requested_by: requested_by(),
-        seen_epoch: None,
+        seen_epoch,
     };
     if request.host_is_off {
         check_version(ask, &request).await?;
@@ -70,7 +106,7 @@ pub(crate) async fn run(args: FailoverArgs, ask: &Ask) -> Result<(), Failure> {
         .failover(request)
         .await
         .map_err(|error| failure_of(&error))?;
-    follow(&wanted, news, ask).await
+    Ok(news.boxed_local())
 }
 
 /// A node before version 0.5.0 drops the flag, and would not look at the host. A dry run shows that.

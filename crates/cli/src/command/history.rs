@@ -1,4 +1,4 @@
-use super::{Ask, failure_of, now_us, records, understood};
+use super::{Ask, failure_of, now_us, records, shards, understood};
 use crate::exit::Failure;
 use crate::show::period::{periods, periods_text};
 use crate::show::restore::{RestoreReport, restores_text};
@@ -9,7 +9,7 @@ use primacy_core::{Group, Transition};
 use primacy_wire::v1;
 
 /// Lists the transitions of a group: cause, evidence, phases, outage, loss, who asked
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy history features
   primacy history features --last 1 -o json    the last one, with the start and length of each phase
@@ -22,7 +22,7 @@ a proven bound (up to), an estimate, or unknown.
 For a Kafka group, it also lists what each mirror did lately, and its largest lag. The nodes that
 ran the mirrors keep the last 32 periods of each, and lose them when they restart.")]
 pub(crate) struct HistoryArgs {
-    /// The group
+    /// The group, or a Redis Cluster
     #[arg(value_name = "GROUP")]
     group: String,
 
@@ -40,6 +40,11 @@ pub(crate) struct HistoryArgs {
 }
 
 pub(crate) async fn run(args: HistoryArgs, ask: &Ask) -> Result<(), Failure> {
+    shards::each(&args.group, ask, async |group, _| run_one(HistoryArgs { group, ..args.clone() }, ask).await)
+        .await
+}
+
+async fn run_one(args: HistoryArgs, ask: &Ask) -> Result<(), Failure> {
     let request = v1::HistoryRequest { group: args.group.clone(), last: args.last };
     let answer = ask.client.admin().history(request).await.map_err(|error| failure_of(&error))?;
     let is_shown = args.restores || !(ask.screen.json() || args.mirrors);

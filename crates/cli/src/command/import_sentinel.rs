@@ -51,7 +51,7 @@ pub(crate) struct ImportSentinelArgs {
     username: Option<String>,
 }
 
-fn site(text: &str) -> Result<(String, SiteName), String> {
+pub(super) fn site(text: &str) -> Result<(String, SiteName), String> {
     let (host, site) = text.split_once('=').ok_or("write HOST=SITE, such as 10.0.0.1=east")?;
     Ok((host.to_owned(), site.parse::<SiteName>().map_err(|error| error.to_string())?))
 }

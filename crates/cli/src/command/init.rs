@@ -2,6 +2,7 @@ pub(super) mod backup;
 pub(super) mod hosts;
 mod kafka;
 
+use super::dry_run::{self, DryRun};
 use crate::args::duration;
 use crate::exit::Failure;
 use crate::screen::Screen;
@@ -64,6 +65,9 @@ pub(crate) struct InitArgs {
 
     #[command(flatten)]
     backup: backup::BackupOptions,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
@@ -134,6 +138,14 @@ pub(crate) fn run(args: &InitArgs, screen: Screen) -> Result<(), Failure> {
     let is_complete =
         files.iter().all(|file| file.path.ends_with("/app.password") || args.dir.join(&file.path).exists());
     match existing.first() {
+        None if args.dry_run.is_set => {
+            for path in files.iter().map(|file| args.dir.join(&file.path)) {
+                path.parent()
+                    .map_or(Ok(()), dry_run::check_creatable)
+                    .map_err(|error| super::cert::unwritten(&path, &error))?;
+                lines.push(format!("would write {}", path.display()));
+            }
+        }
         None => {
             lines.extend(hosts::write(&args.dir, &files)?);
             lines.push(args.backup.advice(&args.dir));
@@ -146,6 +158,9 @@ pub(crate) fn run(args: &InitArgs, screen: Screen) -> Result<(), Failure> {
                 Failure::usage(format!("{} exists", path.display())).remedy("name another directory: --dir")
             );
         }
+    }
+    if args.dry_run.is_set {
+        return dry_run::show(lines, screen);
     }
     lines.push("Next, on each host: install the package, copy the directory of its site there, and run its `setup` as root".to_owned());
     ChangedReport { changes: lines, token: None }.show(screen)

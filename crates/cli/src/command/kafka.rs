@@ -1,3 +1,4 @@
+use super::dry_run::{self, DryRun};
 use super::{Ask, failure_of, invalid_file, understood};
 use crate::args::Global;
 use crate::exit::Failure;
@@ -5,7 +6,7 @@ use crate::screen::Screen;
 use crate::show::export::{ExportedFileReport, exports_text};
 use clap::{Args, Subcommand};
 use primacy_config::NodeConfig;
-use primacy_core::{GapPolicy, GroupName, GroupSpec, MirrorSpec};
+use primacy_core::{Execution, GapPolicy, GroupName, GroupSpec, MirrorSpec};
 use primacy_node::exports::{self, ExportFile};
 use primacy_wire::{WireError, v1};
 use serde_json::json;
@@ -62,6 +63,9 @@ pub(crate) struct ExportArgs {
     /// Append the records to their partitions through this node's gate; each file is replayed once
     #[arg(long)]
     replay: bool,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 /// Has topics copied to the standbys anew, so that their offsets are equal
@@ -84,6 +88,9 @@ pub(crate) struct RecopyArgs {
     #[arg(short, long, value_name = "FILE", env = "PRIMACY_AS_NODE", hide_env_values = true)]
     #[arg(default_value = "/etc/primacy/node.toml")]
     config: PathBuf,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 /// Writes the records of a deleted topic to the new topic of that name
@@ -111,6 +118,9 @@ pub(crate) struct RestoreArgs {
     /// Go back this many deletions, if the topic was deleted more than once
     #[arg(long, value_name = "N", default_value_t = 0)]
     earlier: usize,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(crate) async fn run(command: KafkaCommand, global: &Global, screen: Screen) -> Result<(), Failure> {
@@ -158,7 +168,7 @@ async fn kafka_group(
     Ok((spec, mirror, status.members))
 }
 
-async fn recopy(RecopyArgs { group, topics, config }: RecopyArgs, ask: &Ask) -> Result<(), Failure> {
+async fn recopy(RecopyArgs { group, topics, config, dry_run }: RecopyArgs, ask: &Ask) -> Result<(), Failure> {
     let node = load(&config)?;
     let (spec, mirror, members) = kafka_group(&group, ask).await?;
     if topics.is_empty() && mirror.gaps != GapPolicy::Fill {
@@ -170,12 +180,17 @@ async fn recopy(RecopyArgs { group, topics, config }: RecopyArgs, ask: &Ask) -> 
     if standbys.is_empty() {
         return Err(Failure::failed(format!("no mirror of {group} runs; `primacy status {group}` says why")));
     }
+    let mut foreseen = Vec::new();
     for standby in standbys {
         let member = standby.name.as_str();
-        let copied = exports::recopy(&node, &group, standby, &topics).await;
+        let copied = exports::recopy(&node, &group, standby, &topics, dry_run.execution()).await;
         let topics =
             copied.map_err(|why| Failure::failed(format!("nothing is copied anew to {member}: {why}")))?;
-        if ask.screen.json() {
+        if dry_run.is_set {
+            foreseen.extend(
+                topics.iter().map(|topic| format!("would delete {topic} on {member}, and copy it anew")),
+            );
+        } else if ask.screen.json() {
             ask.screen.object(&json!({"member": member, "topics": topics}))?;
         } else if topics.is_empty() {
             ask.screen.line(&format!("{member} has no translated topic"))?;
@@ -184,11 +199,11 @@ async fn recopy(RecopyArgs { group, topics, config }: RecopyArgs, ask: &Ask) -> 
             ask.screen.line(&format!("{member} gets a new copy of {}; {progress}", topics.join(", ")))?;
         }
     }
-    Ok(())
+    if dry_run.is_set { dry_run::show(foreseen, ask.screen) } else { Ok(()) }
 }
 
 async fn restore(args: RestoreArgs, screen: Screen) -> Result<(), Failure> {
-    let RestoreArgs { group, topic, config, earlier } = args;
+    let RestoreArgs { group, topic, config, earlier, dry_run } = args;
     let node = load(&config)?;
     let saved = exports::of_deleted(&node, &group, &topic).await;
     let mut saved = saved.map_err(|error| unreadable(&node, &error))?;
@@ -205,7 +220,10 @@ async fn restore(args: RestoreArgs, screen: Screen) -> Result<(), Failure> {
                       deletion keeps the records until delete_after is over";
         return Err(Failure::failed(message).remedy(remedy));
     };
-    let records = replay(&node, &group, files).await?;
+    let records = replay(&node, &group, files, dry_run.execution()).await?;
+    if dry_run.is_set {
+        return show_foreseen(records, &topic, screen);
+    }
     if screen.json() {
         return Ok(screen.object(&json!({"topic": topic, "records": records, "deletions": count}))?);
     }
@@ -235,14 +253,16 @@ async fn export(args: ExportArgs, screen: Screen) -> Result<(), Failure> {
     for mut export in exports {
         // One topic that cannot be written must not keep the others back.
         for of_topic in export.files.chunk_by_mut(|a, b| a.topic == b.topic).filter(|_| args.replay) {
-            match replay(&node, &args.group, of_topic).await {
+            match replay(&node, &args.group, of_topic, args.dry_run.execution()).await {
                 Ok(records) => replayed += records,
                 Err(failed) => failure = failure.or(Some(failed)),
             }
         }
         reports.extend(export.files.iter().map(|file| ExportedFileReport::new(&export, file)));
     }
-    if screen.json() {
+    if args.dry_run.is_set && args.replay {
+        show_foreseen(replayed, "the active cluster", screen)?;
+    } else if screen.json() {
         reports.iter().try_for_each(|report| screen.object(report))?;
     } else {
         screen.write(&exports_text(&args.group, &reports, screen))?;
@@ -254,19 +274,29 @@ async fn export(args: ExportArgs, screen: Screen) -> Result<(), Failure> {
 }
 
 /// Replays the files of one topic that were not replayed before. Returns the number of their records.
-async fn replay(node: &NodeConfig, group: &GroupName, files: &mut [ExportFile]) -> Result<u64, Failure> {
+async fn replay(
+    node: &NodeConfig,
+    group: &GroupName,
+    files: &mut [ExportFile],
+    execution: Execution,
+) -> Result<u64, Failure> {
     let mut records = 0;
     // The highest partition first, so that a topic with too few partitions gets nothing.
     let mut due: Vec<_> = files.iter_mut().filter(|file| !file.is_replayed).collect();
     due.sort_by_key(|file| Reverse(file.partition));
     for file in due {
-        exports::replay(node, group, file).await.map_err(|error| {
+        exports::replay(node, group, file, execution).await.map_err(|error| {
             let path = file.path.display();
             Failure::failed(format!("{error}; the next replay begins again with the first record of {path}"))
         })?;
         records += file.records;
     }
     Ok(records)
+}
+
+fn show_foreseen(records: u64, target: &str, screen: Screen) -> Result<(), Failure> {
+    let change = (records > 0).then(|| format!("records that would be written to {target}: {records}"));
+    dry_run::show(change.into_iter().collect(), screen)
 }
 
 fn load(config: &Path) -> Result<NodeConfig, Failure> {

@@ -15,9 +15,11 @@ pub(crate) mod clients;
 pub(crate) mod cluster;
 pub(crate) mod completions;
 pub(crate) mod demo;
+mod dry_run;
 pub(crate) mod failback;
 pub(crate) mod failover;
 pub(crate) mod groups;
+pub(crate) mod help;
 pub(crate) mod history;
 pub(crate) mod import_sentinel;
 pub(crate) mod init;
@@ -39,6 +41,7 @@ pub(crate) mod restore;
 pub(crate) mod resume;
 pub(crate) mod runs;
 pub(crate) mod serve;
+mod shards;
 pub(crate) mod site;
 pub(crate) mod status;
 pub(crate) mod switchover;
@@ -118,7 +121,8 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Evacuate(args) => runs::evacuate(args, &ask()?).await,
         Command::Return(args) => runs::bring_home(args, &ask()?).await,
         Command::Reload(args) => reload::run(&args, global.timeout, screen).await,
-        Command::Man(args) => man::run(&args),
+        Command::Man(args) => man::run(&args, screen),
+        Command::Help(args) => help::run(&args, screen),
         Command::Init(args) => init::run(&args, screen),
         Command::Site(command) => Box::pin(site::run(command, global, screen)).await,
         Command::Approve(args) => approve::run(args, &ask()?).await,

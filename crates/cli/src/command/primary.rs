@@ -1,4 +1,4 @@
-use super::{Ask, failure_of};
+use super::{Ask, failure_of, shards};
 use crate::exit::Failure;
 use crate::show::primary::PrimaryReport;
 use clap::{Args, ValueEnum};
@@ -8,7 +8,7 @@ use primacy_wire::v1::Consistency;
 ///
 /// The address comes first. Exits with 1 when the group has no primary yet. For a group that is blocked,
 /// paused or switching, it prints the last primary and the state.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_long_help = "Consistency:
   linearizable  the leader confirms with a majority that it still leads: never out of date (default)
   lease         the leader answers from its quorum lease: out of date only if clocks run apart
@@ -19,7 +19,7 @@ Examples:
   primacy primary features --consistency local
   redis-cli -u redis://$(primacy primary features | cut -d' ' -f1) ping")]
 pub(crate) struct PrimaryArgs {
-    /// The group
+    /// The group, or a Redis Cluster
     #[arg(value_name = "GROUP")]
     group: String,
 
@@ -47,6 +47,11 @@ impl From<Level> for Consistency {
 }
 
 pub(crate) async fn run(args: PrimaryArgs, ask: &Ask) -> Result<(), Failure> {
+    shards::each(&args.group, ask, async |group, _| run_one(PrimaryArgs { group, ..args.clone() }, ask).await)
+        .await
+}
+
+async fn run_one(args: PrimaryArgs, ask: &Ask) -> Result<(), Failure> {
     let answer = ask.client.get_primary(&args.group, args.consistency.into()).await;
     let report = PrimaryReport::from(answer.map_err(|error| failure_of(&error))?);
     if ask.screen.json() {

@@ -1,6 +1,6 @@
 mod apply;
 
-use super::{Ask, cert, invalid_file};
+use super::{Ask, cert, dry_run, invalid_file};
 use crate::args::Global;
 use crate::exit::Failure;
 use crate::screen::Screen;
@@ -78,8 +78,8 @@ pub(crate) struct RedisConfArgs {
     #[arg(long, conflicts_with = "systemd")]
     apply: bool,
 
-    /// With --apply: print the changes, and make none
-    #[arg(long, requires = "apply")]
+    /// With --apply, --write or --renew: print the changes, and make none
+    #[arg(long)]
     dry_run: bool,
 
     /// With --apply: log in as this user, where that of the nodes is locked out; REDISCLI_AUTH has its password
@@ -96,6 +96,8 @@ enum Part {
 /// The user that Primacy logs in as, if no configuration names another.
 pub(super) const USERNAME: &str = "primacy";
 
+const WRITE_REMEDY: &str = "name a file that you may write";
+
 /// The node.toml of a package.
 const NODE_TOML: &str = "/etc/primacy/node.toml";
 
@@ -107,6 +109,10 @@ pub(crate) async fn run(args: RedisConfArgs, global: &Global, screen: Screen) ->
     let config = args.config.as_ref().map(load).transpose()?;
     if let (Some(file), Some(group), Some(config)) = (&args.renew, &args.group, &config) {
         let group = group.parse().map_err(|error| Failure::usage(format!("--group: {error}")))?;
+        if args.dry_run {
+            let change = with_new_passwords(file, &group, config)?.map(|_| foresee(file)).transpose()?;
+            return dry_run::show(change.into_iter().collect(), screen);
+        }
         return renew_passwords(file, &group, config);
     }
     let file = args.file.as_ref().or(config.as_ref().and_then(|config| config.node.groups_file.as_ref()));
@@ -124,13 +130,18 @@ pub(crate) async fn run(args: RedisConfArgs, global: &Global, screen: Screen) ->
         lines(&args, &spec, &member, config.as_ref())?
     };
     match &args.write {
+        Some(file) if args.dry_run => dry_run::show(vec![foresee(file)?], screen),
         Some(file) => write(file, &text),
         None => Ok(screen.write(&text)?),
     }
 }
 
 fn write(file: &Path, text: &str) -> Result<(), Failure> {
-    cert::write(file, text, 0o640).map(drop).map_err(|e| e.remedy("name a file that you may write"))
+    cert::write(file, text, 0o640).map(drop).map_err(|e| e.remedy(WRITE_REMEDY))
+}
+
+fn foresee(file: &Path) -> Result<String, Failure> {
+    cert::foresee_write(file).map_err(|e| e.remedy(WRITE_REMEDY))
 }
 
 fn member_of(
@@ -186,6 +197,15 @@ fn lines(
 
 /// Replaces the passwords in the file of a server by those of `[passwords.GROUP]`.
 pub(super) fn renew_passwords(file: &Path, group: &GroupName, config: &NodeConfig) -> Result<(), Failure> {
+    with_new_passwords(file, group, config)?.map_or(Ok(()), |text| write(file, &text))
+}
+
+/// The next content of that file, if it differs.
+fn with_new_passwords(
+    file: &Path,
+    group: &GroupName,
+    config: &NodeConfig,
+) -> Result<Option<String>, Failure> {
     let (control, section) = config.passwords_of(group).ok_or_else(|| {
         Failure::usage(format!("node.toml has no [passwords.{group}]"))
             .remedy("add that section on every node")
@@ -193,7 +213,7 @@ pub(super) fn renew_passwords(file: &Path, group: &GroupName, config: &NodeConfi
     let before = std::fs::read_to_string(file)
         .map_err(|error| Failure::usage(format!("{} cannot be read: {error}", file.display())))?;
     let after = with_passwords(&before, group, &control, &section.users);
-    if after == before { Ok(()) } else { write(file, &after) }
+    Ok((after != before).then_some(after))
 }
 
 /// A server that stops saves its data first, however long that takes, and serves no client meanwhile. So the

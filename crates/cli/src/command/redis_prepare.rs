@@ -1,3 +1,4 @@
+use super::dry_run::{self, DryRun};
 use crate::exit::Failure;
 use crate::screen::Screen;
 use crate::show::access::ChangedReport;
@@ -15,13 +16,19 @@ pub(crate) struct RedisPrepareArgs {
     /// The redis.conf with which the server will start
     #[arg(value_name = "FILE")]
     conf: PathBuf,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(crate) fn run(args: &RedisPrepareArgs, screen: Screen) -> Result<(), Failure> {
-    let changes = primacy_redis::keep_snapshot(&args.conf).map_err(|error| {
+    let changes = primacy_redis::keep_snapshot(&args.conf, args.dry_run.execution()).map_err(|error| {
         Failure::failed(format!("the data of {} cannot be prepared: {error}", args.conf.display()))
             .remedy("remove the cause, and run this command again before the server starts")
     })?;
+    if args.dry_run.is_set {
+        return dry_run::show(changes, screen);
+    }
     if changes.is_empty() && !screen.json() {
         return Ok(screen.line("the data needs no change")?);
     }

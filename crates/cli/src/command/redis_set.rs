@@ -1,5 +1,6 @@
 use super::adoption::usual;
-use super::{Ask, invalid_file};
+use super::dry_run::{self, DryRun};
+use super::{Ask, invalid_file, shards};
 use crate::args::Global;
 use crate::exit::Failure;
 use crate::screen::Screen;
@@ -20,7 +21,7 @@ use std::path::PathBuf;
   primacy redis-set features --appendonly
   primacy redis-set features --maxmemory 2gb")]
 pub(crate) struct RedisSetArgs {
-    /// The group
+    /// The group, or a Redis Cluster
     #[arg(value_name = "GROUP")]
     group: String,
 
@@ -35,25 +36,34 @@ pub(crate) struct RedisSetArgs {
     /// The node.toml with the login; by default that of --as-node, of this directory or of /etc/primacy
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(crate) async fn run(args: RedisSetArgs, global: &Global, screen: Screen) -> Result<(), Failure> {
-    let path = args.config.or_else(|| global.as_node.clone()).unwrap_or_else(|| usual("node.toml"));
+    let path = args.config.clone().or_else(|| global.as_node.clone()).unwrap_or_else(|| usual("node.toml"));
     let config = NodeConfig::load(&path).map_err(|problems| invalid_file(&path, &problems))?;
-    let spec =
-        Ask::new(&Global { as_node: Some(path), ..global.clone() }, screen)?.spec_of(&args.group).await?;
+    let ask = Ask::new(&Global { as_node: Some(path), ..global.clone() }, screen)?;
+    shards::each(&args.group, &ask, async |group, _| set(&args, &group, &config, &ask).await).await
+}
+
+async fn set(args: &RedisSetArgs, group: &str, config: &NodeConfig, ask: &Ask) -> Result<(), Failure> {
+    let (spec, screen) = (ask.spec_of(group).await?, ask.screen);
     let access = access_for(&config.redis, &spec.name);
     let (mut changes, mut problems) = (Vec::new(), Vec::new());
     for member in spec.members.iter().filter(|_| spec.is_redis()) {
         for setting in args.maxmemory.into_iter().chain(args.appendonly.then_some(LastingSetting::AppendOnly))
         {
-            match setting.set(&member.address, &access, global.timeout).await {
+            match setting.set(&member.address, &access, ask.timeout, args.dry_run.execution()).await {
                 Ok(change) => changes.extend(change.map(|change| format!("{}: {change}", member.name))),
                 Err(why) => problems.push(format!("{}: {why}", member.name)),
             }
         }
     }
-    if !changes.is_empty() {
+    if !changes.is_empty() && args.dry_run.is_set {
+        dry_run::show(changes, screen)?;
+    } else if !changes.is_empty() {
         ChangedReport { changes, token: None }.show(screen)?;
     } else if problems.is_empty() {
         return Err(Failure::usage(format!("{} has no Redis server on this host", spec.name))

@@ -1,3 +1,4 @@
+use super::dry_run::{self, DryRun};
 use super::init::SERVER_PORT;
 use super::invalid_file;
 use crate::exit::Failure;
@@ -52,18 +53,25 @@ pub(crate) struct RedisTryArgs {
     /// The limit of memory that the servers will have
     #[arg(long, value_name = "MIB")]
     limit_mib: Option<u32>,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(crate) async fn run(args: RedisTryArgs, within: Duration, screen: Screen) -> Result<(), Failure> {
     let config = NodeConfig::load(&args.config).map_err(|problems| invalid_file(&args.config, &problems))?;
     let address = Address { host: args.host, port: args.port, tls: false };
-    let next =
-        primacy_redis::try_server(&address, &access_for(&config.redis, &args.group), &args.pid_file, within)
-            .await
-            .map_err(|why| {
-                Failure::usage(why).remedy("correct redis.conf, or redis.config of the Helm chart")
-            })?;
-    let mut changes = vec!["the server can be a member, and is stopped".to_owned()];
+    let next = primacy_redis::try_server(
+        &address,
+        &access_for(&config.redis, &args.group),
+        &args.pid_file,
+        within,
+        args.dry_run.execution(),
+    )
+    .await
+    .map_err(|why| Failure::usage(why).remedy("correct redis.conf, or redis.config of the Helm chart"))?;
+    let verb = if args.dry_run.is_set { "would be" } else { "is" };
+    let mut changes = vec![format!("the server can be a member, and {verb} stopped")];
     let dir = args.login_dir.unwrap_or_default();
     for gate in &args.gates {
         match memory_behind(gate, &dir, within / 4).await {
@@ -78,6 +86,9 @@ pub(crate) async fn run(args: RedisTryArgs, within: Duration, screen: Screen) ->
             // The new configuration may be what brings the group back.
             Err(why) => changes.push(format!("{gate} does not tell the size of the data: {why}")),
         }
+    }
+    if args.dry_run.is_set {
+        return dry_run::show(changes, screen);
     }
     ChangedReport { changes, token: None }.show(screen)
 }

@@ -5,6 +5,7 @@
 //! predecessor, and promote it.
 
 use super::ask::{client_at, client_of_node};
+use super::dry_run::{self, DryRun};
 use super::{failure_of, invalid_file};
 use crate::exit::{Exit, Failure};
 use crate::screen::Screen;
@@ -12,8 +13,8 @@ use crate::show::cluster::ClusterReport;
 use clap::Args;
 use primacy_client::{Client, ClientError};
 use primacy_config::NodeConfig;
-use primacy_core::NodeId;
 use primacy_core::assess::shell_word;
+use primacy_core::{Execution, NodeId};
 use primacy_wire::refusal::FORMER_NODE;
 use primacy_wire::v1;
 use std::io::Write;
@@ -37,6 +38,9 @@ pub(crate) struct RejoinArgs {
     #[arg(short, long, value_name = "FILE", env = "PRIMACY_AS_NODE", hide_env_values = true)]
     #[arg(default_value = "/etc/primacy/node.toml")]
     config: PathBuf,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 /// The command for the node of this configuration. It works from any directory.
@@ -67,11 +71,20 @@ pub(super) async fn run(args: &RejoinArgs, timeout: Duration, screen: Screen) ->
             }
             answer => drop(answer.map_err(|error| failure_of(&error))?),
         }
-        permit(&config)?;
+        let next = permit(&config, args.dry_run.execution())?;
+        if args.dry_run.is_set {
+            return dry_run::show(
+                vec![format!("would let node {id} rejoin as {next} at its next start")],
+                screen,
+            );
+        }
         if !screen.json() {
             screen
                 .line(&format!("node {id} rejoins at its next start; start it if no service manager does"))?;
         }
+    }
+    if args.dry_run.is_set {
+        return dry_run::show(vec![], screen);
     }
     let until = Instant::now() + VOTES_WITHIN;
     let answer = loop {
@@ -91,8 +104,8 @@ pub(super) async fn run(args: &RejoinArgs, timeout: Duration, screen: Screen) ->
     Ok(if screen.json() { screen.object(&report) } else { screen.write(&report.text(screen)) }?)
 }
 
-/// Lets the node take the next id at its next start.
-pub(super) fn permit(config: &NodeConfig) -> Result<(), Failure> {
+/// Lets the node take the next id at its next start, and returns that id.
+pub(super) fn permit(config: &NodeConfig, execution: Execution) -> Result<NodeId, Failure> {
     let (id, file) = (config.node.id, permission(config));
     let next = id.successor().ok_or_else(|| {
         Failure::usage(format!("node {id} cannot rejoin, because only ids below 1000 have successors"))
@@ -100,10 +113,13 @@ pub(super) fn permit(config: &NodeConfig) -> Result<(), Failure> {
     })?;
     // The service manager may start the node at any moment, and it must not find half a file.
     let draft = file.with_extension("new");
-    let written = std::fs::create_dir_all(&config.node.data_dir)
-        .and_then(|()| std::fs::write(&draft, next.to_string()))
-        .and_then(|()| std::fs::rename(&draft, &file));
-    written.map_err(|error| {
+    let written = match execution {
+        Execution::DryRun => dry_run::check_creatable(&config.node.data_dir),
+        Execution::Real => std::fs::create_dir_all(&config.node.data_dir)
+            .and_then(|()| std::fs::write(&draft, next.to_string()))
+            .and_then(|()| std::fs::rename(&draft, &file)),
+    };
+    written.map(|()| next).map_err(|error| {
         Failure::failed(format!("{} cannot be written: {error}", file.display()))
             .remedy("run this as root, or as the node's user")
     })

@@ -1,11 +1,11 @@
-use super::Ask;
-use super::adoption::{self, GroupArgs, Journal};
+use super::adoption::{self, GroupArgs, Journal, Part};
+use super::{Ask, status};
 use crate::command::apply::ApplyOptions;
 use crate::exit::Failure;
-use crate::show::adoption::{AdoptionOutcome, AdoptionReport};
+use crate::show::adoption::{AdoptionOutcome, AdoptionReport, in_group};
 use clap::Args;
-use primacy_core::MemberName;
-use primacy_redis::adoption::{Plan, Record, Servers};
+use primacy_core::GroupSpec;
+use primacy_redis::adoption::Record;
 
 const DONE: &str = "released";
 
@@ -28,23 +28,32 @@ pub(crate) struct ReleaseArgs {
 }
 
 pub(crate) async fn run(ReleaseArgs { of }: ReleaseArgs, ask: &Ask) -> Result<(), Failure> {
-    let spec = of.spec_in_cluster(ask).await?.map_or_else(|| of.spec_in_file(), Ok)?;
-    let servers = of.servers(spec, ask)?;
-    let is_known = adoption::remove_group(ask, &of.group, adoption::Removal::DryRun).await?;
-    let plan = servers.plan_release(&of.read_record()?).await;
-    let mut report = AdoptionReport::new(of.group.as_str(), of.dry_run, &plan);
-    let Some(primary) = plan.primary.as_ref().and_then(|name| servers.spec.member(name)) else {
-        let refusal = adoption::refusal(&mut report, DONE);
+    let known = of.specs_in_cluster(ask).await?;
+    let specs = if known.is_empty() { of.specs_in_file()? } else { known.clone() };
+    let is_one_shard = specs[0].shard().is_some() && specs[0].name == of.group;
+    if let Some(shard) = known.first().filter(|_| is_one_shard) {
+        check_drained(shard, ask).await?;
+    }
+    let record_file = of.record_file(&specs[0]);
+    let (mut record, mut parts) = (record_file.read()?, Vec::new());
+    let mut report = AdoptionReport::new(of.group.as_str(), of.dry_run);
+    report.steps.extend(known.iter().map(|spec| format!("remove the group {} from the cluster", spec.name)));
+    for spec in specs {
+        let servers = of.servers(spec, ask)?;
+        let plan = servers.plan_release(&record).await;
+        report.add(&servers.spec, &plan);
+        parts.push(Part { servers, plan, is_known: !known.is_empty() });
+    }
+    let parts: Vec<&Part> = parts.iter().collect();
+    adoption::remove_groups(ask, &parts, adoption::Removal::DryRun).await?;
+    if !report.problems.is_empty() {
+        (report.steps, report.files, report.notes) = Default::default();
+        let refusal = adoption::refusal(&mut report, DONE, "nothing");
         adoption::show(&report, DONE, ask)?;
         return Err(refusal);
-    };
-    report.steps.extend(is_known.then(|| format!("remove the group {} from the cluster", of.group)));
-    report.steps.extend(plan.steps.iter().chain(&plan.last_steps).filter_map(|step| step.what.clone()));
-    report.notes.push(format!(
-        "clients must connect to {} at {}: the nodes no longer lead them there, and do not replace that primary",
-        primary.name, primary.address
-    ));
-    if of.spec_in_file().is_ok() {
+    }
+    report.notes.extend(parts.iter().copied().find_map(note_for_clients).filter(|_| !is_one_shard));
+    if of.specs_in_file().is_ok() {
         let file = of.groups_path();
         report.notes.push(format!(
             "when the files of all servers are right, remove {} from {}",
@@ -54,11 +63,16 @@ pub(crate) async fn run(ReleaseArgs { of }: ReleaseArgs, ask: &Ask) -> Result<()
     }
     let mut result = Ok(());
     if !of.dry_run {
-        result = carry_out(&servers, &plan, &primary.name, is_known, &mut report, ask).await;
+        result = carry_out(&parts, &mut report, ask).await;
+        if is_one_shard {
+            parts[0].servers.spec.members.iter().for_each(|member| record.forget(&member.address));
+        } else {
+            record = Record::default();
+        }
         if result.is_ok()
-            && let Err(error) = of.write_record(&Record::default())
+            && let Err(error) = record_file.write(&record)
         {
-            report.notes.push(format!("{} cannot be deleted: {error}", of.record_path().display()));
+            report.notes.push(format!("{} cannot be deleted: {error}", record_file.0.display()));
         }
     }
     if result.is_err() {
@@ -68,36 +82,59 @@ pub(crate) async fn run(ReleaseArgs { of }: ReleaseArgs, ask: &Ask) -> Result<()
     result
 }
 
-async fn carry_out(
-    servers: &Servers,
-    plan: &Plan,
-    primary: &MemberName,
-    is_known: bool,
-    report: &mut AdoptionReport,
-    ask: &Ask,
-) -> Result<(), Failure> {
-    let mut journal = Journal::start(servers)?;
+/// The gates would no longer lead to the slots of a shard that leaves the others.
+async fn check_drained(spec: &GroupSpec, ask: &Ask) -> Result<(), Failure> {
+    let found =
+        status::fetch(Some(spec.name.to_string()), ask).await?.groups.pop().and_then(|group| group.shard);
+    found.filter(|shard| shard.slot_count != Some(0) || !shard.moves.is_empty()).map_or(Ok(()), |shard| {
+        Err(Failure::refused("servers", format!("{} still has slots: {}", spec.name, shard.slots_words())).remedy(format!(
+            "move them away with `redis-cli --cluster reshard`, or give all shards back: primacy release {}",
+            shard.redis_cluster
+        )))
+    })
+}
+
+fn note_for_clients(Part { servers, plan, .. }: &Part) -> Option<String> {
+    let primary = servers.spec.member(plan.primary.as_ref()?)?;
+    let (name, address) = (&primary.name, &primary.address);
+    Some(if servers.spec.shard().is_some() {
+        format!(
+            "clients must connect to the servers, such as {address}: the gates no longer lead there, and Redis fails over by itself"
+        )
+    } else {
+        format!(
+            "clients must connect to {name} at {address}: the nodes no longer lead them there, and do not replace that primary"
+        )
+    })
+}
+
+async fn carry_out(parts: &[&Part], report: &mut AdoptionReport, ask: &Ask) -> Result<(), Failure> {
+    let (mut journal, is_known) = (Journal::start()?, parts.iter().any(|part| part.is_known));
     if is_known {
         report.outcome = AdoptionOutcome::Failed;
-        adoption::remove_group(ask, &servers.spec.name, adoption::Removal::Commit).await.map_err(
-            |failure| {
-                failure.remedy(
+        adoption::remove_groups(ask, parts, adoption::Removal::Commit).await.map_err(|failure| {
+            failure.remedy(
                 "when the group is removed, its primary may refuse writes until you run this command again",
             )
-            },
-        )?;
+        })?;
     }
     let tried = async {
         // The first step opens the primary, and a failover may have replaced it since the plan.
-        servers.check_primary(primary).await.map_err(Failure::failed)?;
-        journal.perform(&plan.steps).await
+        for part in parts {
+            adoption::check_primaries(&[*part]).await.map_err(Failure::failed)?;
+            journal.perform(&part.servers, part.plan.steps.first()).await?;
+        }
+        for part in parts {
+            journal.perform(&part.servers, part.plan.steps.iter().skip(1)).await?;
+        }
+        Ok(())
     };
     if let Err(cause) = tried.await {
         let mut errors = journal.undo().await;
         if is_known {
             let applied = adoption::apply(
                 ask,
-                vec![(&servers.spec).into()],
+                adoption::specs(parts.iter().copied()),
                 ApplyOptions { prune: false, dry_run: false },
             )
             .await;
@@ -105,11 +142,14 @@ async fn carry_out(
         }
         return Err(adoption::after_undo(report, "release", cause, &errors));
     }
-    for step in &plan.last_steps {
+    for (servers, step) in
+        parts.iter().flat_map(|part| part.plan.last_steps.iter().map(|step| (&part.servers, step)))
+    {
         report.outcome = AdoptionOutcome::Failed;
         servers.perform(step).await.map_err(|why| {
             Failure::failed(format!(
-                "the servers serve without Primacy, but some still have its users: {why}"
+                "the servers serve without Primacy, but some still have its users: {}",
+                in_group(&servers.spec, &why)
             ))
             .remedy("run this command again")
         })?;

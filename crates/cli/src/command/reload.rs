@@ -1,14 +1,17 @@
 //! Asks the node on this host to reload, and waits for its answer. A signal has none.
 //!
 //! The node listens on an abstract Unix socket. That needs no leader and no certificate, and leaves no file. A connection
-//! is the request. Such a socket has no permissions, so each side checks the user of the other.
+//! is the request. Such a socket has no permissions, so each side checks the user of the other. Dry runs have a
+//! socket of their own.
 
+use super::dry_run::{self, DryRun};
 use super::invalid_file;
 use crate::exit::{Exit, Failure};
 use crate::screen::Screen;
 use crate::show::access::ChangedReport;
 use clap::Args;
 use primacy_config::NodeConfig;
+use primacy_core::Execution;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -30,15 +33,18 @@ pub(crate) struct ReloadArgs {
     /// The node's configuration
     #[arg(short, long, value_name = "FILE")]
     config: PathBuf,
+
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
-/// The file that is in force now, or why it is not, or not in all parts.
-pub(super) type Answer = Result<PathBuf, String>;
+/// The file that is in force now, or why it is not, or not in all parts. A dry run also gets the changes of the gates.
+pub(super) type Answer = Result<(PathBuf, Vec<String>), String>;
 
 pub(crate) async fn run(args: &ReloadArgs, within: Duration, screen: Screen) -> Result<(), Failure> {
     let config = NodeConfig::load(&args.config).map_err(|problems| invalid_file(&args.config, &problems))?;
     let data_dir = &config.node.data_dir;
-    let mut node = connect(data_dir).await.map_err(|error| {
+    let mut node = connect(data_dir, args.dry_run.execution()).await.map_err(|error| {
         let message = format!("no node with the data directory {} answers here: {error}", data_dir.display());
         Failure::new(Exit::NoLeader, message).remedy(
             "start the node; restart it if node.data_dir has changed, or if it runs a version before 0.5.0",
@@ -47,12 +53,17 @@ pub(crate) async fn run(args: &ReloadArgs, within: Duration, screen: Screen) -> 
     let mut bytes = Vec::new();
     let read = timeout(within, node.read_to_end(&mut bytes)).await;
     match read.ok().and_then(|_| serde_json::from_slice::<Answer>(&bytes).ok()) {
-        Some(Ok(file)) if std::fs::read(&file).ok() == std::fs::read(&args.config).ok() => {
+        Some(Ok((file, mut changes))) if std::fs::read(&file).ok() == std::fs::read(&args.config).ok() => {
+            if args.dry_run.is_set {
+                changes.push(format!("would reload {}", file.display()));
+                return dry_run::show(changes, screen);
+            }
             ChangedReport { changes: vec![format!("{} is reloaded", file.display())], token: None }
                 .show(screen)
         }
-        Some(Ok(file)) => {
-            let message = format!("the node has reloaded {}, which differs from this file", file.display());
+        Some(Ok((file, _))) => {
+            let verb = if args.dry_run.is_set { "would reload" } else { "has reloaded" };
+            let message = format!("the node {verb} {}, which differs from this file", file.display());
             Err(Failure::failed(message).remedy("make your change in that one"))
         }
         Some(Err(why)) => Err(Failure::failed(why)),
@@ -68,8 +79,8 @@ pub(super) struct Requests(Option<UnixListener>);
 pub(super) struct Request(UnixStream);
 
 impl Requests {
-    pub(super) fn listen(data_dir: &Path) -> Requests {
-        let listener = socket_name(data_dir).and_then(UnixListener::bind);
+    pub(super) fn listen(data_dir: &Path, execution: Execution) -> Requests {
+        let listener = socket_name(data_dir, execution).and_then(UnixListener::bind);
         let warn = |error: &io::Error| tracing::warn!(%error, "`primacy reload` cannot reach this node; send it SIGHUP");
         Requests(listener.inspect_err(warn).ok())
     }
@@ -98,8 +109,8 @@ impl Request {
     }
 }
 
-async fn connect(data_dir: &Path) -> io::Result<UnixStream> {
-    let stream = UnixStream::connect(socket_name(data_dir)?).await?;
+async fn connect(data_dir: &Path, execution: Execution) -> io::Result<UnixStream> {
+    let stream = UnixStream::connect(socket_name(data_dir, execution)?).await?;
     if is_root_or_own_user(&stream)? || stream.peer_cred()?.uid() == data_dir.metadata()?.uid() {
         return Ok(stream);
     }
@@ -107,9 +118,10 @@ async fn connect(data_dir: &Path) -> io::Result<UnixStream> {
 }
 
 /// Containers that share a network may have different directories at one path.
-fn socket_name(data_dir: &Path) -> io::Result<String> {
+fn socket_name(data_dir: &Path, execution: Execution) -> io::Result<String> {
     let directory = data_dir.metadata()?;
-    Ok(format!("\0primacy/reload/{}/{}", directory.dev(), directory.ino()))
+    let purpose = if execution.is_dry() { "dry-run" } else { "reload" };
+    Ok(format!("\0primacy/{purpose}/{}/{}", directory.dev(), directory.ino()))
 }
 
 fn is_root_or_own_user(stream: &UnixStream) -> io::Result<bool> {

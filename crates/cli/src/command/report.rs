@@ -49,13 +49,21 @@ fn price(text: &str) -> Result<f64, &'static str> {
         .ok_or("write a number such as 0.02, without a currency")
 }
 
-pub(crate) async fn run(args: ReportArgs, ask: &Ask) -> Result<(), Failure> {
+pub(crate) async fn run(mut args: ReportArgs, ask: &Ask) -> Result<(), Failure> {
     let (admin, now) = (ask.client.admin(), WallTime(now_us()));
     let since = args.since.unwrap_or(args.until.map_or(now, |until| until.min(now)).before(PERIOD));
     if since > now {
         return Err(
             Failure::usage(format!("the period would begin on {since}")).remedy("give a --since in the past")
         );
+    }
+    if !args.groups.is_empty() {
+        for cluster in super::status::fetch(None, ask).await?.redis_clusters {
+            if let Some(at) = args.groups.iter().position(|name| name.as_str() == cluster.name) {
+                let shards: Result<Vec<_>, _> = cluster.shards.into_iter().map(super::shards::name).collect();
+                args.groups.splice(at..=at, shards?);
+            }
+        }
     }
     let (groups, until_us) =
         (args.groups.iter().map(ToString::to_string).collect(), args.until.map(|until| until.0));

@@ -2,9 +2,10 @@
 
 mod in_place;
 mod outside;
+mod redis_cluster;
 
 use super::backup::StoreArgs;
-use super::{Ask, Emergency, ReasonArgs, records};
+use super::{Ask, Emergency, ReasonArgs, records, shards};
 use crate::args::Global;
 use crate::exit::Failure;
 use crate::screen::Screen;
@@ -20,7 +21,7 @@ const ONLY_BY_NODE: [&str; 4] = ["again", "allow_data_loss", "reason", "emergenc
 ///
 /// In place, the group serves all the time, the restore goes on without this command, and it can be undone. The other two
 /// ways need only the store and the key.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy restore features --before FLUSHALL --in-place --dry-run
   primacy restore features --at 10m --keys 'user:*' --in-place
@@ -32,7 +33,7 @@ const ONLY_BY_NODE: [&str; 4] = ["again", "allow_data_loss", "reason", "emergenc
 #[command(group = ArgGroup::new("by_node").args(["in_place", "undo", "cancel"]).conflicts_with_all(ONLY_HERE))]
 #[command(group = ArgGroup::new("here").args(["into", "files"]).conflicts_with_all(ONLY_BY_NODE))]
 pub(crate) struct RestoreArgs {
-    /// The group
+    /// The group, or a Redis Cluster
     #[arg(value_name = "GROUP")]
     group: GroupName,
 
@@ -65,7 +66,7 @@ pub(crate) struct RestoreArgs {
     undo: Option<u64>,
 
     /// End the restore in place that is under way
-    #[arg(long, conflicts_with = "dry_run")]
+    #[arg(long)]
     cancel: bool,
 
     /// Restore only the keys that match this pattern of SCAN, and change no other key
@@ -117,6 +118,17 @@ pub(crate) async fn run(args: RestoreArgs, global: &Global, screen: Screen) -> R
             Failure::usage("--at latest goes with neither --before nor --branch").remedy("name a time")
         );
     }
+    match Box::pin(run_one(args.clone(), global, screen)).await {
+        Err(failure) if failure.may_name_no_group => {
+            let ask = Ask::new(global, screen)?;
+            let shards = shards::instead_of(failure, args.group.as_str(), &ask).await?.groups;
+            redis_cluster::run(&args, shards, global, &ask).await
+        }
+        result => result,
+    }
+}
+
+async fn run_one(args: RestoreArgs, global: &Global, screen: Screen) -> Result<(), Failure> {
     if args.into.is_some() || args.files.is_some() {
         outside::run(&args, global, screen).await
     } else {

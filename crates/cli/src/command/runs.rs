@@ -1,6 +1,6 @@
 //! `drill`, `evacuate` and `return`: the leader carries them out, and these commands watch.
 
-use super::{Ask, Emergency, ReasonArgs, failure_of, requested_by};
+use super::{Ask, Emergency, ReasonArgs, failure_of, requested_by, shards};
 use crate::exit::{Exit, Failure};
 use crate::show::run::RunReport;
 use clap::{Args, ValueEnum};
@@ -16,18 +16,18 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 ///
 /// Both moves are switchovers, which lose nothing. The drill passes if each new primary serves within the group's rto. If a
 /// standby is broken, the drill fails and changes nothing.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_long_help = "Examples:
-  primacy drill features --rehearse
+  primacy drill features --dry-run
   primacy drill features --reason 'quarterly test'")]
 pub(crate) struct DrillArgs {
-    /// The group
+    /// The group, or a Redis Cluster
     #[arg(value_name = "GROUP")]
     group: String,
 
     /// Run every check, and change and record nothing
-    #[arg(long)]
-    rehearse: bool,
+    #[arg(long, alias = "rehearse")]
+    dry_run: bool,
 
     #[command(flatten)]
     asked: ReasonArgs,
@@ -117,12 +117,17 @@ impl SiteArgs {
 }
 
 pub(crate) async fn drill(args: DrillArgs, ask: &Ask) -> Result<(), Failure> {
+    shards::each(&args.group, ask, async |group, _| drill_one(DrillArgs { group, ..args.clone() }, ask).await)
+        .await
+}
+
+async fn drill_one(args: DrillArgs, ask: &Ask) -> Result<(), Failure> {
     let (kind, reason) = (RunKind::Drill.into(), args.asked.reason);
     follow(
         v1::StartRunRequest {
             kind,
             subject: args.group,
-            dry_run: args.rehearse,
+            dry_run: args.dry_run,
             reason,
             ..Default::default()
         },

@@ -4,7 +4,7 @@ mod groups_file;
 mod passwords;
 
 use super::refound::suspension;
-use super::reload::Requests;
+use super::reload::{Answer, Requests};
 use super::{invalid_file, rejoin};
 use crate::args::Global;
 use crate::exit::Failure;
@@ -12,6 +12,7 @@ use crate::screen::Format;
 use clap::Args;
 use passwords::PasswordFiles;
 use primacy_config::{NodeConfig, OwnEntry, Rejoin};
+use primacy_core::Execution;
 use primacy_node::Reloader;
 use primacy_node::telemetry::{LogFormat, init_logging};
 use primacy_node_api::Node;
@@ -111,7 +112,7 @@ pub(crate) async fn run(args: ServeArgs, global: &Global) -> Result<(), Failure>
             "mount the node's own data directory at {dir}; or empty that, and run: {command}"
         )));
     }
-    rejoin::permit(&config)?;
+    rejoin::permit(&config, Execution::Real)?;
     tracing::warn!("{}; this node starts again to rejoin", failure.message);
     drop(logging);
     start_again()
@@ -136,7 +137,8 @@ async fn serve(
             ..Failure::failed(format!("the node cannot start: {error}"))
         },
     })?;
-    let requests = Requests::listen(&config.node.data_dir);
+    let requests = [Execution::Real, Execution::DryRun]
+        .map(|execution| Requests::listen(&config.node.data_dir, execution));
     notify(&NotifyState::Ready);
     let mut stop_again = Stop::listen()?;
     let retired = reloader.retired();
@@ -184,10 +186,21 @@ struct Loader {
 impl Loader {
     async fn reload(&mut self, mut config: NodeConfig) -> Result<Vec<&'static str>, String> {
         let passwords = self.passwords.with(&mut config);
-        let sections = self.reloader.reload(config.clone()).await?;
+        let sections = self.reloader.reload(config.clone(), Execution::Real).await?;
         self.passwords = passwords;
         self.note(self.passwords.store(config).await);
         Ok(sections)
+    }
+
+    async fn foresee(&mut self, args: &ServeArgs) -> Answer {
+        let refused = |why: String| format!("the reload would be refused: {why}");
+        let config = args.load().map_err(|failure| refused(in_one_line(&failure)))?;
+        let changes = self.reloader.foresee_gates(&config);
+        let sections = self.reloader.reload(config, Execution::DryRun).await.map_err(refused)?.join(" and ");
+        if sections.is_empty() {
+            return Ok((args.file(), changes));
+        }
+        Err(format!("the change of {sections} in node.toml needs a restart; all else would be reloaded"))
     }
 
     async fn take_files(&mut self, loaded: Result<NodeConfig, Failure>) {
@@ -215,7 +228,7 @@ async fn reload(
     first: &NodeConfig,
     mut loader: Loader,
     mut hang_up: Signal,
-    requests: Requests,
+    [requests, dry_runs]: [Requests; 2],
 ) {
     let note_problem = loader.reloader.problems();
     loader.note(loader.passwords.store(first.clone()).await);
@@ -223,6 +236,10 @@ async fn reload(
         let request = tokio::select! {
             Some(()) = hang_up.recv() => None,
             request = requests.next() => Some(request),
+            request = dry_runs.next() => {
+                request.answer(&loader.foresee(args).await).await;
+                continue;
+            }
             files = loader.passwords.changed() => {
                 let loaded = files.load().map(|config| NodeConfig { file: first.file.clone(), ..config });
                 loader.take_files(loaded.map_err(|problems| invalid_file(&args.config, &problems))).await;
@@ -253,13 +270,16 @@ async fn reload(
         }
         note_problem("node.toml", problem.clone());
         if let Some(request) = request {
-            let file = std::path::absolute(&args.config).unwrap_or_else(|_| args.config.clone());
-            request.answer(&problem.map_or(Ok(file), Err)).await;
+            request.answer(&problem.map_or(Ok((args.file(), vec![])), Err)).await;
         }
     }
 }
 
 impl ServeArgs {
+    fn file(&self) -> PathBuf {
+        std::path::absolute(&self.config).unwrap_or_else(|_| self.config.clone())
+    }
+
     fn load(&self) -> Result<NodeConfig, Failure> {
         let own =
             OwnEntry { id: self.id.clone(), site: self.site.clone(), advertise: self.advertise.clone() };

@@ -1,4 +1,4 @@
-use super::{Ask, failure_of, now_us, understood};
+use super::{Ask, failure_of, now_us, shards, understood};
 use crate::exit::{Exit, Failure};
 use crate::show::status::StatusReport;
 use clap::Args;
@@ -20,7 +20,7 @@ use std::time::Duration;
   primacy status --check            for a monitor: the exit code says whether all is well
   primacy status -o json            everything for programs, members included")]
 pub(crate) struct StatusArgs {
-    /// The group to show with its members
+    /// The group to show with its members, or a Redis Cluster
     #[arg(value_name = "GROUP")]
     group: Option<String>,
 
@@ -33,17 +33,46 @@ pub(crate) struct StatusArgs {
     check: bool,
 }
 
+enum Subject {
+    All,
+    Group(String),
+    RedisCluster(String),
+}
+
+impl Subject {
+    /// The first answer tells whether a name is that of a Redis Cluster.
+    async fn fetch(&mut self, ask: &Ask) -> Result<StatusReport, Failure> {
+        match self {
+            Subject::All => fetch(None, ask).await,
+            Subject::RedisCluster(name) => Ok(fetch(None, ask).await?.of_redis_cluster(name)),
+            Subject::Group(name) => match fetch(Some(name.clone()), ask).await {
+                Ok(report) => Ok(StatusReport { redis_clusters: vec![], ..report }),
+                Err(failure) => {
+                    let report = shards::instead_of(failure, name, ask).await?;
+                    *self = Subject::RedisCluster(name.clone());
+                    Ok(report)
+                }
+            },
+        }
+    }
+
+    fn has_members(&self) -> bool {
+        matches!(self, Subject::Group(_))
+    }
+}
+
 const REDRAW_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(args: StatusArgs, ask: &Ask) -> Result<(), Failure> {
+    let mut subject = args.group.map_or(Subject::All, Subject::Group);
     if args.watch {
-        return watch(args.group, ask).await;
+        return watch(subject, ask).await;
     }
-    let report = fetch(args.group.clone(), ask).await?;
+    let report = subject.fetch(ask).await?;
     if ask.screen.json() {
         ask.screen.object(&report)?;
     } else {
-        ask.screen.write(&report.text(now_us(), args.group.is_some(), ask.screen))?;
+        ask.screen.write(&report.text(now_us(), subject.has_members(), ask.screen))?;
     }
     match report.condition() {
         Condition::AtRisk if args.check => Err(Failure::new(Exit::AtRisk, "")),
@@ -58,12 +87,12 @@ pub(super) async fn fetch(group: Option<String>, ask: &Ask) -> Result<StatusRepo
 }
 
 /// On a terminal, redraws the status repeatedly. Elsewhere, prints it after each change.
-async fn watch(group: Option<String>, ask: &Ask) -> Result<(), Failure> {
-    let with_members = group.is_some();
+async fn watch(mut subject: Subject, ask: &Ask) -> Result<(), Failure> {
     let drawn = ask.screen.tty && !ask.screen.json();
     let mut seen: Option<Result<StatusReport, Failure>> = None;
     loop {
-        let now = fetch(group.clone(), ask).await;
+        let now = subject.fetch(ask).await;
+        let with_members = subject.has_members();
         let at_rest = now.clone().map(StatusReport::at_rest);
         let changed = seen.as_ref() != Some(&at_rest);
         match &now {

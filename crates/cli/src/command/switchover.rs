@@ -1,6 +1,7 @@
 use super::transition::{TransitionRequest, follow};
-use super::{Ask, ReasonArgs, failure_of, requested_by};
+use super::{Ask, ReasonArgs, failure_of, requested_by, shards};
 use crate::exit::Failure;
+use crate::show::status::GroupStatusReport;
 use clap::Args;
 use primacy_wire::v1::{self, Consistency};
 use std::io::{self, Write};
@@ -12,7 +13,7 @@ use std::io::{self, Write};
 /// waits until the target has read the last byte, promotes the target and lets it accept writes. If a step
 /// before the promotion fails, the leader rolls the switchover back, and the old primary accepts writes
 /// again.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy switchover features --dry-run                    only the checks
   primacy switchover features                              to the best standby
@@ -21,11 +22,11 @@ use std::io::{self, Write};
 
 Exits with 3 when a check fails (it is named), with 1 when it was rolled back.")]
 pub(crate) struct SwitchoverArgs {
-    /// The group
+    /// The group, or a Redis Cluster
     #[arg(value_name = "GROUP")]
     group: String,
 
-    /// The new primary; by default the best standby
+    /// The new primary; by default the best standby. For a Redis Cluster, also a site
     #[arg(long, value_name = "MEMBER")]
     to: Option<String>,
 
@@ -50,6 +51,19 @@ pub(crate) struct SwitchoverArgs {
 }
 
 pub(crate) async fn run(args: SwitchoverArgs, ask: &Ask) -> Result<(), Failure> {
+    shards::each(&args.group, ask, async |group, shard| {
+        let [to, from] = [&args.to, &args.from].map(|name| shards::member(shard, name.as_deref()));
+        if let Some(primary) =
+            shard.and_then(GroupStatusReport::primary).filter(|primary| Some(&primary.member) == to.as_ref())
+        {
+            return shards::say(ask, &format!("{} is the primary already: nothing is moved", primary.member));
+        }
+        run_one(SwitchoverArgs { group, to, from, ..args.clone() }, ask).await
+    })
+    .await
+}
+
+async fn run_one(args: SwitchoverArgs, ask: &Ask) -> Result<(), Failure> {
     let no_node =
         || Failure::usage("--from-node needs a node").remedy("add --as-node /etc/primacy/node.toml");
     let site = args

@@ -1,5 +1,5 @@
 use super::rejoin::{is_older, status};
-use super::{Ask, failure_of, requested_by};
+use super::{Ask, failure_of, requested_by, shards};
 use crate::exit::{Exit, Failure};
 use crate::show::users::UserChangesReport;
 use clap::Args;
@@ -12,12 +12,12 @@ use primacy_wire::v1;
 /// Redis does not replicate users. This command settles the differences that `primacy status` reports. It copies
 /// passwords and rights, to the primary first, and changes no file. With users = "copy" in groups.toml the leader
 /// does that by itself, except where nothing shows which member is right.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy users features --from east-a --dry-run
   primacy users features --from east-a --prune")]
 pub(crate) struct UsersArgs {
-    /// The group
+    /// The group, or a Redis Cluster
     #[arg(value_name = "GROUP")]
     group: String,
 
@@ -35,6 +35,14 @@ pub(crate) struct UsersArgs {
 }
 
 pub(crate) async fn run(args: UsersArgs, ask: &Ask) -> Result<(), Failure> {
+    shards::each(&args.group, ask, async |group, shard| {
+        let from = shards::member(shard, Some(&args.from)).unwrap_or_default();
+        run_one(UsersArgs { group, from, ..args.clone() }, ask).await
+    })
+    .await
+}
+
+async fn run_one(args: UsersArgs, ask: &Ask) -> Result<(), Failure> {
     let UsersArgs { group, from, prune, dry_run } = args;
     let request = v1::CopyUsersRequest {
         group: group.clone(),
@@ -55,10 +63,14 @@ pub(crate) async fn run(args: UsersArgs, ask: &Ask) -> Result<(), Failure> {
         .show(ask.screen)
 }
 
-/// A node before version 0.5.0 drops `users` and `backup_store` from a request, also if it only passes it on to the leader.
+/// A node before version 0.5.0 drops `users`, `backup_store` and `shard` from a request, also if it only passes it on to the leader.
 pub(super) async fn check_key(groups: &[GroupSpec], client: &Client) -> Result<(), Failure> {
     let new_key = |group: &GroupSpec| {
-        group.copies_users().then_some("users = \"copy\"").or(group.backup().map(|_| "backup_store"))
+        group
+            .copies_users()
+            .then_some("users = \"copy\"")
+            .or(group.backup().map(|_| "backup_store"))
+            .or(group.shard().map(|_| "[[redis.shard]]"))
     };
     let Some((group, key)) = groups.iter().find_map(|group| Some((group, new_key(group)?))) else {
         return Ok(());

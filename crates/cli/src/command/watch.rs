@@ -1,9 +1,10 @@
-use super::{Ask, failure_of};
+use super::{Ask, failure_of, status};
 use crate::exit::Failure;
 use crate::show::Stamp;
 use crate::show::event::{EventKind, EventReport};
 use clap::Args;
 use futures::StreamExt;
+use primacy_client::ClientError;
 use primacy_core::EventBatch;
 use primacy_wire::v1::Consistency;
 use std::io::Write;
@@ -32,27 +33,40 @@ pub(crate) struct WatchArgs {
 }
 
 pub(crate) async fn run(args: WatchArgs, ask: &Ask) -> Result<(), Failure> {
-    let mut batches = pin!(ask.client.watch(args.groups.clone(), args.from));
-    let events = async {
-        while let Some(batch) = batches.next().await {
-            print(&batch.map_err(|error| failure_of(&error))?, ask)?;
-        }
-        Ok(())
-    };
-    tokio::try_join!(events, warn_of_unknown(&args.groups, ask)).map(drop)
-}
-
-/// A group may be watched before it is applied. But a misspelt one must not look quiet.
-async fn warn_of_unknown(groups: &[String], ask: &Ask) -> Result<(), Failure> {
-    if groups.is_empty() {
-        return Ok(());
-    }
-    // The stream reports a cluster that does not answer.
-    let Ok(known) = ask.client.list_groups(Consistency::Local).await else { return Ok(()) };
-    for name in groups.iter().filter(|name| known.groups.iter().all(|group| group.group != **name)) {
-        writeln!(std::io::stderr(), "warning: there is no group {name} now; `primacy groups` lists them")?;
+    let mut batches = pin!(ask.client.watch(groups_of(args.groups, ask).await?, args.from));
+    while let Some(batch) = batches.next().await {
+        print(&batch.map_err(|error| failure_of(&error))?, ask)?;
     }
     Ok(())
+}
+
+/// A Redis Cluster stands for its present shards. A group may be watched before it is applied, but a misspelt one must
+/// not look quiet.
+async fn groups_of(names: Vec<String>, ask: &Ask) -> Result<Vec<String>, Failure> {
+    if names.is_empty() {
+        return Ok(names);
+    }
+    let known = match ask.client.list_groups(Consistency::Local).await {
+        Ok(known) => known.groups,
+        Err(error @ ClientError::Unreachable { .. }) => return Err(failure_of(&error)),
+        // The stream reports it, if it lasts.
+        Err(_) => return Ok(names),
+    };
+    let (mut groups, others): (Vec<_>, Vec<_>) =
+        names.into_iter().partition(|name| known.iter().any(|group| group.group == *name));
+    for name in others {
+        let clusters = status::fetch(None, ask).await.map(|all| all.redis_clusters).unwrap_or_default();
+        if let Some(cluster) = clusters.into_iter().find(|cluster| cluster.name == name) {
+            groups.extend(cluster.shards);
+        } else {
+            writeln!(
+                std::io::stderr(),
+                "warning: there is no group {name} now; `primacy groups` lists them"
+            )?;
+            groups.push(name);
+        }
+    }
+    Ok(groups)
 }
 
 fn print(batch: &EventBatch, ask: &Ask) -> Result<(), Failure> {

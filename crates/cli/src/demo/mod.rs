@@ -8,6 +8,7 @@
 //! This module must not know how Primacy decides. It uses the SDK like any client.
 
 mod active_active;
+mod cluster;
 mod kafka;
 mod locate;
 mod page;
@@ -25,8 +26,20 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// Runs the demo and prints its report. Fails when the report has a problem.
 pub(crate) async fn run(screen: Screen) -> Result<Remains, Failure> {
+    run_steps(screen, self::redis::run).await
+}
+
+/// The same with a Redis Cluster.
+pub(crate) async fn run_cluster(screen: Screen) -> Result<Remains, Failure> {
+    run_steps(screen, cluster::run).await
+}
+
+async fn run_steps(
+    screen: Screen,
+    demo: impl AsyncFnOnce(&Timeline) -> anyhow::Result<(Vec<verdict::DemoEvent>, Remains)>,
+) -> Result<Remains, Failure> {
     check_redis().await?;
-    let (rows, remains) = perform(screen, self::redis::run).await?;
+    let (rows, remains) = perform(screen, demo).await?;
     let problems = verdict::problems(&rows);
     if screen.json() {
         screen.object(&verdict::DemoReport::new(&rows, &problems))?;

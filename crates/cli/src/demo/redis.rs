@@ -73,6 +73,7 @@ impl Stage {
         options.cluster = ClusterOptions {
             name: "demo".to_owned(),
             tls: true,
+            gates: vec![options.group.clone()],
             redis: Some(Credentials { username: "primacy".to_owned(), password: password() }),
             ..options.cluster
         };

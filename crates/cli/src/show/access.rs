@@ -19,10 +19,13 @@ pub(crate) struct CertificateReport {
 
 impl CertificateReport {
     pub(crate) fn text(&self) -> String {
+        [vec![format!("wrote {}", self.files.join(", "))], self.details()].concat().join("\n")
+    }
+
+    pub(crate) fn details(&self) -> Vec<String> {
         let names =
             Some(self.names.join(", ")).filter(|names| !names.is_empty()).map(|names| format!("for {names}"));
         let lines = [
-            Some(format!("wrote {}", self.files.join(", "))),
             names,
             self.ends_at.map(|at| format!("valid until {at}")),
             (!self.kept.is_empty()).then(|| {
@@ -32,7 +35,7 @@ impl CertificateReport {
                 )
             }),
         ];
-        lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
+        lines.into_iter().flatten().collect()
     }
 }
 
@@ -51,6 +54,21 @@ impl ChangedReport {
             [] => screen.line("nothing changes; primacy access list shows the grants"),
             changes => changes.iter().try_for_each(|line| screen.line(&printable(line))),
         }?)
+    }
+}
+
+/// What a command would change.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) struct DryRunReport {
+    pub(crate) dry_run: bool,
+    pub(crate) changes: Vec<String>,
+}
+
+impl DryRunReport {
+    pub(crate) fn text(&self) -> String {
+        let end = if self.changes.is_empty() { "nothing would change" } else { "nothing was changed" };
+        let lines = self.changes.iter().map(|line| printable(line)).chain([format!("dry run: {end}")]);
+        lines.collect::<Vec<_>>().join("\n")
     }
 }
 

@@ -5,6 +5,7 @@ use super::printable;
 use crate::screen::Screen;
 use crate::screen::table::Tone;
 use crate::screen::units::plural;
+use primacy_core::GroupSpec;
 use primacy_redis::adoption::{FileCheck, FileState, Plan};
 use serde::Serialize;
 
@@ -60,19 +61,34 @@ pub(crate) struct FileLineReport {
 }
 
 impl AdoptionReport {
-    /// The report of a plan that has not begun. The caller adds the steps.
-    pub(crate) fn new(group: &str, dry_run: bool, plan: &Plan) -> Self {
-        let problems = plan.problems.iter().cloned();
+    pub(crate) fn new(group: &str, dry_run: bool) -> Self {
+        let (steps, files, problems, notes) = Default::default();
         AdoptionReport {
             group: group.to_owned(),
             dry_run,
             outcome: AdoptionOutcome::Planned,
-            steps: Vec::new(),
-            files: plan.files.iter().cloned().map(FileEditReport::from).collect(),
-            problems: problems
-                .map(|p| ProblemReport { key: p.key, reason: p.reason, remedy: p.remedy })
-                .collect(),
-            notes: plan.notes.clone(),
+            steps,
+            files,
+            problems,
+            notes,
+        }
+    }
+
+    /// Adds a plan that has not begun.
+    pub(crate) fn add(&mut self, spec: &GroupSpec, plan: &Plan) {
+        let steps = plan.steps.iter().chain(&plan.last_steps).filter_map(|step| step.what.as_deref());
+        self.steps.extend(steps.map(|what| in_group(spec, what)));
+        let files = plan.files.iter().cloned().map(FileEditReport::from);
+        self.files.extend(files.map(|file| FileEditReport { member: in_group(spec, &file.member), ..file }));
+        self.problems.extend(plan.problems.iter().cloned().map(|p| ProblemReport {
+            key: in_group(spec, &p.key),
+            reason: p.reason,
+            remedy: p.remedy,
+        }));
+        for note in &plan.notes {
+            if !self.notes.contains(note) {
+                self.notes.push(note.clone());
+            }
         }
     }
 
@@ -129,6 +145,11 @@ impl AdoptionReport {
         }
         lines.iter().flat_map(|line| [line, "\n"]).collect()
     }
+}
+
+/// For a text that begins with a member. The shards of a Redis Cluster may have members of the same name.
+pub(crate) fn in_group(spec: &GroupSpec, text: &str) -> String {
+    if spec.shard().is_some() { format!("{}/{text}", spec.name) } else { text.to_owned() }
 }
 
 impl FileEditReport {

@@ -4,7 +4,8 @@ use super::Stamp;
 use super::backup::RestorableTimeReport;
 use crate::screen::table::{Column, Table, Tone, left, right};
 use crate::screen::units::{bytes, count, millis, plural};
-use primacy_backup_store::{Catalogue, Error, Matches, Pruned, Pruning, Search, Verified, Window};
+use primacy_backup_store::{Catalogue, Error, Matches, Pruned, Search, Verified, Window};
+use primacy_core::Execution;
 use primacy_core::GroupName;
 use serde::Serialize;
 use std::fmt::{self, Display, Formatter};
@@ -235,16 +236,10 @@ impl Display for VerificationReport {
 impl PruningReport {
     pub(crate) fn of(
         group: &GroupName,
-        pruning: Pruning,
+        execution: Execution,
         Pruned { bases, segments, bytes }: Pruned,
     ) -> PruningReport {
-        PruningReport {
-            group: group.to_string(),
-            dry_run: pruning == Pruning::DryRun,
-            bases,
-            segments,
-            bytes,
-        }
+        PruningReport { group: group.to_string(), dry_run: execution.is_dry(), bases, segments, bytes }
     }
 }
 

@@ -3,8 +3,8 @@
 use super::{quoted, tables};
 use crate::{FileSettings, GroupsFile};
 use primacy_core::{
-    BackupSpec, DrillPlan, FailoverMode, FencePolicy, GroupKind, GroupPattern, GroupSpec, KafkaSpec,
-    LossBudget, MemberSpec, MirrorSpec, OnNoSite, Policy, Probe, RedisSpec, Settings,
+    Address, BackupSpec, DrillPlan, FailoverMode, FencePolicy, GroupKind, GroupName, GroupPattern, GroupSpec,
+    KafkaSpec, LossBudget, MemberSpec, MirrorSpec, OnNoSite, Policy, Probe, RedisSpec, Settings,
 };
 use std::fmt::Display;
 use std::time::Duration;
@@ -18,14 +18,23 @@ pub fn groups(before: &str, groups: &[GroupSpec], settings: &Settings) -> Option
     let tables = tables(before);
     let named = |name| tables.iter().filter(move |table| table.name == name).map(|table| table.text.clone());
     let mut parts = Vec::new();
+    let (mut groups, mut last_head) = (Vec::from_iter(groups), String::new());
+    for run in groups.chunk_by_mut(|a, b| table_name(a) == table_name(b)) {
+        run.sort_by_key(|spec| spec.shard().map(|shard| shard.number));
+    }
     for spec in groups {
-        let members: String = spec.members.iter().map(|m| member(spec, m)).collect();
+        let members = members(spec);
         let fits = |head: &String| {
             GroupsFile::parse(&format!("{head}{members}"))
                 .is_ok_and(|read| read == std::slice::from_ref(spec))
         };
-        let kept = named(spec.kind.word()).filter(|head| head.contains(spec.name.as_str())).find(fits);
-        parts.push(kept.or_else(|| shortest_head(spec, fits))? + &members);
+        if spec.shard().is_some() && fits(&last_head) {
+            parts.push(members);
+            continue;
+        }
+        let kept = named(spec.kind.word()).filter(|head| head.contains(table_name(spec).as_str())).find(fits);
+        last_head = kept.or_else(|| shortest_head(spec, fits))?;
+        parts.push(format!("{last_head}{members}"));
     }
     let is_granted = |text: &String| {
         settings_in(text)
@@ -40,6 +49,27 @@ pub fn groups(before: &str, groups: &[GroupSpec], settings: &Settings) -> Option
         parts.push(named("drill").find(fits).unwrap_or_else(|| drill(plan)));
     }
     Some(parts.iter().map(|part| part.trim_start()).collect::<Vec<_>>().join("\n"))
+}
+
+/// The file `before` with one more shard, behind the others of its Redis Cluster. All lines stay.
+pub fn with_shard(before: &str, cluster: &GroupName, number: u16, members: &[MemberSpec]) -> String {
+    let is_head = |text: &str| {
+        let head = text.parse::<toml::Table>().ok()?;
+        Some(head.get("redis")?.get(0)?.get("name")?.as_str()? == cluster.as_str())
+    };
+    let (tables, new) = (tables(before), shard(number, members));
+    let Some(head) = tables.iter().rposition(|table| is_head(&table.text) == Some(true)) else {
+        return [before, &table("redis", &vec![word("name", cluster)]), &new].concat();
+    };
+    let below = tables[head + 1..].iter().take_while(|table| table.name.starts_with("redis.")).count();
+    let mut lines: Vec<&str> = before.split_inclusive('\n').collect();
+    lines.insert(tables[..=head + below].iter().map(|table| table.text.lines().count()).sum(), &new);
+    lines.concat()
+}
+
+/// The shards of a Redis Cluster share one table.
+fn table_name(spec: &GroupSpec) -> &GroupName {
+    spec.shard().map_or(&spec.name, |shard| &shard.cluster)
 }
 
 fn settings_in(text: &str) -> Option<FileSettings> {
@@ -60,14 +90,14 @@ fn shortest_head(spec: &GroupSpec, fits: impl Fn(&String) -> bool) -> Option<Str
 
 /// The patterns name every field, so that a new one cannot be forgotten.
 fn keys(spec: &GroupSpec) -> Keys {
-    let GroupSpec { name, kind, failover, down_after_ms, policy, members: _ } = spec;
+    let GroupSpec { name: _, kind, failover, down_after_ms, policy, members: _ } = spec;
     let Policy { needs_approval, rto_ms, rpo, after, priority, failback_ms, canary } = policy;
     let failover = match failover {
         FailoverMode::Automatic => "automatic",
         FailoverMode::Manual => "manual",
     };
     let mut keys = vec![
-        word("name", name),
+        word("name", table_name(spec)),
         word("failover", failover),
         ("down_after", Some(time(*down_after_ms))),
         ("approvals", needs_approval.then(|| "2".to_owned())),
@@ -97,6 +127,7 @@ fn redis_keys(redis: &RedisSpec) -> Keys {
         on_no_site,
         entrance,
         announced: _,
+        shard: _,
         sentinel_name,
         users,
         backup,
@@ -158,7 +189,21 @@ fn kafka_keys(kafka: &KafkaSpec) -> Keys {
     ]
 }
 
-fn member(spec: &GroupSpec, member: &MemberSpec) -> String {
+fn members(spec: &GroupSpec) -> String {
+    if let Some(of) = spec.shard() {
+        return shard(of.number, &spec.members);
+    }
+    let announced = |m: &MemberSpec| spec.redis().and_then(|redis| redis.announced.get(&m.name));
+    spec.members.iter().map(|m| member(spec.kind.word(), m, announced(m))).collect()
+}
+
+fn shard(number: u16, members: &[MemberSpec]) -> String {
+    let mut text = table("redis.shard", &vec![("number", Some(number.to_string()))]);
+    text.extend(members.iter().map(|m| member("redis.shard", m, None)));
+    text
+}
+
+fn member(parent: &str, member: &MemberSpec, announced: Option<&Address>) -> String {
     let MemberSpec { name, site, address, priority, probe } = member;
     let mut keys = vec![word("name", name), word("site", site)];
     match probe {
@@ -168,9 +213,8 @@ fn member(spec: &GroupSpec, member: &MemberSpec) -> String {
         }
         Probe::Cluster { bootstrap } => keys.push(("bootstrap", list(bootstrap))),
     }
-    let announced = spec.redis().and_then(|redis| redis.announced.get(name));
     keys.extend([("announce", announced.map(quoted)), ("priority", Some(priority.to_string()))]);
-    table(&format!("{}.member", spec.kind.word()), &keys)
+    table(&format!("{parent}.member"), &keys)
 }
 
 fn drill(DrillPlan { groups, every_ms, notice_ms, window }: &DrillPlan) -> String {

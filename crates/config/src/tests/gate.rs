@@ -52,6 +52,41 @@ fn local_reads_need_commands_that_the_gate_can_read() {
 }
 
 #[test]
+fn a_gate_to_a_cluster_has_a_port_for_each_number() {
+    let parse = |lines: &str| {
+        NodeConfig::parse(&format!("{NODE}[[gate]]\nlisten = '0.0.0.0:6400'\n{lines}"), Path::new(""))
+    };
+    let shard = |scheme: &str| {
+        let member = |site| format!("{{ name = '{site}', site = '{site}', address = '{scheme}{site}:1' }}");
+        let members = ["east", "west"].map(member).join(", ");
+        GroupsFile::parse(&format!(
+            "[[redis]]\nname = 'shop'\n[[redis.shard]]\nnumber = 3\nmember = [{members}]"
+        ))
+        .unwrap()
+    };
+    let node = parse("cluster = 'shop'\nports = '6401-6403'\nreads = 'session'").unwrap();
+    let part = node.gates[0].for_group(&shard("")[0]).unwrap();
+    assert_eq!((part.group.as_str(), part.listen.port()), ("shop-3", 6403));
+    assert!(part.is_same_gate(&node.gates[0]) && node.unusable_gates(&shard("")).is_empty());
+    for (lines, scheme, key) in [
+        ("cluster = 'shop'", "", "ports"),
+        ("cluster = 'shop'\nports = '6400-6403'", "", "ports"),
+        ("cluster = 'shop'\nports = '6401-6402'", "", "ports"),
+        ("cluster = 'shop'\nports = '6401-6403'\nrelay = 'bytes'", "", "relay"),
+        ("cluster = 'shop'\nports = '6401-6403'\ngroup = 'shop'", "", "group"),
+        ("cluster = 'shop'\nports = '6401-6403'", "rediss://", "cert_file"),
+        ("cluster = 'shop-3'\nports = '6401-6403'", "", "cluster"),
+        ("group = 'shop'", "", "group"),
+        ("group = 'shop-3'", "", "group"),
+    ] {
+        let problems =
+            parse(lines).map_or_else(|problems| problems.0, |node| node.unusable_gates(&shard(scheme)));
+        let keys: Vec<_> = problems.into_iter().map(|problem| problem.key).collect();
+        assert_eq!(keys, [format!("gate[0].{key}")], "{lines}");
+    }
+}
+
+#[test]
 fn another_treatment_of_commands_subscribers_or_connections_makes_another_gate() {
     let gate = |line: &str| parse(&format!("reads = 'session'\n{line}")).unwrap().gates.remove(0);
     let with_commands = gate("standby_commands = ['XINFO|Stream', 'bf.card']");

@@ -9,6 +9,7 @@ mod endpoint;
 mod kafka;
 mod redis;
 mod sentinel_name;
+mod shard;
 
 use super::{Rejected, State};
 use crate::shared_clusters::{OWN_CLUSTER, SAME_BOOTSTRAP, is_same_cluster};
@@ -103,6 +104,7 @@ pub enum Unlisted {
 pub fn check(state: &State, groups: &[GroupSpec], unlisted: Unlisted) -> Result<(), Rejected> {
     let prune = unlisted == Unlisted::Pruned;
     check_sound(state, groups, prune)?;
+    shard::check(state, groups, unlisted)?;
     sentinel_name::check(state, groups, prune)?;
     groups.iter().try_for_each(|spec| match &spec.kind {
         GroupKind::Redis(redis) => redis::check(state, spec, redis),

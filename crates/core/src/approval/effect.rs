@@ -2,6 +2,9 @@
 //!
 //! The same request can do something else a minute later: `--prune` also removes a group that was added meanwhile. So a
 //! request waits together with a digest of its effect, and an approval holds only while that digest is the same.
+//!
+//! A failover is bound to the group's settings and primary, to the process of the candidate, and to a ceiling of the
+//! loss: twice the expected one, and at least 64 KiB or 100 records.
 
 use crate::{CollectOrdered, GroupSpec, Loss, Settings, StartTransition, State};
 use sha2::{Digest, Sha256};

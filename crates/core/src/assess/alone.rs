@@ -2,21 +2,19 @@
 
 use super::{Finding, FindingKind, Remedy};
 use crate::view::Facts;
-use crate::{Group, MemberSpec, lost_sites};
+use crate::{Group, MemberSpec, SiteName, lost_sites};
 
 pub(super) fn findings(facts: &Facts<'_>, group: &Group) -> Vec<Finding> {
     let kept =
         group.spec.members.iter().filter(|member| lost_sites::keeps_its_data(group, member, facts.view));
-    kept.map(is_back).chain(serves_alone(facts, group)).collect()
+    kept.map(|member| is_back(group, member)).chain(serves_alone(facts, group)).collect()
 }
 
-fn is_back(MemberSpec { name, site, .. }: &MemberSpec) -> Finding {
+fn is_back(group: &Group, MemberSpec { name, site, .. }: &MemberSpec) -> Finding {
     let detail =
         format!("{name} is back, and may have writes that the primary lacks, so it gets no copy yet");
-    let purpose = "save what you need of its data, and have it overwritten; in the directory of init";
-    Finding::new(FindingKind::LostMemberBack, detail)
-        .about(name)
-        .remedy(Remedy::run(purpose, format!("site replace {site}")))
+    let purpose = "save what you need of its data, and have it overwritten;";
+    Finding::new(FindingKind::LostMemberBack, detail).about(name).remedy(rejoin(group, site, purpose))
 }
 
 fn serves_alone(facts: &Facts<'_>, group: &Group) -> Option<Finding> {
@@ -26,11 +24,18 @@ fn serves_alone(facts: &Facts<'_>, group: &Group) -> Option<Finding> {
     let risk = if group.spec.has_data() { lost_sites::RISK } else { "no other site could take over" };
     let sites = facts.view.sites();
     let remedy = match group.spec.members.iter().find(|member| !sites.contains(&member.site)) {
-        Some(member) => Remedy::run(
-            "when that site has a host again, in the directory of init",
-            format!("site replace {}", member.site),
-        ),
+        Some(member) => rejoin(group, &member.site, "when that site has a host again,"),
         None => Remedy::repair("start a standby at another site, and let it catch up"),
     };
     Some(Finding::new(FindingKind::ServesAlone, format!("it serves from one site: {risk}")).remedy(remedy))
+}
+
+/// `init` sets up no Redis Cluster.
+fn rejoin(group: &Group, site: &SiteName, purpose: &str) -> Remedy {
+    match group.spec.shard() {
+        None => Remedy::run(format!("{purpose} in the directory of init"), format!("site replace {site}")),
+        Some(_) => {
+            Remedy::repair(format!("{purpose} add a node at {site} by step 4 of deploy/manual/refound.md"))
+        }
+    }
 }

@@ -2,13 +2,14 @@
 
 use super::writes::{self, Service};
 use super::{
-    Finding, FindingKind, GROUP_RULES, Remedy, Severity, SiteLoss, Source, Surroundings, WriteAccess, backup,
-    entrance, finding, kafka, objectives, orphans, own_view, restarts, servers, site_loss, standbys,
+    Finding, FindingKind, GROUP_RULES, Remedy, Severity, ShardAssessment, SiteLoss, Source, Surroundings,
+    WriteAccess, backup, entrance, finding, kafka, objectives, orphans, own_view, restarts, servers, shard,
+    site_loss, standbys,
 };
 use crate::backup::{BackupStatus, GroupBackup};
 use crate::record::{Outlook, PresentOutage};
 use crate::view::Facts;
-use crate::{Group, GroupState, MemberSpec, Period};
+use crate::{Group, GroupState, MemberSpec, Period, shards};
 
 /// Whether one group is well.
 #[derive(Clone, Debug)]
@@ -31,6 +32,8 @@ pub struct GroupAssessment {
     pub outlook: Option<Outlook>,
     /// Set if it has a backup. Only the leader knows how far that reaches.
     pub backup: Option<BackupStatus>,
+    /// Set for a shard of a Redis Cluster.
+    pub shard: Option<ShardAssessment>,
 }
 
 impl GroupAssessment {
@@ -53,6 +56,9 @@ pub(super) fn assemble(
     recorded: Option<&Period>,
     outlook: Option<Outlook>,
 ) -> GroupAssessment {
+    if shards::is_dissolved(group, facts.view) {
+        return of_dissolved_shard(facts, group);
+    }
     let Service { writes, state, reason, remedies, mut findings } = match around.source {
         Source::Leader => writes::service(facts, group, PresentOutage::of(facts, group, recorded).as_ref()),
         Source::OwnView => own_view::service(facts, around, group, recorded),
@@ -66,6 +72,8 @@ pub(super) fn assemble(
     findings.extend(standbys::findings(facts, group, &following, &findings));
     findings.extend(orphans::findings(facts, &around.orphan_files, group));
     findings.extend(hooks(around, group));
+    let (shard, of_shard) = shard::assess(facts, group);
+    findings.extend(of_shard);
     let backup = GroupBackup::of(facts, group);
     findings.extend(backup.iter().flat_map(|one| backup::findings(one, around, facts.wall)));
     let backup = backup.map(|backup| backup.status(facts.wall));
@@ -90,6 +98,28 @@ pub(super) fn assemble(
         findings,
         outlook,
         backup,
+        shard,
+    }
+}
+
+/// No client depends on its servers, so their state does not matter.
+fn of_dissolved_shard(facts: &Facts<'_>, group: &Group) -> GroupAssessment {
+    let detail = "it has given its last slot away, and Redis has made its servers replicas of another shard";
+    let release = Remedy::repair(format!(
+        "remove it with `primacy release {}` and redis-cli --cluster del-node",
+        group.spec.name
+    ));
+    GroupAssessment {
+        writes: WriteAccess::Pass,
+        state: GroupState::Serving,
+        reason: None,
+        remedies: Vec::new(),
+        standbys_ready: 0,
+        site_losses: Vec::new(),
+        findings: vec![Finding::new(FindingKind::ShardDissolved, detail).remedy(release)],
+        outlook: None,
+        backup: GroupBackup::of(facts, group).map(|backup| backup.status(facts.wall)),
+        shard: shard::assess(facts, group).0,
     }
 }
 

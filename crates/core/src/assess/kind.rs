@@ -32,6 +32,7 @@ macro_rules! kinds {
 kinds! {
     NoWrites = "no_writes", Outage, "Clients cannot write.";
 
+    SlotsUnserved = "slots_unserved", Outage, "No shard of a Redis Cluster serves some slots.";
     NoMajority = "no_majority", Risk, "No majority of the nodes answers.";
     NoLeader = "no_leader", Risk, "A majority of the nodes answers, but no leader does.";
     NodeDown = "node_down", Risk, "A node does not answer.";
@@ -46,6 +47,13 @@ kinds! {
     StandbyKeepsFailing = "standby_keeps_failing", Risk, "A standby fell silent several times in a row while it was the primary.";
     UserLockedOut = "user_locked_out", Risk, "A change of the primary has locked out a user in the last hour.";
     KafkaProblem = "kafka_problem", Risk, "Some partitions take no writes, or a switchover would be refused.";
+    UnsafeMigration = "unsafe_migration", Risk, "An atomic migration of Redis 8 runs, which deletes keys if its target is fenced.";
+    SlotMoveAbandoned = "slot_move_abandoned", Risk, "A slot has been on its way between two shards for a minute.";
+    SlotsMoving = "slots_moving", Risk, "Slots of the shard move, so it does not switch over, and a failover needs consent.";
+    SlotsUnmanaged = "slots_unmanaged", Risk, "Some slots belong to a server that is in no group.";
+    ClusterSetting = "cluster_setting", Risk, "A setting lets a Redis Cluster change roles, overwrite data or stop healthy shards.";
+    BusUnreachable = "bus_unreachable", Risk, "A node does not reach the cluster bus of a member, which a failover needs for the last writes.";
+    TakeoverOpen = "takeover_open", Risk, "The candidate of a rolled-back change in a shard is away, and would cause deletions after a resharding.";
     ServesAlone = "serves_alone", Risk, "The group serves from the one site that was left.";
     LostMemberBack = "lost_member_back", Risk, "A server of a lost site is back, and keeps its data until its site has a node.";
     Degraded = "degraded", Risk, "Kafka gates acknowledge records that only one site has.";
@@ -73,6 +81,9 @@ kinds! {
     WritesSaved = "writes_saved", Warning, "A node has a file of writes that a failover has lost.";
     PowerCutLoses = "power_cut_loses", Warning, "A power cut at all sites would lose every write since the last snapshot.";
     MemoryUnbounded = "memory_unbounded", Warning, "A server has no `maxmemory` that keeps it from being killed for its memory.";
+    KeysMayBeStranded = "keys_may_be_stranded", Warning, "A failover of a shard, within a day, may have interrupted a move of slots.";
+    ShardDissolved = "shard_dissolved", Warning, "A shard has given its last slot away, and its servers have joined another one.";
+    UntestedVersion = "untested_version", Warning, "A member of a shard runs a version whose cluster bus is untested.";
     DirectClient = "direct_client", Warning, "A client uses no gate, although `entrance` says that all do.";
     FailoverPauses = "failover_pauses", Warning, "After repeated failovers the next one would pause.";
     MinorDifference = "minor_difference", Warning, "A standby admits more than the primary, persists less, or has an earlier module.";

@@ -128,13 +128,16 @@ fn replay(group: &Group, file: &OrphanFile) -> Option<Remedy> {
     let replayed = format!("{}.{}", file.without_extension(), OrphanFile::REPLAYED);
     let [host, path, replayed] = [&address.host, &file.path, &replayed].map(|word| shell_word(word));
     let cli = format!("redis-cli -h {host} -p {}", address.port);
+    // The key never exists: its deletion tries the login. In a Redis Cluster it may belong to another shard.
+    let (trial, moved) = match group.spec.shard() {
+        None => ("del primacy:fence-probe", ""),
+        Some(_) => ("ping", " (writes to slots that have moved since fail with MOVED)"),
+    };
     Some(Remedy::Run {
         purpose: format!(
-            "{CAUTION}, on the host of n{node} with the applications' password in REDISCLI_AUTH"
+            "{CAUTION}{moved}, on the host of n{node} with the applications' password in REDISCLI_AUTH"
         ),
-        // The key never exists: its deletion tries the login. The file is renamed first, so that no write runs twice.
-        command: format!(
-            "{cli} -e del primacy:fence-probe && mv {path} {replayed} && {cli} --pipe < {replayed}"
-        ),
+        // The file is renamed first, so that no write runs twice.
+        command: format!("{cli} -e {trial} && mv {path} {replayed} && {cli} --pipe < {replayed}"),
     })
 }

@@ -72,7 +72,9 @@ fn cannot_attach(
         && !status.condition.syncing
         && status.role.follows(&primary.address)
         && matches!(status.role, MemberRole::Replica { link_up: false, .. })
-        && view.answer(name, &primary.name, now).is_some()
+        && view
+            .answer(name, &primary.name, now)
+            .is_some_and(|(_, source)| source.is_primary() || group.spec.shard().is_none())
         && now.since(*since).min(Duration::from_secs(status.uptime_s)) >= ATTACHES_WITHIN;
     fails.then(|| {
         let detail = format!("{member} does not replicate from {}, and its log says why", primary.name);

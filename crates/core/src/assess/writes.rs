@@ -4,7 +4,7 @@ use super::{Finding, FindingKind, Remedy, block_remedies};
 use crate::detect::{self, Health};
 use crate::record::{self, OutageCause, PresentOutage, Writes};
 use crate::view::Facts;
-use crate::{BlockReason, Cause, Group, GroupState, hindered, plan};
+use crate::{BlockReason, Cause, Group, GroupState, hindered, plan, shards};
 
 /// What a client that writes now would find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,7 +87,9 @@ impl Service {
             // These reasons speak only of the way out.
             (Some(primary), Some(BlockReason::NoCandidate { .. } | BlockReason::LossOverBudget { .. })) => {
                 let health = detect::verdict(group, &primary.member, facts.view, facts.now).health;
-                format!("the primary {} is {}, and {}", primary.member, health.word(), cause.reason)
+                let moving =
+                    if shards::slots_move(group, facts.view) { ", its slots were moving" } else { "" };
+                format!("the primary {} is {}{moving}, and {}", primary.member, health.word(), cause.reason)
             }
             _ => cause.reason,
         };

@@ -3,7 +3,9 @@
 use crate::assess::{self, Finding, FindingKind, Remedy};
 use crate::detect;
 use crate::view::{SafetyTimes, View};
-use crate::{Estimate, FailoverMode, Group, GroupKind, GroupSpec, LagBudget, LossTime, MaxLoss, Moment};
+use crate::{
+    Estimate, FailoverMode, Group, GroupKind, GroupSpec, LagBudget, LossTime, MaxLoss, Moment, shards,
+};
 use std::time::Duration;
 
 /// None if the group would fail over by itself, or is not meant to. `election` is the time without a leader that the
@@ -22,6 +24,9 @@ pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) ->
     }
     if let Some(why) = detect::kafka::why_unproven(group, to, view) {
         return Some(would_block(&why, [Remedy::repair("bring the standbys back, and let them catch up")]));
+    }
+    if shards::slots_move(group, view) && !spec.max_loss().allows(estimate) {
+        return Some(would_block("its slots are moving", [Remedy::repair("finish the resharding")]));
     }
     let is_fenced = spec.has_fence_quorum();
     if is_fenced && !detect::can_be_waited_out(group, view, now) {

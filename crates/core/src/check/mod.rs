@@ -89,6 +89,7 @@ impl CheckResults {
             Rule::PrimaryReachable,
             Rule::CandidateReachable,
             Rule::Lag,
+            Rule::Slots,
         ];
         self.start.as_ref().is_err_and(|refusal| {
             delays.contains(&refusal.code) || refusal.code == Rule::Candidate && is_silent

@@ -52,6 +52,7 @@ rules! {
     Rights = "rights",
     RunInProgress = "run_in_progress",
     SecondPerson = "second_person",
+    Slots = "slots",
     StaleEpoch = "stale_epoch",
     Topics = "topics",
     TransitionInProgress = "transition_in_progress",

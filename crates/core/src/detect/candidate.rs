@@ -2,7 +2,9 @@
 
 use super::{Health, Tail, verdict};
 use crate::view::{FENCED_MIN_REPLICAS, MemberRole, MemberStatus, View};
-use crate::{Group, GroupKind, MemberName, MemberSpec, Moment, Primary, compare, confirmation, hindered};
+use crate::{
+    Group, GroupKind, MemberName, MemberSpec, Moment, Primary, compare, confirmation, hindered, shards,
+};
 use std::cmp::Reverse;
 
 /// A member that may be promoted.
@@ -97,7 +99,9 @@ fn candidate<'a>(
     if status.loading {
         return Err("is loading its data".to_owned());
     }
-    if let Some(why) = confirmation::why_new(group, &member.name, view, now) {
+    if let Some(why) = confirmation::why_new(group, &member.name, view, now)
+        .or_else(|| shards::why_unfit(group, view, status))
+    {
         return Err(why);
     }
     if let Some(reach_bytes) = promoted_out_of(status, primary) {

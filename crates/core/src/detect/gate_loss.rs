@@ -5,7 +5,7 @@
 
 use super::{Tail, Until};
 use crate::view::{View, WitnessReport, of_group};
-use crate::{Group, MemberName, Moment, NodeId, RepliesOn};
+use crate::{Group, MemberName, Moment, NodeId, RepliesOn, shards};
 use std::time::Duration;
 
 /// What a dead primary had sent has reached the remote copy after this time.
@@ -29,7 +29,7 @@ pub(crate) fn gates_lose_nothing(
         status.replid == *replid && !status.condition.from_disk && !primary.new_members.contains_key(to);
     let has_gates =
         group.is_fenced_by_gates() || of_group(&view.gates, name).any(|(_, report)| report.has_gates());
-    if !(group.spec.holds_replies() && has_gates && has_followed) {
+    if !(group.spec.holds_replies() && has_gates && has_followed) || shards::slots_move(group, view) {
         return false;
     }
     let witness = view.witness(group);

@@ -14,10 +14,12 @@
 //! less than a second. Clients may find a new primary only after some seconds. So for its first ten seconds
 //! its rate is at least that of the previous primary, and at least its own average since it began to accept
 //! writes.
+//!
+//! The loss of a shard whose slots move is unknown: its stream does not show which keys its successor cannot serve.
 
 use super::{busy, loss_time};
 use crate::view::{MemberStatus, StreamRate, View};
-use crate::{Estimate, Group, Loss, LossTime, Moment};
+use crate::{Estimate, Group, Loss, LossTime, Moment, shards};
 use std::time::Duration;
 
 /// Bytes of the stream that one client can write within one turn of the event loop.
@@ -30,7 +32,9 @@ const BEGINS_FOR: Duration = Duration::from_secs(1);
 
 /// What the primary may have acknowledged in its last turn of the event loop and sent to no replica.
 pub fn residue(group: &Group, view: &View) -> Estimate {
-    let Some((_, last)) = view.last_of_primary(group) else { return Estimate::UNKNOWN };
+    let Some((_, last)) = view.last_of_primary(group).filter(|_| !shards::slots_move(group, view)) else {
+        return Estimate::UNKNOWN;
+    };
     Estimate { lost: Loss::AboutBytes(last_turn(group, view, last)), time: Some(last_turn_time()) }
 }
 
@@ -42,6 +46,9 @@ pub(crate) fn last_turn_time() -> LossTime {
 /// The loss if a candidate takes over whose data reaches `reach_bytes`. The primary accepts writes until
 /// `end`.
 pub(crate) fn estimate(group: &Group, view: &View, reach_bytes: u64, end: Moment) -> Estimate {
+    if shards::slots_move(group, view) {
+        return Estimate::UNKNOWN;
+    }
     let time = loss_time::of(group, view, reach_bytes, end, TURN);
     Estimate { lost: amount(group, view, reach_bytes, end), time }
 }

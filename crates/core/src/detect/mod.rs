@@ -153,7 +153,9 @@ fn as_primary(
     if let Some(restarted) = restarted(primary, status, at) {
         return restarted;
     }
-    if !status.is_primary() && at >= known_since.after(PROMOTION_SHOWS_WITHIN) {
+    // In a shard, the leader may have promoted it again without a commit.
+    let has_left_lineage = status.condition.shard.is_some() && status.replid != primary.lineage.start.replid;
+    if (!status.is_primary() || has_left_lineage) && at >= known_since.after(PROMOTION_SHOWS_WITHIN) {
         return of_primary(primary, Health::Demoted, Finding::NotPrimary, at);
     }
     Verdict { health: Health::Up, evidence: silence.evidence, since: None }

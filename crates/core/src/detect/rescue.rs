@@ -34,6 +34,9 @@ impl Tail {
 /// How much of the present primary's stream `to` can read: from the witness; or from the node that keeps a
 /// copy at another site, if the witness is gone or has less.
 pub fn tail(group: &Group, view: &View, to: &MemberName, now: Moment) -> Tail {
+    if view.freshest(&group.spec.name, to).is_some_and(|(_, status)| status.is_primary_by_gossip()) {
+        return Tail::None;
+    }
     let witness = view.witness(group);
     let by_witness = of_witness(group, view, to, now);
     let known_to = match (by_witness, witness) {

@@ -4,6 +4,10 @@
 //! just come back may fail again, and each switchover holds writes for a moment. The idea: the group returns once its
 //! home has been healthy for a time, by the checks of an operator's switchover. Each return that is rolled back, or that
 //! a failover soon undoes, doubles that time.
+//!
+//! The time begins anew after a fault of the home, after each transition, and under a new leader. The group stays
+//! away while it is paused or blocked, a node stops, any run is under way, or the home's site is evacuated. The
+//! doubled time is at least 30 s and at most 32 times `failback`. An operator's switchover resets it.
 
 use super::{Context, Step};
 use crate::check::{self, Request};

@@ -6,7 +6,7 @@ use crate::detect::{self, Health};
 use crate::view::{Condition, Facts, MemberStatus, View};
 use crate::{
     Cause, CollectOrdered, FailoverMode, Group, Hindrance, MemberName, Moment, Period, Transition, WallTime,
-    hindered,
+    hindered, shards,
 };
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -100,6 +100,9 @@ pub(crate) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
     let Some(primary) = group.primary.as_ref().map(|primary| &primary.member) else {
         return without_primary(facts, group);
     };
+    if shards::is_dissolved(group, view) {
+        return Writes::Pass;
+    }
     let (name, verdict) = (&group.spec.name, detect::verdict(group, primary, view, now));
     let since = verdict.since.map(|since| wall.before(now.since(since)));
     if let Some(blocked) = group.outage_block() {
@@ -231,6 +234,17 @@ fn refusal(
     let (_, status) = view.answer(name, primary, now)?;
     if status.is_primary() && status.is_fenced() {
         return Some(Writes::fail(format!("{primary} is fenced"), vec![], None, Certainty::Suspected));
+    }
+    if status.condition.shard.as_ref().is_some_and(|shard| shard.is_down) {
+        let remedy = Remedy::repair(format!(
+            "bring the primaries of the other shards back, and let {primary} reach their cluster bus"
+        ));
+        return Some(Writes::fail(
+            format!("{primary} answers CLUSTERDOWN"),
+            vec![remedy],
+            None,
+            Certainty::Suspected,
+        ));
     }
     if is_seen_by_quorum(group, primary, view, now, |status| status.is_some_and(|s| s.condition.writes_wait))
     {

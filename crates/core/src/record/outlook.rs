@@ -7,7 +7,8 @@ use crate::run::schedule::AnnouncedDrill;
 use crate::view::{Facts, MemberRole, View};
 use crate::{
     CollectOrdered, Durability, FailoverMode, Group, GroupKind, GroupName, MemberName, MemberSpec, Moment,
-    Period, Precision, Rpo, SiteName, Timings, WallTime, canary, check, detect, plan, run, sync_standby,
+    Period, Precision, Rpo, SiteName, Timings, WallTime, canary, check, detect, plan, run, shards,
+    sync_standby,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -135,12 +136,14 @@ impl Outlook {
         recorded: Option<&Period>,
     ) -> Option<Outlook> {
         let Facts { state, view, now, wall } = *facts;
-        let (spec, primary) = (&group.spec, group.primary_member()?);
+        let (spec, primary) =
+            (&group.spec, group.primary_member().filter(|_| !shards::is_dissolved(group, view))?);
         let standbys = spec.members.iter().filter(|member| member.name != primary.name);
         let links: Vec<_> =
             standbys.map(|standby| link(facts, group, (primary, standby), times, trends)).collect();
         let remote = links.iter().filter(|link| link.site != primary.site).filter_map(|link| link.at_risk);
-        let is_held = spec.holds_every_write() && !group.primary.as_ref()?.degraded;
+        let is_held =
+            spec.holds_every_write() && !group.primary.as_ref()?.degraded && !shards::slots_move(group, view);
         let is_proven = links.iter().any(|link| sync_standby::proof(group, &link.member, view).is_some());
         let is_covered = view.copy_node(group).is_some_and(|(_, copy)| copy.covers);
         let at_risk = remote

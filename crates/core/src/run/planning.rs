@@ -5,7 +5,7 @@ use crate::detect::{self, Health};
 use crate::view::Facts;
 use crate::{
     Cause, EvacuatedGroup, Group, MemberName, MemberSpec, OnFailure, Run, RunCheck, RunKind, RunRequest,
-    RunStep, StartTransition, compare,
+    RunStep, StartTransition, compare, shards,
 };
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -144,7 +144,9 @@ impl Planner<'_> {
     fn evacuation(&self) -> Result<StepsAndChecks, Refusal> {
         let (site, groups) = (self.site()?, self.facts.state.groups.values());
         let is_there = |member: &MemberSpec| member.site.as_str() == site;
-        let leaving = groups.filter(|group| group.primary_member().is_some_and(is_there));
+        let leaving = groups.filter(|group| {
+            group.primary_member().is_some_and(is_there) && !shards::is_dissolved(group, self.facts.view)
+        });
         let moves: Vec<_> = leaving.map(|group| (group, standbys_outside(self.facts, group, site))).collect();
         let unprotected = moves.iter().filter(|(_, outside)| outside.len() == 1);
         let unprotected: Vec<&str> = unprotected.map(|(group, _)| group.spec.name.as_str()).collect();
@@ -170,7 +172,10 @@ impl Planner<'_> {
     fn return_to_site(&self) -> Result<StepsAndChecks, Refusal> {
         let (site, state) = (self.site()?, self.facts.state);
         let way_back = |evacuated: &EvacuatedGroup| {
-            let group = state.groups.get(&evacuated.group)?;
+            let group = state
+                .groups
+                .get(&evacuated.group)
+                .filter(|group| !shards::is_dissolved(group, self.facts.view))?;
             let to = evacuated.member.as_ref().and_then(|member| group.spec.member(member));
             // The member may have been replaced meanwhile.
             let there = group.spec.members.iter().filter(|member| member.site.as_str() == site);

@@ -10,10 +10,10 @@ use crate::canary;
 use crate::detect::{self, Health};
 use crate::view::Facts;
 use crate::{
-    Draft, Epoch, EvacuatedGroup, GroupKind, GroupName, MemberSpec, Moment, OnFailure, Run, RunKind,
-    RunRequest, RunStep, StartTransition, StepState, TransitionOutcome,
+    CollectOrdered, Draft, Epoch, EvacuatedGroup, GroupKind, GroupName, MemberSpec, Moment, OnFailure, Run,
+    RunKind, RunRequest, RunStep, StartTransition, StepState, TransitionOutcome,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long a step waits for its checks to pass, and later for the new primary to work. A former Kafka cluster needs
@@ -82,7 +82,7 @@ impl Runner {
         if must_roll_back && run.count(StepState::Moving) == 0 && !run.steps.iter().any(|step| step.undoes) {
             roll_back(&mut run.steps);
         }
-        begin_steps(&mut run, draft);
+        begin_steps(facts, &mut run, draft);
         if run.count(StepState::Moving) == 0 {
             if run.request.kind == RunKind::Evacuation && !must_roll_back {
                 keep_away(facts, &run.request.subject, &mut draft.progress.evacuated);
@@ -149,10 +149,20 @@ impl Runner {
     }
 }
 
-/// Begins the steps that wait for no other, as many as may move at once.
-fn begin_steps(run: &mut Run, draft: &Draft) {
+/// Begins the steps that wait for no other, as many as may move at once. The shards of a Redis Cluster count as one:
+/// their clients are the same, and are interrupted only once.
+fn begin_steps(facts: &Facts<'_>, run: &mut Run, draft: &Draft) {
     let goes_on = run.count(StepState::Failed) == 0 || run.request.on_failure == OnFailure::Continue;
-    let room = (run.request.at_once.max(1) as usize).saturating_sub(run.count(StepState::Moving));
+    let unit = |step: &RunStep| {
+        let shard = facts.state.groups.get(&step.group).and_then(|group| group.spec.shard());
+        shard.map_or(&step.group, |shard| &shard.cluster).clone()
+    };
+    let mut moving: BTreeSet<GroupName> =
+        run.steps.iter().filter(|step| step.state == StepState::Moving).map(unit).collect_ordered();
+    let mut takes_room = |step: &RunStep| {
+        moving.contains(&unit(step))
+            || (moving.len() < run.request.at_once.max(1) as usize && moving.insert(unit(step)))
+    };
     let may_begin = |step: &RunStep| {
         let has_ended = |other: &RunStep| {
             other.state == StepState::Done || (step.undoes && other.state == StepState::Failed)
@@ -161,7 +171,7 @@ fn begin_steps(run: &mut Run, draft: &Draft) {
         step.state == StepState::Waiting && (goes_on || step.undoes) && is_free
     };
     let beginning: Vec<usize> =
-        (0..run.steps.len()).filter(|n| may_begin(&run.steps[*n])).take(room).collect();
+        (0..run.steps.len()).filter(|n| may_begin(&run.steps[*n]) && takes_room(&run.steps[*n])).collect();
     for n in beginning {
         (run.steps[n].state, run.steps[n].since) = (StepState::Moving, draft.at);
     }

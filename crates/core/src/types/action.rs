@@ -1,7 +1,7 @@
 //! What the leader does to members, as values. Each action follows from committed state and carries its
 //! epoch.
 
-use super::{Address, Epoch, Estimate, GroupName, Lineage, Loss, MemberName, NodeId, Position};
+use super::{Address, Epoch, Estimate, GroupName, Lineage, Loss, MemberName, NodeId, Position, Slots};
 use crate::tuning::Tuning;
 use std::time::Duration;
 
@@ -99,6 +99,11 @@ pub enum ActionKind {
         /// The settings that fit.
         to: Tuning,
     },
+    /// Raises the config epoch of a shard's primary above that of a promotion that was rolled back.
+    RaiseEpoch {
+        /// The epoch of that promotion.
+        above: Epoch,
+    },
     /// Fences it, points it at the primary, and undoes what an earlier fence left behind.
     Follow {
         /// The address of the primary.
@@ -123,6 +128,8 @@ pub struct Promotion {
     pub witness: Option<NodeId>,
     /// How long it expires and evicts no key, unless it is opened or follows another member before.
     pub pause: Option<Duration>,
+    /// In a shard: the slots that it must claim. The leader has compared them with those of the other shards.
+    pub slots: Option<Slots>,
 }
 
 /// A member that has become the primary and is still fenced.
@@ -153,6 +160,7 @@ impl ActionKind {
             ActionKind::Open { .. } => ActionVerb::Open,
             ActionKind::Mark { .. } => ActionVerb::Mark,
             ActionKind::Tune { .. } => ActionVerb::Tune,
+            ActionKind::RaiseEpoch { .. } => ActionVerb::RaiseEpoch,
             ActionKind::Follow { .. } => ActionVerb::Follow,
         }
     }
@@ -177,6 +185,8 @@ pub enum ActionVerb {
     Open,
     /// [`ActionKind::Promote`].
     Promote,
+    /// [`ActionKind::RaiseEpoch`].
+    RaiseEpoch,
     /// [`ActionKind::RecoverTail`].
     Rescue,
     /// [`ActionKind::SetFence`].
@@ -200,6 +210,7 @@ impl ActionVerb {
             Self::Mark => "mark",
             Self::Open => "open",
             Self::Promote => "promote",
+            Self::RaiseEpoch => "raise_epoch",
             Self::Rescue => "rescue",
             Self::SetFence => "set_fence",
             Self::Tune => "tune",
@@ -281,6 +292,8 @@ pub enum Outcome {
     Marked,
     /// Its settings are no longer those that did not fit.
     Tuned,
+    /// Its config epoch is higher, read back.
+    EpochRaised,
     /// It is fenced and follows the primary.
     Following,
 }

@@ -2,6 +2,9 @@
 //!
 //! Each entry contains the hash of the one before. So a changed entry changes every later hash, and a node whose
 //! trail was computed anew differs from the other nodes.
+//!
+//! A transition that is rolled back, or a run that fails, has `done` for its start and then `refused`. The node that
+//! led at the start writes that second entry. If it stops first, only the history and the report have the result.
 
 use super::{AccessRole, GroupName, Identity, WallTime};
 use sha2::{Digest, Sha256};

@@ -18,6 +18,7 @@ mod rpo;
 mod run;
 mod settings;
 mod short_leases;
+mod slots;
 mod sync_standby;
 mod timings;
 mod transition;
@@ -39,7 +40,7 @@ pub use journal::{
     Alert, AlertStatus, Draft, DrillTimes, EvacuatedGroup, Journal, JournalChange, JournalRecord, KeptItems,
     KeptProgress, Period, PeriodKind, Progress, Record,
 };
-pub use kind::{Durability, FencePolicy, GroupKind, KafkaSpec, OnNoSite, RedisSpec, UserPolicy};
+pub use kind::{Durability, FencePolicy, GroupKind, KafkaSpec, OnNoSite, RedisSpec, Shard, UserPolicy};
 pub use policy::Policy;
 pub use primacy_base::*;
 pub use proof::{Evidence, Finding, Proof};
@@ -47,6 +48,7 @@ pub use rpo::{Rpo, RpoError};
 pub use run::{OnFailure, Run, RunCheck, RunKind, RunRequest, RunStep, StepState};
 pub use settings::{DrillPlan, Settings};
 pub use short_leases::{LeaseStage, ShortLeases};
+pub use slots::Slots;
 pub use sync_standby::{ProducerAnswers, SyncStage, SyncStandby};
 pub use timings::{Profile, Timings};
 pub use transition::{Acknowledgements, Cause, Phase, PhaseRecord, Transition, TransitionOutcome};

@@ -1,4 +1,13 @@
 //! Which member has the right version of one user.
+//!
+//! No member is known to be right, until the user next changes on the primary, if:
+//!
+//! - all servers have restarted;
+//! - only a standby had the user when copying began, or when that member was added;
+//! - a member has restarted with other rights, or with the first password of a user that had none;
+//! - a member has restarted with an unknown password, and the leader has not seen its start before;
+//! - a restarted member was promoted while the group was paused, or more than 30 s before the leader read it;
+//! - the user was changed on a standby right before a failover to it.
 
 use super::ledger::{Digest, Entry, Ledger, Stamp, Version};
 use super::round::{Participant, Round};

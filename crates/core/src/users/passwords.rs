@@ -4,6 +4,10 @@
 //! The idea: each node declares on each server which passwords its files name, and which they have named before. Any
 //! node adds a password, because it may be the only one that can log in. Only the leader withdraws one, when no node
 //! names it any more. A password that no file has ever named is left alone (ADR 0099).
+//!
+//! A node that has been down for a minute keeps no password of applications valid. Its own stays valid until it
+//! returns with the new one, or is removed. A server that restarts during a change accepts the old password of
+//! `default` about a second later, because `requirepass` takes only one.
 
 #[cfg(test)]
 mod tests;

@@ -4,9 +4,10 @@
 //! lost its data or hold all of it. The idea: each server reports what decides these two questions, and the
 //! rules compare members by it.
 
-use super::{MemberStatus, View};
+use super::{MemberStatus, ShardStatus, View};
 use crate::tuning::Resources;
 use crate::{Epoch, GroupName, MemberName, Primary, WriteObstacle};
+use std::sync::Arc;
 
 /// The condition of one Redis server. The default is that of a server about which nothing is known.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,6 +39,10 @@ pub struct Condition {
     pub follows_name: bool,
     /// What only a node that sees its process can tell.
     pub local: LocalFacts,
+    /// Whether the node that reports gets no answer on its cluster bus.
+    pub bus_unreachable: bool,
+    /// Set if it runs in cluster mode.
+    pub shard: Option<Arc<ShardStatus>>,
 }
 
 /// What a node reads from the process and the files of a server on its own host.

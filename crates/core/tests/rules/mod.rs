@@ -31,6 +31,7 @@ mod repeated;
 mod restart;
 mod restore;
 pub(crate) mod scene;
+mod shards;
 mod short_leases;
 mod stop_first;
 mod sync_standby;

@@ -63,6 +63,8 @@ pub(crate) fn without(host: &str) -> impl FnOnce(&mut MemberStatus) {
 
 pub(crate) struct Scene {
     pub(crate) group: Group,
+    /// The groups beside it.
+    pub(crate) others: Vec<Group>,
     pub(crate) view: View,
 }
 
@@ -115,7 +117,7 @@ pub(crate) fn of(kind: GroupKind) -> Scene {
         heard: heard.collect(),
         ..View::default()
     };
-    let mut scene = Scene { group, view };
+    let mut scene = Scene { group, others: vec![], view };
     scene.view.witnesses.insert((scene.name(), NodeId(1)), witness());
     for name in sites {
         scene.answers(name, NOW, |_| {});
@@ -149,7 +151,12 @@ impl Scene {
         let lease_ttl_us = self.view.times.lease_ttl.as_micros() as u64;
         let (node, term, revision) = (self.view.me, self.view.term, Revision(1));
         let leadership = Leadership { node, term, revision, lease_ttl_us };
-        let groups = [(self.name(), self.group.clone())].into();
+        let groups = self
+            .others
+            .iter()
+            .chain([&self.group])
+            .map(|group| (group.spec.name.clone(), group.clone()))
+            .collect();
         State { groups, leadership: Some(leadership), ..State::default() }
     }
 

@@ -32,6 +32,7 @@ fn perform(action: &Action) -> String {
         | ActionKind::Promote(_)
         | ActionKind::Mark { .. }
         | ActionKind::Tune { .. }
+        | ActionKind::RaiseEpoch { .. }
         | ActionKind::Follow { .. } => what,
     }
 }

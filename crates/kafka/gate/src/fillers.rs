@@ -4,6 +4,8 @@
 //! answer before it knows whether there are any. The idea: small answers are always held. A large one streams through
 //! once the first answers of its connection had no fillers. If it has some after all, the gate ends the connection
 //! before them, and the client asks again.
+//!
+//! Held answers above 256 KiB share 256 MiB in each gate, and wait for their turn.
 
 use crate::GateHold;
 use crate::fetch::{self, LEADER_EPOCH, batch_bytes};

@@ -7,6 +7,18 @@
 //! gate lives, and with those of this gate afterwards.
 //!
 //! No guarantee depends on this module: each gate passes requests only under its own lease.
+//!
+//! Limits:
+//!
+//! - A gate is not announced without a spare port, nor to one that differs in its use of TLS or has the same address.
+//! - A client learns of gates with its metadata, about every five minutes. So it may not know one that has just come
+//!   back.
+//! - Java 4 forgets the announced gates when it reaches no broker for a moment, and then tries only its bootstrap
+//!   list.
+//! - Without announced gates, kafka-python and KafkaJS wait until their node is back, and a Java consumer for up to
+//!   five minutes. Java 3.8 and 3.9 then need `metadata.recovery.strategy=rebootstrap`.
+//! - The ports of a frozen node accept connections. A Java producer moves after one or several timeouts of 30 s.
+//!   librdkafka needs 60 to 90 s, and a minute more for each idle connection.
 
 use crate::message::refuse;
 use crate::requests::Request;

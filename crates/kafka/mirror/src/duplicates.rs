@@ -2,6 +2,9 @@
 //!
 //! The mirror wrote each partition up to the failover, and clients wrote the rest. A producer that repeats a record
 //! repeats its timestamp too. So a record after that point is a duplicate if one before it is equal in everything.
+//!
+//! It compares 100,000 offsets on each side of that point. It does not find a record that an application has made
+//! anew.
 
 use super::records::{Records, unread};
 use super::with_remedy;

@@ -7,6 +7,7 @@
 use bytes::BytesMut;
 use futures::future::BoxFuture;
 use kafka_protocol::error::ResponseError;
+use primacy_base::Execution;
 use primacy_kafka::batch::{self, Header, Producer};
 use primacy_kafka::calls::{TopicPartition, append};
 use primacy_kafka::link::{Cluster, LinkError, TopicSelection};
@@ -144,6 +145,7 @@ async fn deletions(dir: &Path) -> io::Result<BTreeSet<(u64, PathBuf)>> {
 pub fn replay<'a>(
     file: &'a mut ExportFile,
     mut logins: &'a [Cluster],
+    execution: Execution,
 ) -> BoxFuture<'a, Result<(), ReplayError>> {
     Box::pin(async move {
         let no_leader = || ReplayError::NoLeader(file.topic.clone(), file.partition);
@@ -151,12 +153,19 @@ pub fn replay<'a>(
             logins.first().ok_or_else(no_leader)?.topology(TopicSelection::Named(&[&file.topic])).await?;
         let leader = topology.leader(&file.topic, file.partition).ok_or_else(no_leader)?;
         let place: TopicPartition = (file.topic.as_str().into(), file.partition);
+        // A file that cannot be renamed would be replayed again.
+        if let Some(dir) = file.path.parent() {
+            rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).map_err(io::Error::from)?;
+        }
         let mut batches = ExportReader::open(&file.path).await?;
         while let Some((header, mut bytes)) = batches.next().await? {
             if !header.is_dense() {
                 bytes = batch::condense(&header, &bytes.freeze())
                     .and_then(|b| batch::pack(&header, b))
                     .map_err(bad)?;
+            }
+            if execution.is_dry() {
+                continue;
             }
             batch::stamp(&mut bytes, Producer { id: -1, epoch: -1 }, -1);
             let bytes = bytes.freeze();
@@ -169,6 +178,9 @@ pub fn replay<'a>(
                 }
                 logins = others;
             }
+        }
+        if execution.is_dry() {
+            return Ok(());
         }
         let replayed = file.path.with_extension(&REPLAYED[1..]);
         fs::rename(&file.path, &replayed).await?;

@@ -56,6 +56,7 @@ fn needs(path: &str) -> Needs {
         "Admin/Pause" => (Operator, Scope::Some, "pause"),
         "Admin/Resume" => (Operator, Scope::Some, "resume"),
         "Access/Approve" => (Operator, Scope::Some, "approve"),
+        "DryRuns/DryRun" => (Operator, Scope::Some, super::admin::DRY_RUN),
         "Admin/ApplyGroups" => (Admin, Scope::Some, "apply"),
         "Backups/ListBackup" | "Backups/ReadBackup" => (Admin, Scope::Some, super::backups::ACTION),
         "Admin/CopyUsers" => (Admin, Scope::Some, "users"),

@@ -96,6 +96,12 @@ impl Api {
         for (id, node) in nodes {
             let gates = self.neighbours.gates.at(*id);
             self.consensus.read(|state| {
+                // A node reports the port of a removed shard for a moment longer.
+                let is_of_shard = |group: &str| {
+                    let cluster = group.rsplit_once('-').filter(|(_, number)| number.parse::<u16>().is_ok());
+                    let cluster = cluster.and_then(|(cluster, _)| cluster.parse::<GroupName>().ok());
+                    cluster.is_some_and(|cluster| state.shards_of(&cluster).count() > 0)
+                };
                 for gate in gates {
                     match gate
                         .group
@@ -107,7 +113,9 @@ impl Api {
                             lost_gates.entry(group).or_default().push((*id, gate.listen));
                         }
                         // A new cluster has its gates before its groups.
-                        None if !state.groups.is_empty() => node.gates_without_group.push(gate.listen),
+                        None if !state.groups.is_empty() && !is_of_shard(&gate.group) => {
+                            node.gates_without_group.push(gate.listen);
+                        }
                         Some(_) | None => {}
                     }
                 }

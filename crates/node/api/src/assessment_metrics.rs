@@ -2,9 +2,11 @@
 
 use super::Api;
 use parking_lot::Mutex;
-use primacy_core::assess::{Assessment, Finding, FindingKind, GroupAssessment, Source, Surroundings, assess};
+use primacy_core::assess::{
+    Assessment, Finding, FindingKind, GroupAssessment, Source, Surroundings, WriteAccess, assess,
+};
 use primacy_core::backup::BackupStatus;
-use primacy_core::{GroupName, GroupState, TestOutcome};
+use primacy_core::{GroupName, GroupState, State, TestOutcome};
 use primacy_node::telemetry::Gauges;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -38,6 +40,9 @@ pub(super) fn record(api: &Api) {
         ] {
             counts.add(metric, &[("group", name.as_str())], is_set.into());
         }
+    }
+    if assessment.source == Source::Leader || !around.has_leader {
+        api.consensus.read(|state| counts.add_shards(state, &assessment));
     }
     let mut gauges = GAUGES.lock();
     for ((name, labels), value) in counts.0 {
@@ -76,7 +81,10 @@ impl Counts {
             let groups = assessment.groups.values().filter(|group| group.state == state);
             counts.add("primacy_groups", &[("state", state.word())], groups.count() as u32);
         }
-        for (name, group) in assessment.groups.iter().filter(|(_, group)| group.has(FindingKind::NoWrites)) {
+        let is_out = |group: &GroupAssessment| {
+            group.has(FindingKind::NoWrites) || group.has(FindingKind::SlotsUnserved)
+        };
+        for (name, group) in assessment.groups.iter().filter(|(_, group)| is_out(group)) {
             counts.add("primacy_group_outage", &[("group", name.as_str()), ("state", group.state.word())], 1);
         }
         // A follower knows less than its leader, and must not contradict it.
@@ -100,6 +108,25 @@ impl Counts {
                 &[("site", loss.site.as_str()), ("effect", loss.effect.word())],
                 1,
             );
+        }
+    }
+
+    fn add_shards(&mut self, state: &State, assessment: &Assessment) {
+        for (name, assessed) in &assessment.groups {
+            let Some(group) = state.groups.get(name) else { continue };
+            let Some((shard, found)) = group.spec.shard().zip(assessed.shard.as_ref()) else { continue };
+            let labels = [("redis_cluster", shard.cluster.as_str()), ("group", name.as_str())];
+            let slots = found.slots.as_ref().map(|slots| u32::from(slots.count()));
+            let served = slots.filter(|_| assessed.writes == WriteAccess::Pass).unwrap_or(0);
+            self.add("primacy_redis_cluster_slots_served", &labels[..1], served);
+            self.add(
+                "primacy_shard_slots_moving",
+                &labels,
+                found.moves.iter().map(|one| u32::from(one.slots.count())).sum(),
+            );
+            if let Some(slots) = slots {
+                self.add("primacy_shard_slots", &labels, slots);
+            }
         }
     }
 

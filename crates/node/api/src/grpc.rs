@@ -2,7 +2,7 @@
 
 use super::Api;
 use super::acceptor::ConnectionAcceptor;
-use super::admin::{AccessService, AdminService, RestoreService};
+use super::admin::{AccessService, AdminService, DryRunService, RestoreService};
 use super::admission;
 use super::directory::DirectoryService;
 use super::site::SiteService;
@@ -12,6 +12,7 @@ use primacy_wire::FILE_DESCRIPTOR_SET;
 use primacy_wire::v1::access_server::AccessServer;
 use primacy_wire::v1::admin_server::AdminServer;
 use primacy_wire::v1::directory_server::{DirectoryServer, SERVICE_NAME as DIRECTORY};
+use primacy_wire::v1::dry_runs_server::DryRunsServer;
 use primacy_wire::v1::restores_server::RestoresServer;
 use primacy_wire::v1::series_server::SeriesServer;
 use primacy_wire::v1::site_server::SiteServer;
@@ -57,6 +58,7 @@ pub(crate) fn routes(api: &Arc<Api>) -> Routes {
         .add_service(primacy_wire::v1::recovery_server::RecoveryServer::new(
             super::recovery::RecoveryService(api.clone()),
         ))
+        .add_service(DryRunsServer::new(DryRunService(api.clone())))
         .add_service(RestoresServer::new(RestoreService(api.clone())))
         .add_service(SiteServer::new(SiteService(api.clone())).max_decoding_message_size(REPORT_BYTES_MAX))
 }

@@ -15,7 +15,9 @@ use crate::opaque::Opaque;
 use metrics::counter;
 use parking_lot::Mutex;
 use primacy_consensus::{CommitResult, Consensus};
-use primacy_core::{AccessRole, Act, ActOutcome, AdminCommand, Command, GroupName, Identity, Scope};
+use primacy_core::{
+    AccessRole, Act, ActOutcome, AdminCommand, Command, Execution, GroupName, Identity, Scope,
+};
 use primacy_runtime::{sleep_until, slot_within, timeout, wall};
 use primacy_wire::v1::site_client::SiteClient;
 use primacy_wire::{Refusal, v1};
@@ -30,6 +32,9 @@ const REFUSAL_EVERY: Duration = Duration::from_millis(100);
 const WAITING_MAX: usize = 20;
 /// The longest text of an entry.
 const TEXT_BYTES_MAX: usize = 2_000;
+
+/// The rule of the refusal that ends a dry run whose checks have passed. Its message says what would happen.
+pub(crate) const FORESEEN: &str = "foreseen";
 
 /// Writes the audit trail.
 pub(super) struct Trail {
@@ -53,6 +58,7 @@ pub(crate) struct Requester {
     pub(crate) within: Duration,
     /// The epoch on which it has based its request.
     pub(crate) seen: Option<primacy_core::Epoch>,
+    pub(crate) execution: Execution,
 }
 
 /// What a request would do.
@@ -76,6 +82,7 @@ impl Requester {
             approved: None,
             seen: None,
             within: refuse::deadline(metadata, UNARY_WITHIN),
+            execution: Execution::Real,
         }
     }
 
@@ -102,6 +109,14 @@ impl Requester {
 impl Operation {
     pub(crate) fn new(action: &'static str, groups: Vec<GroupName>, detail: impl Into<String>) -> Operation {
         Operation { action, groups, detail: detail.into(), emergency: None, term: None }
+    }
+
+    /// Its action, groups and detail in one line.
+    pub(crate) fn words(&self) -> String {
+        let head: Vec<&str> =
+            [self.action].into_iter().chain(self.groups.iter().map(GroupName::as_str)).collect();
+        let colon = if self.detail.is_empty() { "" } else { ": " };
+        format!("{}{colon}{}", head.join(" "), self.detail)
     }
 
     /// The same with what came of it.
@@ -144,6 +159,7 @@ impl Trail {
         operation: &Operation,
         command: Command,
     ) -> Result<CommitResult, Refusal> {
+        self.end_dry_run(requester, operation, std::slice::from_ref(&command))?;
         if self.versions.begin_audit(requester.within).await.is_err() {
             return self.consensus.propose(command, requester.within).await.map_err(refuse::propose);
         }
@@ -154,6 +170,25 @@ impl Trail {
             }
         }
         Ok(committed)
+    }
+
+    /// Lets only a real run go on. A dry run ends with the refusal of one of its commands, or else with [`FORESEEN`].
+    pub(crate) fn end_dry_run(
+        &self,
+        requester: &Requester,
+        operation: &Operation,
+        commands: &[Command],
+    ) -> Result<(), Refusal> {
+        if !requester.execution.is_dry() {
+            return Ok(());
+        }
+        let mut state = self.consensus.read(primacy_core::State::clone);
+        let last = self.consensus.membership().last_index.unwrap_or(0).max(state.revision.0);
+        for (index, command) in (last + 1..).zip(commands) {
+            state.apply(index, command).map_err(|rejected| Refusal::from(&rejected))?;
+        }
+        let how = if operation.emergency.is_some() { " without an approval" } else { "" };
+        Err(Refusal::rule(FORESEEN, format!("would do{how}: {}", operation.words())))
     }
 
     /// Adds a second entry if the work fails.
@@ -180,6 +215,7 @@ impl Trail {
         outcome: ActOutcome,
         effect: Option<Command>,
     ) -> Result<CommitResult, Refusal> {
+        self.end_dry_run(requester, operation, effect.as_slice())?;
         let (act, ends) =
             (requester.act(operation, outcome), requester.approved.as_ref().map(|(id, _)| id.clone()));
         let command = AdminCommand::Audit { act, ends, effect: effect.map(Box::new) }.into();
@@ -213,7 +249,8 @@ impl Trail {
 
     /// Records a refusal by a rule, and passes it on.
     pub(crate) fn refused(&self, requester: &Requester, operation: &Operation, refusal: Refusal) -> Refusal {
-        if matches!(refusal, Refusal::Rule { .. } | Refusal::Invalid { .. }) {
+        if !requester.execution.is_dry() && matches!(refusal, Refusal::Rule { .. } | Refusal::Invalid { .. })
+        {
             self.note_refusal(
                 &requester.caller,
                 operation.action,
@@ -243,6 +280,7 @@ impl Trail {
             approved: None,
             seen: None,
             within: UNARY_WITHIN,
+            execution: Execution::Real,
         };
         let act = requester.act(&Operation::new("", groups, detail), ActOutcome::Refused);
         self.queue(Act { action: action.to_owned(), ..act });

@@ -26,6 +26,7 @@ pub(super) const WITHOUT_AUDIT: [&str; 3] = ["", "0.1.0", "0.2.0"];
 const WITHOUT_TIME_BUDGETS: [&str; 4] = ["", "0.1.0", "0.2.0", "0.3.0"];
 const WITHOUT_HIDDEN_FILLERS: [&str; 4] = WITHOUT_TIME_BUDGETS;
 const WITHOUT_USER_COPIES: [&str; 5] = ["", "0.1.0", "0.2.0", "0.3.0", "0.4.0"];
+const WITHOUT_SHARDS: [&str; 5] = WITHOUT_USER_COPIES;
 const WITHOUT_BACKUPS: [&str; 5] = WITHOUT_USER_COPIES;
 const WITHOUT_SHORT_LEASES: [&str; 5] = WITHOUT_USER_COPIES;
 const WITHOUT_FAILBACK: [&str; 4] = WITHOUT_TIME_BUDGETS;
@@ -152,6 +153,13 @@ impl Versions {
     /// The same for a backup. An older node drops its keys, and would end it with its next snapshot.
     pub(super) async fn check_backup(&self, groups: &[GroupSpec]) -> Option<Problem> {
         self.check_new_key(groups, &WITHOUT_BACKUPS, "backup_store", |group| group.backup().is_some()).await
+    }
+
+    /// The same for a shard of a Redis Cluster. An older node would take it for a plain group.
+    pub(super) async fn check_shards(&self, groups: &[GroupSpec]) -> Option<Problem> {
+        let problem =
+            self.check_new_key(groups, &WITHOUT_SHARDS, "shard", |group| group.shard().is_some()).await?;
+        Some(Problem { key: "redis_cluster".to_owned(), ..problem })
     }
 
     /// Refuses a key that a group gets, until every node has reported a version that is not `old`.

@@ -61,7 +61,7 @@ impl Engine {
             let tails = listen("node.witness", witness_address(&config)).await?;
             let announce = announce(&config, &tails);
             let gates = Gates::default();
-            gates.replace(&config).await?;
+            gates.replace(&config, primacy_core::Execution::Real).await?;
             let (latest, of_latest) = watch::channel(config.clone());
             let addresses = crate::site::SavedAddresses::load(&config.node.data_dir);
             let founding = || config.founding_sites().into_keys().collect();

@@ -7,6 +7,7 @@ use crate::open_files;
 use crate::site::SiteServices;
 use futures::future::BoxFuture;
 use primacy_config::{GateConfig, NodeConfig};
+use primacy_core::Execution;
 use primacy_runtime::watch;
 use std::sync::Arc;
 
@@ -25,23 +26,32 @@ impl Reloader {
     ///
     /// # Errors
     /// A new gate cannot listen, or has no group and would replace one that has. Nothing has changed then.
-    pub fn reload(&mut self, config: NodeConfig) -> BoxFuture<'_, Result<Vec<&'static str>, String>> {
+    pub fn reload(
+        &mut self,
+        config: NodeConfig,
+        execution: Execution,
+    ) -> BoxFuture<'_, Result<Vec<&'static str>, String>> {
         Box::pin(async move {
             let (services, before) = (&self.services, self.services.latest());
-            let has_group =
-                |gate: &GateConfig| services.consensus.read(|state| state.groups.contains_key(&gate.group));
+            let has_group = |gate: &GateConfig| {
+                services.consensus.read(|state| state.groups.values().any(|group| gate.names(&group.spec)))
+            };
             let replaces_one = |gate: &GateConfig| {
                 before.gates.iter().any(|old| old.listen == gate.listen && has_group(old))
             };
             if let Some(gate) = config.gates.iter().find(|gate| !has_group(gate) && replaces_one(gate)) {
                 return Err(format!(
-                    "gate.group: there is no group {}; correct the name, or apply that group first",
+                    "gate.{}: there is no group {}; correct the name, or apply that group first",
+                    gate.name_key(),
                     gate.group
                 ));
             }
             let (added, removed) =
-                services.gates.replace(&config).await.map_err(|error| error.to_string())?;
+                services.gates.replace(&config, execution).await.map_err(|error| error.to_string())?;
             let unchanged = services.config.needs_restart_for(&config);
+            if execution.is_dry() {
+                return Ok(unchanged);
+            }
             open_files::permit(&config.gates);
             self.latest.send(Arc::new(config));
             services.links.renew_access();
@@ -49,6 +59,17 @@ impl Reloader {
             services.remove_gates(removed).await;
             Ok(unchanged)
         })
+    }
+
+    /// The gates that `config` would close and open, in words. A changed gate is among both.
+    pub fn foresee_gates(&self, config: &NodeConfig) -> Vec<String> {
+        let before = self.services.latest();
+        let only_in = |verb: &str, one: &NodeConfig, other: &NodeConfig| -> Vec<String> {
+            let own =
+                one.gates.iter().filter(|gate| !other.gates.iter().any(|other| gate.is_same_gate(other)));
+            own.map(|gate| format!("would {verb} the gate of {} at {}", gate.group, gate.listen)).collect()
+        };
+        [only_in("close", &before, config), only_in("open", config, &before)].concat()
     }
 
     /// Passes renewed certificates on to the Redis servers at this site. Runs until it is dropped.

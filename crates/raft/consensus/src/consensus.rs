@@ -17,7 +17,7 @@ use futures::future::BoxFuture;
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
-use primacy_core::{Command, NodeId, Revision, State};
+use primacy_core::{Command, Execution, NodeId, Revision, State};
 use primacy_runtime::{Task, watch};
 use primacy_storage::{Proposal, Store};
 use primacy_wire::v1::raft_server::RaftServer;
@@ -257,12 +257,24 @@ impl Consensus {
         self.0.core.membership()
     }
 
+    /// Makes the checks of a change, and changes nothing. Returns the node that it concerns.
+    ///
+    /// # Errors
+    /// Those of the change.
+    pub fn check_change(
+        &self,
+        wanted: change::NodeChange,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<NodeId, ChangeError>> {
+        Box::pin(change::check(self.0.core.clone(), wanted, within))
+    }
+
     /// Adds a node without a vote, and waits until it has caught up with the log. The node must already run.
     ///
     /// # Errors
     /// [`ChangeError`]. When the node only did not catch up in time, it may already be a learner.
     pub fn add_learner(&self, node: Peer, within: Duration) -> BoxFuture<'_, Result<(), ChangeError>> {
-        Box::pin(async move { change::add_learner(self.0.core.clone(), node, within).await })
+        Box::pin(async move { change::add_learner(self.0.core.clone(), node, within, Execution::Real).await })
     }
 
     /// Gives a learner a vote after it has caught up with the log.
@@ -270,7 +282,7 @@ impl Consensus {
     /// # Errors
     /// [`ChangeError`].
     pub fn promote(&self, node: NodeId, within: Duration) -> BoxFuture<'_, Result<(), ChangeError>> {
-        Box::pin(async move { change::promote(self.0.core.clone(), node, within).await })
+        Box::pin(async move { change::promote(self.0.core.clone(), node, within, Execution::Real).await })
     }
 
     /// Removes a node, dead or alive. A leader that removes itself steps down. No other node ever gets the

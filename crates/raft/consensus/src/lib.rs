@@ -43,6 +43,7 @@ pub use config::{Config, Peer, Timings};
 pub use consensus::Consensus;
 pub use error::{ChangeError, HaltReason, LeaderHint, ProposeError, ReadError, StartError};
 pub use leadership::LeadershipView;
+pub use membership::change::NodeChange;
 pub use membership::{Member, Membership};
 pub use primacy_storage::{Preview, SeriesStore, StorageError, archive, node_of, renumber};
 pub use propose::CommitResult;

@@ -26,9 +26,7 @@ impl Core {
         to: Option<NodeId>,
         within: Duration,
     ) -> Result<LeaderHint, ChangeError> {
-        let term = self.lease()?;
-        let to = self.successor(to)?;
-        self.reach(to).await?;
+        let (term, to) = self.check_transfer(to).await?;
         self.handing_over.store(term.0, Ordering::Release);
         tracing::info!(node = %self.node(), %to, "hands its leadership over");
         let outcome = match self.raft.trigger().transfer_leader(to.0).await {
@@ -47,6 +45,14 @@ impl Core {
             Err(error) => tracing::warn!(%to, "leadership is not handed over: {error}"),
         }
         outcome
+    }
+
+    /// Returns the term in which this node leads, and its successor.
+    pub(crate) async fn check_transfer(&self, to: Option<NodeId>) -> Result<(Term, NodeId), ChangeError> {
+        let term = self.lease()?;
+        let to = self.successor(to)?;
+        self.reach(to).await?;
+        Ok((term, to))
     }
 
     fn successor(&self, to: Option<NodeId>) -> Result<NodeId, ChangeError> {

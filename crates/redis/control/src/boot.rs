@@ -11,13 +11,14 @@
 pub(crate) mod faults;
 pub(crate) mod files;
 
+use crate::cluster::{Topology, bus};
 use crate::probe::{Claim, age_of, is_here, locate, runs_here};
 use crate::users::{User, hash};
 use crate::{Link, cgroup, info, reply, sentinels};
 use faults::{Logins, is_nowhere};
 use files::Files;
 use primacy_core::users::DEFAULT_USER;
-use primacy_core::view::{BootFence, FENCED_MIN_REPLICAS, LocalFacts, LogAtStart, MemberRole};
+use primacy_core::view::{BootFence, FENCED_MIN_REPLICAS, LocalFacts, LogAtStart, MemberRole, MemberStatus};
 use primacy_core::{Address, GroupName};
 use primacy_runtime::{Task, now, sleep_until, spawn, watch};
 use std::cell::Cell;
@@ -38,6 +39,7 @@ pub(crate) fn unread() -> BootFence {
 /// The verdict on one process, renewed every [`LOOK_EVERY`].
 pub(crate) struct BootWatch {
     verdict: watch::Receiver<(BootFence, LocalFacts)>,
+    bus_unreachable: watch::Receiver<bool>,
     _task: Task<()>,
 }
 
@@ -46,6 +48,7 @@ impl BootWatch {
     /// else. Later readings are spread over the period: all at once they would take a thread each, and delay probes.
     pub(crate) fn start(server: info::Server, group: GroupName, link: Arc<Link>) -> Self {
         let (tell, verdict) = watch::channel((unread(), LocalFacts::default()));
+        let (tell_bus, bus_unreachable) = watch::channel(false);
         let started = now();
         let task = spawn(async move {
             let mut server = server;
@@ -53,16 +56,35 @@ impl BootWatch {
             loop {
                 server.uptime_s = uptime_s + now().since(started).as_secs();
                 tell.send(look(&server, &link).await);
+                tell_bus.send(server.is_in_cluster() && is_bus_unreachable(&link).await);
                 sleep_until(link.ticks.next(&group, now(), LOOK_EVERY)).await;
             }
         });
-        Self { verdict, _task: task }
+        Self { verdict, bus_unreachable, _task: task }
     }
 
-    /// The latest verdict.
-    pub(crate) fn verdict(&self) -> (BootFence, LocalFacts) {
-        self.verdict.borrow().clone()
+    /// Adds the latest verdict.
+    pub(crate) fn complete(&self, status: &mut MemberStatus) {
+        (status.boot, status.condition.local) = self.verdict.borrow().clone();
+        status.condition.bus_unreachable = *self.bus_unreachable.borrow();
     }
+}
+
+/// Whether the cluster bus fails twice, each time right after the server has answered a command.
+async fn is_bus_unreachable(link: &Link) -> bool {
+    for _ in 0..2 {
+        let nodes = ask(link, &["CLUSTER", "NODES"]).await;
+        let Some(topology) = nodes.as_ref().and_then(reply::text).and_then(Topology::parse) else {
+            return false;
+        };
+        if bus::send(link.address(), topology.myself.bus_port, &link.access(), &[], 3 * ASK_WITHIN)
+            .await
+            .is_ok()
+        {
+            return false;
+        }
+    }
+    true
 }
 
 /// The verdict on the files of a member, which must also have the passwords that work now.
@@ -273,6 +295,22 @@ mod tests {
                 found.starts_with("open: /etc/redis.conf has ") && found.contains(why),
                 "{text}: {found}"
             );
+        }
+    }
+
+    #[test]
+    fn a_member_of_a_shard_starts_without_a_login_and_admits_no_replica() {
+        let lines = "cluster-enabled yes\ncluster-replica-no-failover yes\ncluster-allow-replica-migration no\n\
+            min-replicas-to-write 1000000\nuser primacy-repl-a@a off >r\nmasteruser primacy-repl-a\nmasterauth r\n";
+        assert_eq!(alone(lines), "fenced");
+        for (more, why) in [
+            ("user primacy-repl-b@a on >r", "write `off` in line 8"),
+            ("masteruser primacy-repl-a@b", "end that file with `masteruser primacy-repl-a`"),
+            ("cluster-slave-no-failover no", "end that file with `cluster-replica-no-failover yes`"),
+            ("replicaof 127.0.0.1 1", "would not start"),
+        ] {
+            let found = alone(&format!("{lines}{more}"));
+            assert!(found.contains(why), "{more}: {found}");
         }
     }
 

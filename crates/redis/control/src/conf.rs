@@ -8,8 +8,11 @@
 //!
 //! The passwords of the replication users, one for each member, are derived from the control user's password.
 //! So there is one secret to keep. A file contains its own member's password and the hashes of the others.
+//!
+//! A member of a shard cannot start as such a replica. It starts without a login at any member, and admits no replica.
 
 use crate::Passwords;
+use crate::cluster::Mode;
 use primacy_core::users::DEFAULT_USER;
 pub(crate) use primacy_core::users::REPLICATION_USER_PREFIX;
 use primacy_core::{GroupName, GroupSpec, MemberName, MemberSpec};
@@ -61,6 +64,25 @@ pub(crate) fn replication_user(member: &MemberName) -> String {
     format!("{REPLICATION_USER_PREFIX}{member}")
 }
 
+/// The user as which a member of a shard replicates from the member `at`. No other server has that user.
+pub(crate) fn shard_user(member: &MemberName, at: &MemberName) -> String {
+    user_at(Mode::Cluster, &replication_user(member), at)
+}
+
+/// The name of a user on the member `at`. The rules know each user by one name for all members.
+pub(crate) fn user_at(mode: Mode, name: &str, at: &MemberName) -> String {
+    match mode {
+        Mode::Cluster if name.starts_with(REPLICATION_USER_PREFIX) => format!("{name}@{at}"),
+        Mode::Cluster | Mode::Plain => name.to_owned(),
+    }
+}
+
+/// Splits a [`shard_user`] into the [`replication_user`] and the member that has it. Any other name stays whole.
+pub(crate) fn split_user(name: &str) -> (&str, Option<&str>) {
+    let parts = name.split_once('@').filter(|_| name.starts_with(REPLICATION_USER_PREFIX));
+    parts.map_or((name, None), |(user, at)| (user, Some(at)))
+}
+
 pub(crate) fn replication_password(password: &str, group: &GroupName, member: &MemberName) -> String {
     hex(format!("primacy replication\0{group}\0{member}\0{password}").as_bytes())
 }
@@ -90,6 +112,27 @@ pub(crate) const DEFAULT_DENIED: &str = "-psync -sync -replconf -replicaof -slav
 pub(crate) const DEFAULT_DENIED_6: &str = "-psync -sync -replconf -replicaof -slaveof -failover -debug -config -acl \
      -module +config|get +config|resetstat +acl|whoami +acl|cat +acl|users +acl|list +acl|getuser +acl|log \
      +acl|genpass +acl|save +module|list";
+/// What is also taken from applications in a shard: all of `CLUSTER` but what clients read. That includes the atomic
+/// migration of Redis 8, which deletes keys if its target is short of replicas.
+pub(crate) const SHARD_DENIED: &str = "-cluster +cluster|slots +cluster|shards +cluster|nodes +cluster|info \
+     +cluster|myid +cluster|keyslot +cluster|replicas +cluster|slaves +cluster|countkeysinslot \
+     +cluster|getkeysinslot +cluster|links";
+/// The settings that leave all decisions about a shard to Primacy.
+pub(crate) const SHARD_SETTINGS: &[(&str, &str)] = &[
+    ("cluster-replica-no-failover", "yes"),
+    ("cluster-allow-replica-migration", "no"),
+    ("cluster-require-full-coverage", "no"),
+    ("cluster-node-timeout", "3600000"),
+    ("cluster-link-sendbuf-limit", "16777216"),
+];
+
+/// The rules for a user of applications that has all rights, from Redis 7.0 on.
+pub(crate) fn denied(mode: Mode) -> String {
+    match mode {
+        Mode::Plain => DEFAULT_DENIED.to_owned(),
+        Mode::Cluster => format!("{DEFAULT_DENIED} {SHARD_DENIED}"),
+    }
+}
 
 /// The lines for the configuration of one member, each with the reason for it.
 ///
@@ -114,7 +157,7 @@ pub fn redis_conf(spec: &GroupSpec, member: &MemberName, secrets: &ConfSecrets) 
     let mut lines = Lines::default();
     lines.add(&format!("# Primacy: group {}, member {} at {}.", spec.name, this.name, this.address));
     lines.add("# Append to redis.conf. Never run CONFIG REWRITE: it would replace the fence below.");
-    fence(&mut lines);
+    fence(&mut lines, Mode::of(spec));
     replication(&mut lines, this);
     users(&mut lines, spec, this, secrets);
     Ok(lines.text)
@@ -151,12 +194,22 @@ impl Lines {
     }
 }
 
-fn fence(lines: &mut Lines) {
+fn fence(lines: &mut Lines, mode: Mode) {
     lines.section("Fenced on disk: after a start the server refuses writes until Primacy opens it.");
-    lines.line(
-        "Starts as a replica without a primary: refuses writes, keeps its data, wipes no replica.",
-        "replicaof 127.0.0.1 1",
-    );
+    match mode {
+        Mode::Plain => lines.line(
+            "Starts as a replica without a primary: refuses writes, keeps its data, wipes no replica.",
+            "replicaof 127.0.0.1 1",
+        ),
+        Mode::Cluster => {
+            lines.line("The group is a shard of a Redis Cluster.", "cluster-enabled yes");
+            lines.add("# No standby promotes itself or leaves its shard. A shard serves while most others are lost, which needs");
+            lines.add("# the long timeout. The limit bounds the messages that wait meanwhile for a server that is cut off.");
+            for (name, value) in SHARD_SETTINGS {
+                lines.add(&format!("{name} {value}"));
+            }
+        }
+    }
     lines.line(
         "Refuses writes even if it becomes primary. Primacy lowers this number at run time.",
         "min-replicas-to-write 1000000",
@@ -214,23 +267,37 @@ fn users(lines: &mut Lines, spec: &GroupSpec, this: &MemberSpec, secrets: &ConfS
     }
     let control = &secrets.username;
     let (hashes, for_gates) = (hashes_or(control, &str::to_owned), GATE_RIGHTS.join(" "));
-    let rights = format!("user {control} on {hashes} {CONTROL_RIGHTS} {for_gates}");
+    let mode = Mode::of(spec);
+    let for_shards = if mode == Mode::Cluster { " +cluster" } else { "" };
+    let rights = format!("user {control} on {hashes} {CONTROL_RIGHTS} {for_gates}{for_shards}");
     lines.line("Primacy itself: probes and actions.", &rights);
     for member in &spec.members {
         let user = replication_user(&member.name);
         let derived = |password: &str| replication_password(password, &spec.name, &member.name);
-        let rights = format!("user {user} on {} {REPLICATION_RIGHTS}", hashes_or(&user, &derived));
+        let (name, state) = match mode {
+            Mode::Plain => (user.clone(), "on"),
+            Mode::Cluster => (shard_user(&member.name, &this.name), "off"),
+        };
+        let rights = format!("user {name} {state} {} {REPLICATION_RIGHTS}", hashes_or(&user, &derived));
         lines.line(&format!("{} replicates as this user when this member is primary.", member.name), &rights);
     }
     let own = replication_user(&this.name);
     let first = secrets.password.as_ref().map(Passwords::first);
     let password = first.map(|first| replication_password(first, &spec.name, &this.name));
     let password = password.unwrap_or_else(|| format!("PASSWORD-OF-{own}"));
-    lines.line("This member replicates as this user.", &format!("masteruser {own}\nmasterauth {password}"));
+    let why = match mode {
+        Mode::Plain => "This member replicates as this user.",
+        Mode::Cluster => {
+            "No server has this user. Primacy adds the primary's name, and switches the user on there."
+        }
+    };
+    lines.line(why, &format!("masteruser {own}\nmasterauth {password}"));
     lines.add("# Applications keep the user `default` with its password. When the leader promotes or re-points this");
     lines.add("# server, it takes away the commands that undo a fence or let a client count as a replica:");
-    lines.add(&format!("# ACL SETUSER default {DEFAULT_DENIED}"));
-    lines.add(&format!("# Before Redis 7.0 instead: ACL SETUSER default {DEFAULT_DENIED_6}"));
+    lines.add(&format!("# ACL SETUSER default {}", denied(mode)));
+    if mode == Mode::Plain {
+        lines.add(&format!("# Before Redis 7.0 instead: ACL SETUSER default {DEFAULT_DENIED_6}"));
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,9 @@
 //! The log is only set aside, and a run that is interrupted can be repeated.
 
 use crate::boot::files::{self, Files, Line};
+use primacy_core::Execution;
 use primacy_runtime::wall;
+use rustix::fs::{Access, access};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt, fchown};
@@ -25,13 +27,16 @@ const HEAD_BYTES: u64 = 256;
 ///
 /// # Errors
 /// When the configuration cannot be read, or the directory cannot be written.
-pub fn keep_snapshot(conf: &Path) -> io::Result<Vec<String>> {
+pub fn keep_snapshot(conf: &Path, execution: Execution) -> io::Result<Vec<String>> {
     let files = Files::load(conf, &files::read).map_err(io::Error::other)?;
     let value = |name, default: &str| files.last(name).map_or_else(|| default.to_owned(), Line::value);
     let dir = PathBuf::from(value("dir", "."));
     let in_use = dir.join(IN_USE);
     if !files.has_log() {
-        return if_exists(fs::remove_file(in_use)).map(|()| Vec::new());
+        if !execution.is_dry() {
+            if_exists(fs::remove_file(in_use))?;
+        }
+        return Ok(Vec::new());
     }
     let (name, snapshot) =
         (value("appendfilename", "appendonly.aof"), dir.join(value("dbfilename", "dump.rdb")));
@@ -39,7 +44,11 @@ pub fn keep_snapshot(conf: &Path) -> io::Result<Vec<String>> {
     let log = log_files(&dir, &parts, &name)?;
     let started = in_use.metadata().and_then(|about| about.modified()).ok().filter(|_| !log.is_empty());
     let mut changes = Vec::new();
-    if snapshot.try_exists()? && is_later(&snapshot, &log, started)? {
+    let is_due = snapshot.try_exists()? && is_later(&snapshot, &log, started)?;
+    if execution.is_dry() {
+        return if is_due { foresee(&snapshot, &log, &dir.join(name)) } else { Ok(changes) };
+    }
+    if is_due {
         if started.is_some() {
             for folder in [&dir, &dir.join(parts)].into_iter().filter(|folder| folder.is_dir()) {
                 beginning_with(folder, &format!("{PREVIOUS}{name}"))?.iter().try_for_each(fs::remove_file)?;
@@ -69,6 +78,16 @@ pub fn keep_snapshot(conf: &Path) -> io::Result<Vec<String>> {
     // A full disk must not prevent the start.
     let _ = if_exists(fs::remove_file(&in_use)).and_then(|()| File::create_new(&in_use));
     Ok(changes)
+}
+
+fn foresee(snapshot: &Path, log: &[PathBuf], first: &Path) -> io::Result<Vec<String>> {
+    for dir in log.iter().filter_map(|file| file.parent()).chain(first.parent()) {
+        access(dir, Access::WRITE_OK)?;
+    }
+    let aside = log
+        .iter()
+        .map(|file| format!("would set aside {}, which is older than the snapshot", file.display()));
+    Ok(aside.chain([format!("would copy {} to {}", snapshot.display(), first.display())]).collect())
 }
 
 /// The parts of the append-only file, the manifest first: without it a server ignores the others. Before Redis 7.0

@@ -177,6 +177,14 @@ pub(crate) struct Server {
 }
 
 impl Server {
+    pub(crate) fn is_valkey(&self) -> bool {
+        self.version != self.redis_version
+    }
+
+    pub(crate) fn is_in_cluster(&self) -> bool {
+        self.mode == "cluster"
+    }
+
     pub(crate) fn parse(text: &str) -> Self {
         let mut server = Server::default();
         let mut valkey = None;

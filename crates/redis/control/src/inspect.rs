@@ -1,13 +1,16 @@
 //! Inspects a server before it becomes a member.
 //!
-//! The problem: a server may be a Sentinel, a cluster node or a replica of another group, or may refuse a
+//! The problem: a server may be a Sentinel or a replica of another group, or may refuse a
 //! command that Primacy needs. Without a check this shows only in the middle of the first failover. The idea:
 //! ask for everything that matters once, and test each right by a call that changes nothing. Redis checks
 //! rights before arguments.
 
+mod shard;
+
 use crate::actions::PROBE_KEY;
 use crate::boot;
-use crate::conf::REPLICATION_USER_PREFIX;
+use crate::cluster::Topology;
+use crate::conf::{REPLICATION_USER_PREFIX, split_user};
 use crate::link::{self, Controller, DialError};
 use crate::reply::{RENAMED, Refusal};
 use crate::{Access, TailAccess, info, reply, resources, sentinels};
@@ -27,7 +30,7 @@ const FENCED_TARGET: (&str, u16) = ("127.0.0.1", 1);
 /// In older versions Lua scripts write whatever `min-replicas-to-write` says.
 const VERSION_MIN: [u32; 3] = [6, 2, 7];
 
-/// A server that can be a member.
+/// A server that can be a member of a group that it [fits](Inspection::fits).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inspection {
     /// The server's own version: for Valkey, Valkey's.
@@ -61,6 +64,10 @@ pub struct Inspection {
     pub controllers: Vec<Controller>,
     /// The address of the Sentinel that watches it and cannot change it.
     pub sentinel: Option<String>,
+    /// What it knows of its Redis Cluster, if it runs in cluster mode.
+    pub topology: Option<Topology>,
+    /// Why it cannot be a member of a shard, although it runs in cluster mode.
+    unfit_for_shard: Option<Finding>,
 }
 
 /// A server that cannot be a member, and what to do about it.
@@ -75,6 +82,7 @@ pub struct InspectError {
     pub remedy: String,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct Finding {
     reason: String,
     remedy: &'static str,
@@ -148,7 +156,15 @@ async fn look_over(
     let more = session.ask(&more_questions()).await.map_err(gone)?;
     check_password(&answers, &more)?;
     let (boot, with_these_files) = boot::look_and_date(&server, address).await;
+    let is_plain = !server.is_in_cluster();
     let mut inspection = what_it_does(&answers, server, boot, tails)?;
+    if !is_plain {
+        let answers = session.ask(&shard::questions()).await.map_err(gone)?;
+        let topology = shard::topology(&answers)?;
+        inspection.unfit_for_shard =
+            shard::check(address, access, &topology, &answers, within / 2).await.err();
+        inspection.topology = Some(topology);
+    }
     let commands = more.get(1).and_then(reply::text).unwrap_or_default();
     let started_with_the_lines = match inspection.boot {
         BootFence::Fenced => with_these_files,
@@ -159,7 +175,9 @@ async fn look_over(
         }
         BootFence::Open { .. } => false,
     };
-    if started_with_the_lines
+    // In cluster mode the role comes from gossip, and the source is known by its id.
+    if is_plain
+        && started_with_the_lines
         && let Some(open) = boot::overridden(&inspection.role, inspection.min_replicas, commands)
     {
         inspection.boot = open;
@@ -168,7 +186,8 @@ async fn look_over(
     let has_login_of_group = access.own_user().is_some()
         && inspection.unknown_as.is_none()
         && setting(&answers, "masteruser")?.starts_with(REPLICATION_USER_PREFIX);
-    if !has_login_of_group || !group.iter().any(|member| may_be_ip_of(&inspection.role, member)) {
+    if is_plain && !(has_login_of_group && group.iter().any(|member| may_be_ip_of(&inspection.role, member)))
+    {
         check_source(&inspection.role, group).await?;
     }
     let clients = session.ask(&clients()).await.map_err(gone)?;
@@ -180,11 +199,10 @@ async fn look_over(
 }
 
 const SECTIONS: [&str; 5] = ["server", "replication", "keyspace", "memory", "persistence"];
-const SETTINGS: [&str; 13] = [
+const SETTINGS: [&str; 12] = [
     "min-replicas-to-write",
     "min-replicas-max-lag",
     "replica-read-only",
-    "cluster-enabled",
     "maxmemory",
     "repl-ping-replica-period",
     "masteruser",
@@ -240,15 +258,11 @@ const NOT_REDIS: &str = "correct the address: it must be that of a Redis or Valk
 
 fn what_it_is(answers: &[Value]) -> Result<info::Server, Finding> {
     let server = info::Server::parse(section(answers, "server")?);
-    match server.mode.as_str() {
-        "sentinel" => {
-            return Err(found(
-                "it is a Sentinel",
-                "name the servers that it watches, on their own ports (usually 6379)",
-            ));
-        }
-        "cluster" => return Err(found("it runs in cluster mode", CLUSTER)),
-        _ => {}
+    if server.mode == "sentinel" {
+        return Err(found(
+            "it is a Sentinel",
+            "name the servers that it watches, on their own ports (usually 6379)",
+        ));
     }
     let mut numbers = server.redis_version.split('.').map(|n| n.parse::<u32>().unwrap_or(0));
     let version: [u32; 3] = std::array::from_fn(|_| numbers.next().unwrap_or(0));
@@ -263,11 +277,14 @@ fn what_it_is(answers: &[Value]) -> Result<info::Server, Finding> {
         );
         return Err(found(reason, "upgrade it"));
     }
+    if server.is_in_cluster() && version[0] < 7 {
+        return Err(found(
+            "it runs in cluster mode, for which Primacy needs Redis 7.0 or later",
+            "upgrade it",
+        ));
+    }
     Ok(server)
 }
-
-const CLUSTER: &str =
-    "Redis Cluster fails over by itself; set cluster-enabled no, or leave it out of groups.toml";
 
 fn what_it_does(
     answers: &[Value],
@@ -278,9 +295,6 @@ fn what_it_does(
     let replication = info::Replication::parse(section(answers, "replication")?);
     let replication =
         replication.ok_or_else(|| found("INFO replication has no role or no history", NOT_REDIS))?;
-    if setting(answers, "cluster-enabled")? == "yes" {
-        return Err(found("it runs in cluster mode", CLUSTER));
-    }
     if setting(answers, "replica-read-only")? == "no" {
         return Err(found(
             "as a replica it accepts writes (replica-read-only no)",
@@ -318,6 +332,8 @@ fn what_it_does(
         unknown_as: unknown_as(answers, tails)?,
         controllers: vec![],
         sentinel: None,
+        topology: None,
+        unfit_for_shard: None,
     })
 }
 
@@ -414,7 +430,7 @@ async fn check_source(role: &MemberRole, group: &[Address]) -> Result<(), Findin
 fn unknown_as(answers: &[Value], tails: &TailAccess) -> Result<Option<String>, Finding> {
     let (user, password) = (setting(answers, "masteruser")?, setting(answers, "masterauth")?);
     let user = if user.is_empty() { DEFAULT_USER } else { user };
-    Ok((!tails.knows(user, password)).then(|| user.to_owned()))
+    Ok((!tails.knows(split_user(user).0, password)).then(|| user.to_owned()))
 }
 
 fn resolve(target: &(String, u16)) -> BTreeSet<IpAddr> {

@@ -8,9 +8,9 @@ use crate::link::{self, Session};
 use crate::resources::BACKLOG_SIZE;
 use crate::{Access, boot, info, probe, reply};
 use futures::future::BoxFuture;
-use primacy_core::Address;
 use primacy_core::tuning::own_backlog_bytes;
 use primacy_core::view::BootFence;
+use primacy_core::{Address, Execution};
 use primacy_runtime::{blocking, now, sleep};
 use std::fs::File;
 use std::io::Write;
@@ -54,6 +54,7 @@ impl LastingSetting {
         address: &'a Address,
         access: &'a Access,
         within: Duration,
+        execution: Execution,
     ) -> BoxFuture<'a, Result<Option<String>, String>> {
         Box::pin(async move {
             let own = address.clone();
@@ -62,7 +63,7 @@ impl LastingSetting {
             }
             let session =
                 link::log_in(address, access, NAME, within).await.map_err(|error| error.to_string())?;
-            LocalServer { session, within }.set(address, self).await.map(Some)
+            LocalServer { session, within, execution }.set(address, self).await.map(Some)
         })
     }
 }
@@ -70,6 +71,7 @@ impl LastingSetting {
 struct LocalServer {
     session: Session,
     within: Duration,
+    execution: Execution,
 }
 
 impl LocalServer {
@@ -90,6 +92,9 @@ impl LocalServer {
                 self.limit(bytes).await.map(|()| ("maxmemory", bytes.to_string()))?
             }
         };
+        if self.execution.is_dry() {
+            return Ok(format!("would put `{name} {value}` in force, and into {path}"));
+        }
         if files.last(name).is_none_or(|line| line.value() != value) {
             let line = format!("\n{name} {value}\n");
             file.write_all(line.as_bytes()).and_then(|()| file.sync_all()).map_err(unwritable)?;
@@ -99,6 +104,9 @@ impl LocalServer {
 
     async fn begin_log(&self) -> Result<(), String> {
         let before = self.ask(&["CONFIG", "GET", "appendonly"]).await?;
+        if self.execution.is_dry() {
+            return Ok(());
+        }
         self.ask(&["CONFIG", "SET", "appendonly", "yes"]).await?;
         let deadline = now().after(LOG_WITHIN);
         while now() < deadline {
@@ -128,7 +136,10 @@ impl LocalServer {
             let number = |name| info::number(&memory, name);
             let counted = number("used_memory").saturating_sub(number("mem_not_counted_for_evict"));
             if !(1..counted).contains(&bytes) || (1..=bytes).contains(&number("maxmemory")) {
-                return self.ask(&["CONFIG", "SET", "maxmemory", &bytes.to_string()]).await.map(drop);
+                if !self.execution.is_dry() {
+                    self.ask(&["CONFIG", "SET", "maxmemory", &bytes.to_string()]).await?;
+                }
+                return Ok(());
             }
             let may_fit =
                 counted.saturating_sub(number("mem_replication_backlog")) < bytes && now() < deadline;
@@ -136,6 +147,9 @@ impl LocalServer {
             let Some(own) = backlog.parse().ok().and_then(own_backlog_bytes).filter(|_| may_fit) else {
                 return Err(format!("it uses {counted} bytes, so it would evict keys or refuse writes"));
             };
+            if self.execution.is_dry() {
+                return Ok(());
+            }
             self.ask(&["CONFIG", "SET", BACKLOG_SIZE, &own.to_string()]).await?;
             sleep(POLL_PAUSE).await;
         }

@@ -2,7 +2,7 @@
 
 use crate::Passwords;
 use crate::boot::files::Line;
-use crate::conf::{DEFAULT_DENIED, REPLICATION_USER_PREFIX, replication_password};
+use crate::conf::{DEFAULT_DENIED, REPLICATION_USER_PREFIX, replication_password, split_user};
 use crate::users::{hash, password_hash};
 use primacy_core::compare::PasswordHash;
 use primacy_core::users::{DEFAULT_USER, DeclaredUser};
@@ -59,7 +59,7 @@ pub fn with_passwords(
 ) -> String {
     let named = |name: &str| users.iter().chain([control]).find(|user| user.name == name);
     let passwords_of = |name: &str| -> Option<Vec<String>> {
-        let Some(member) = name.strip_prefix(REPLICATION_USER_PREFIX) else {
+        let Some(member) = split_user(name).0.strip_prefix(REPLICATION_USER_PREFIX) else {
             return Some(named(name)?.passwords.all().map(str::to_owned).collect());
         };
         let member: MemberName = member.parse().ok()?;

@@ -3,7 +3,7 @@
 //! The questions use the control connection, so they cost no login and work at `maxclients`. Long answers come over a
 //! connection of their own, so that no probe or promotion waits behind them.
 
-use crate::conf::replication_user;
+use crate::conf::split_user;
 use crate::link::{Link, Session, log_in};
 use crate::{Links, info, reply, users};
 use futures::future::BoxFuture;
@@ -45,7 +45,11 @@ impl Links {
             let control_user = link.access().own_user().unwrap_or(DEFAULT_USER).to_owned();
             let reader = Reader { session: link.session(WITHIN).await.ok()?, link, control_user };
             let (mut profile, version) = reader.settings().await?;
-            let (users, names_only) = reader.users(group, before, &version).await?;
+            let (mut users, names_only) = reader.users(group, before, &version).await?;
+            let in_rules = |name| reader.link.user_in_rules(name);
+            users.by_name =
+                users.by_name.into_iter().map(|(name, user)| (in_rules(name), user)).collect_ordered();
+            let names_only = names_only.into_iter().map(in_rules).collect_ordered();
             // A witness tries only one password.
             if let Some(control) = users.by_name.get(&reader.control_user) {
                 reader
@@ -93,7 +97,7 @@ impl Reader {
         let profile = Profile {
             run_id,
             replicates_as: login.map(|(user, password)| Login {
-                user: user.to_owned(),
+                user: split_user(user).0.to_owned(),
                 hash: users::password_hash(password),
             }),
             modules: reply::text(modules).map(read_modules),
@@ -160,7 +164,7 @@ impl Reader {
 
     async fn known_users(&self, group: &GroupSpec) -> Option<Users> {
         let mut names = vec![DEFAULT_USER.to_owned(), self.control_user.clone()];
-        names.extend(group.members.iter().map(|member| replication_user(&member.name)));
+        names.extend(group.members.iter().map(|member| self.link.replication_user(&member.name)));
         let mut questions = redis::pipe();
         for name in &names {
             questions.cmd("ACL").arg("GETUSER").arg(name);

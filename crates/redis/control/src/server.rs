@@ -1,6 +1,7 @@
 //! What gates ask a member: where its data stands, whether it accepts writes, and which commands it has.
 
 use crate::actions::PROBE_KEY;
+use crate::cluster::Topology;
 use crate::conf::GATE_RIGHTS;
 use crate::info::{self, Replication};
 use crate::link::{Link, Session, log_in};
@@ -22,6 +23,18 @@ const WITHIN: Duration = Duration::from_secs(1);
 /// The time for the table of commands, or for a gate's scripts.
 const LONG_WITHIN: Duration = Duration::from_secs(5);
 const NAME: &str = "primacy-gate";
+
+/// Restores a dump without functions. It has no key and changes nothing, and the server replicates it like any write.
+pub const EMPTY_WRITE: [&[u8]; 3] = [b"FUNCTION", b"RESTORE", b"\x0a\x00\x5d\x9b\x5c\x40\x0f\x7f\xa2\xda"];
+
+/// A write that changes no data.
+#[derive(Clone, Copy, Debug)]
+pub enum TrialWrite {
+    /// It leaves the replication stream as it is. A shard of a cluster may lack its slot.
+    WithKey,
+    /// [`EMPTY_WRITE`].
+    Replicated,
+}
 
 /// One member. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -73,6 +86,9 @@ impl CommandInfo {
 }
 
 impl Server {
+    /// What the protocol calls a primary.
+    pub const PRIMARY_ROLE: &str = "master";
+
     /// Short questions use the member's control connection.
     pub fn new(links: &Links, group: &GroupName, member: &MemberName, address: &Address) -> Server {
         Server { link: links.link(group, member, address), process: Arc::default() }
@@ -117,15 +133,29 @@ impl Server {
     }
 
     /// Whether it refuses a write because it is fenced, or lacks replicas.
-    pub fn is_fenced(&self) -> BoxFuture<'_, io::Result<bool>> {
+    pub fn is_fenced(&self, trial: TrialWrite) -> BoxFuture<'_, io::Result<bool>> {
         Box::pin(async move {
             let (session, mut write) = (self.link.session(WITHIN).await.map_err(failed)?, redis::pipe());
-            write.cmd("DEL").arg(PROBE_KEY);
+            match trial {
+                TrialWrite::WithKey => write.cmd("DEL").arg(PROBE_KEY),
+                TrialWrite::Replicated => write.cmd("FUNCTION").arg(&EMPTY_WRITE[1..]),
+            };
             let answers = session.ask_until(&write, now().after(WITHIN)).await.map_err(failed)?;
             Ok(answers
                 .iter()
                 .filter_map(reply::refusal)
                 .any(|no| matches!(&*no.code, "NOREPLICAS" | "READONLY")))
+        })
+    }
+
+    /// The servers of its Redis Cluster, as it knows them.
+    pub fn topology(&self) -> BoxFuture<'_, io::Result<Topology>> {
+        Box::pin(async move {
+            let (session, mut question) = (self.link.session(WITHIN).await.map_err(failed)?, redis::pipe());
+            question.cmd("CLUSTER").arg("NODES");
+            let mut answers = session.ask_until(&question, now().after(WITHIN)).await.map_err(failed)?;
+            let answer = answers.pop().unwrap_or(Value::Nil);
+            reply::text(&answer).and_then(Topology::parse).ok_or_else(|| unexpected(&answer))
         })
     }
 

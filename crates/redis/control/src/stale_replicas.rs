@@ -4,7 +4,6 @@
 //! attaching. A caller with a better clock uses this function. A replica that still runs reconnects within a
 //! second, and continues by a partial resync.
 
-use crate::conf::replication_user;
 use crate::{Links, reply};
 use futures::future::BoxFuture;
 use primacy_core::{GroupName, MemberName, MemberSpec};
@@ -31,7 +30,7 @@ impl Links {
             let link = self.link(group, &primary.name, &primary.address);
             let session = link.session(within).await.map_err(|e| e.to_string())?;
             let mut kill = redis::pipe();
-            kill.cmd("CLIENT").arg("KILL").arg("USER").arg(replication_user(replica));
+            kill.cmd("CLIENT").arg("KILL").arg("USER").arg(link.replication_user(replica));
             let answer = session.ask_until(&kill, deadline).await.map_err(|e| e.to_string())?;
             match answer.first() {
                 Some(Value::Int(closed)) => Ok(u64::try_from(*closed).unwrap_or(0)),

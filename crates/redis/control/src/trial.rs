@@ -1,5 +1,6 @@
 //! Questions to a server for drills and reports.
 
+use crate::cluster::write_refusal;
 use crate::{Links, reply};
 use futures::future::BoxFuture;
 use primacy_core::{GroupName, MemberSpec};
@@ -10,7 +11,7 @@ use std::time::Duration;
 const WITHIN: Duration = Duration::from_secs(1);
 
 impl Links {
-    /// Checks that a server answers a read, and runs a write. The write deletes a key that never exists.
+    /// Checks that a server answers a read, and runs a write. The write changes nothing.
     ///
     /// # Errors
     /// Its refusal, or why it does not answer.
@@ -21,7 +22,8 @@ impl Links {
     ) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             self.ask(group, member, &["INFO", "keyspace"]).await?;
-            self.ask(group, member, &["DEL", "primacy:fence-probe"]).await.map(drop)
+            let write = self.link(group, &member.name, &member.address).mode().probe_write();
+            self.ask(group, member, write).await.map(drop)
         })
     }
 
@@ -39,20 +41,20 @@ impl Links {
         })
     }
 
-    async fn ask(&self, group: &GroupName, member: &MemberSpec, words: &[&str; 2]) -> Result<Value, String> {
+    async fn ask(&self, group: &GroupName, member: &MemberSpec, words: &[&str]) -> Result<Value, String> {
         let session = self
             .link(group, &member.name, &member.address)
             .session(WITHIN)
             .await
             .map_err(|e| e.to_string())?;
         let mut command = redis::pipe();
-        command.cmd(words[0]).arg(words[1]);
+        command.cmd(words[0]).arg(&words[1..]);
         let answer = session
             .ask_until(&command, now().after(WITHIN))
             .await
             .map_err(|e| e.to_string())?
             .pop()
             .ok_or("no answer")?;
-        reply::refusal(&answer).map_or(Ok(()), |refused| Err(refused.line)).map(|()| answer)
+        write_refusal(&answer).map_or(Ok(()), |refused| Err(refused.line)).map(|()| answer)
     }
 }

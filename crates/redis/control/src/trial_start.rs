@@ -6,11 +6,11 @@ use crate::adoption::send;
 use crate::boot::files::{self, Files};
 use crate::{Access, TailAccess, info, inspect, link, reply, resources};
 use futures::future::BoxFuture;
-use primacy_core::Address;
 use primacy_core::tuning::MIB;
 use primacy_core::view::BootFence;
+use primacy_core::{Address, Execution};
 use primacy_runtime::{now, sleep};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::path::Path;
 use std::time::Duration;
 
@@ -85,6 +85,7 @@ pub fn try_server<'a>(
     access: &'a Access,
     pid_file: &'a Path,
     within: Duration,
+    execution: Execution,
 ) -> BoxFuture<'a, Result<ServerMemory, String>> {
     Box::pin(async move {
         let deadline = now().after(within);
@@ -96,8 +97,9 @@ pub fn try_server<'a>(
         let pid = std::fs::read_to_string(pid_file).ok().and_then(|text| text.trim().parse::<i32>().ok());
         let pid = pid.filter(|pid| *pid > 0).and_then(Pid::from_raw);
         let pid = pid.ok_or("the server has not started, and its log says why")?;
-        let stopped =
-            kill_process(pid, Signal::TERM).map_err(|error| format!("the server cannot be stopped: {error}"));
+        let signalled =
+            if execution.is_dry() { test_kill_process(pid) } else { kill_process(pid, Signal::TERM) };
+        let stopped = signalled.map_err(|error| format!("the server cannot be stopped: {error}"));
         verdict.and_then(|memory| stopped.map(|()| memory))
     })
 }
@@ -106,6 +108,9 @@ async fn judge(address: &Address, access: &Access, within: Duration) -> Result<S
     let found = inspect(address, access, &[], &TailAccess::any_client(), within)
         .await
         .map_err(|error| error.to_string())?;
+    if found.topology.is_some() {
+        return Err("it runs in cluster mode; set cluster-enabled no".to_owned());
+    }
     if let BootFence::Open { why } = found.boot {
         return Err(why);
     }

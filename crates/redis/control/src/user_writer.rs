@@ -5,7 +5,8 @@
 //!
 //! A refusal of a server may quote a hash, so no message repeats more of it than its code.
 
-use crate::conf::{DEFAULT_DENIED, REPLICATION_RIGHTS, replication_password, replication_user};
+use crate::cluster::Mode;
+use crate::conf::{REPLICATION_RIGHTS, denied, replication_password, replication_user, user_at};
 use crate::link::{Session, log_in};
 use crate::profile::{FEW_USERS_MAX, read_list};
 use crate::users::password_hash;
@@ -120,6 +121,7 @@ impl UserWriter<'_> {
     /// Returns the repair in words.
     fn add_repair(&self, commands: &mut Pipeline, member: &MemberName, repair: &Repair) -> String {
         let control = self.access.own_user().unwrap_or_default();
+        let here = |name: &str| user_at(Mode::of(self.spec), name, member);
         match repair {
             Repair::GrantRights => {
                 let rights = UPKEEP_RIGHTS.map(|(command, _)| format!("+{command}"));
@@ -127,11 +129,11 @@ impl UserWriter<'_> {
                 format!("give the user {control} the rights {}", rights.join(" "))
             }
             Repair::AddPassword(name, password) => {
-                set_user(commands, name).arg(format!("#{}", password.expose()));
+                set_user(commands, &here(name)).arg(format!("#{}", password.expose()));
                 format!("give the user {name} a password of the nodes' files")
             }
             Repair::WithdrawPassword(name, password) => {
-                set_user(commands, name).arg(format!("!{}", password.expose()));
+                set_user(commands, &here(name)).arg(format!("!{}", password.expose()));
                 format!("withdraw an old password of the user {name}")
             }
             Repair::DefineUser { name, hashes, rules } => {
@@ -145,7 +147,7 @@ impl UserWriter<'_> {
             }
             Repair::SetUpReplicationUser(of, password) => {
                 let (user, rights) =
-                    (replication_user(of), REPLICATION_RIGHTS.split(' ').collect::<Vec<_>>());
+                    (here(&replication_user(of)), REPLICATION_RIGHTS.split(' ').collect::<Vec<_>>());
                 set_user(commands, &user).arg(format!("#{}", password.expose())).arg(rights);
                 format!("set up the user {user}")
             }
@@ -161,7 +163,7 @@ impl UserWriter<'_> {
                 "set masterauth".to_owned()
             }
             Repair::SwitchOff(of) => {
-                let user = replication_user(of);
+                let user = here(&replication_user(of));
                 set_user(commands, &user).arg("off").cmd("CLIENT").arg(&["KILL", "USER"]).arg(&user);
                 format!("switch off the user {user}, because {of} is no member")
             }
@@ -185,7 +187,8 @@ impl UserWriter<'_> {
             if changes.is_empty() {
                 break;
             }
-            let (answers, found) = self.send_and_list(&session, commands_of(&changes)).await?;
+            let (answers, found) =
+                self.send_and_list(&session, commands_of(&changes, Mode::of(self.spec))).await?;
             for (mut change, answer) in std::mem::take(&mut changes).into_iter().zip(answers) {
                 let (what, user) = (self.describe(&member, &change), found.get(&change.name));
                 let Some(refused) = reply::refusal(&answer) else {
@@ -285,7 +288,7 @@ fn set_user<'a>(commands: &'a mut Pipeline, name: &str) -> &'a mut Pipeline {
 }
 
 /// One command for each change. A server carries it out wholly or not at all, and the user's clients stay connected.
-fn commands_of(changes: &[UserChange]) -> Pipeline {
+fn commands_of(changes: &[UserChange], mode: Mode) -> Pipeline {
     let mut commands = redis::pipe();
     for UserChange { name, user, .. } in changes {
         let Some(user) = user else {
@@ -298,7 +301,7 @@ fn commands_of(changes: &[UserChange]) -> Pipeline {
             .arg(&user.rules);
         // The source may have restarted, and still have the rights that can undo a fence.
         if name == DEFAULT_USER && user.has_all_commands() {
-            commands.arg(DEFAULT_DENIED.split(' ').collect::<Vec<_>>());
+            commands.arg(denied(mode).split(' ').collect::<Vec<_>>());
         }
     }
     commands

@@ -1,5 +1,6 @@
 //! A server that starts with `appendonly yes` loads its newest data.
 
+use primacy_core::Execution;
 use primacy_redis::keep_snapshot;
 use primacy_testbed::{RedisOptions, RedisServer, Workdir, wait_for};
 use std::fs::{self, File};
@@ -25,7 +26,8 @@ async fn restart(server: &mut RedisServer, appendonly: &str) {
             .set_modified(SystemTime::now() - Duration::from_hours(1))
             .unwrap();
     }
-    keep_snapshot(&conf).unwrap();
+    let foreseen = keep_snapshot(&conf, Execution::DryRun).unwrap();
+    assert_eq!(keep_snapshot(&conf, Execution::Real).unwrap().len(), foreseen.len(), "{foreseen:?}");
     server.restart().await.unwrap();
     wait_for("the data to be loaded", Duration::from_secs(30), async || {
         anyhow::ensure!(server.info_field("loading").await? == "0");
@@ -47,7 +49,7 @@ async fn a_snapshot_replaces_a_missing_or_outdated_log_and_no_other() {
     let conf = server.log().with_file_name("redis.conf");
     fs::remove_file(conf.with_file_name("primacy-appendonly")).unwrap();
     assert!(
-        keep_snapshot(&conf).unwrap().is_empty(),
+        keep_snapshot(&conf, Execution::Real).unwrap().is_empty(),
         "a log from before an upgrade is newer than the snapshot"
     );
     restart(&mut server, "yes").await;

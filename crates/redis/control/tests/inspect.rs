@@ -218,7 +218,7 @@ async fn a_server_that_does_not_require_its_password_is_refused() {
 }
 
 #[tokio::test]
-async fn a_sentinel_and_a_cluster_node_are_refused() {
+async fn a_sentinel_is_refused() {
     let dir = Workdir::create().unwrap();
     let a = server(&dir, "a", &[]).await;
     let own = dir.subdir("watcher").unwrap();
@@ -235,11 +235,6 @@ async fn a_sentinel_and_a_cluster_node_are_refused() {
     .await
     .unwrap();
     says(&refused(&a, &Access::default()).await, &["a Sentinel at", "SENTINEL REMOVE"]);
-
-    // By default its second port is 10000 higher, among those of outgoing connections.
-    let bus = format!("cluster-port {}", primacy_testbed::ports::free().unwrap());
-    let cluster = server(&dir, "cluster", &["cluster-enabled yes", &bus]).await;
-    says(&refused(&cluster, &Access::default()).await, &["cluster mode", "cluster-enabled no"]);
 }
 
 #[tokio::test]

@@ -9,6 +9,7 @@ mod inspect;
 mod probe;
 mod profile;
 mod redials;
+mod shard;
 mod switch;
 mod tls;
 mod witness;

@@ -1,4 +1,8 @@
 //! Blocking commands. One that is sent again keeps the rest of its timeout, and its place in a stream.
+//!
+//! It loses its place among other blocked clients. For `XREAD` with `$` or `+` the gate first fetches the last entry,
+//! which is slow where entries are large. A user without the right to `XREVRANGE` gets an error in a switch. Nothing
+//! is sent behind a blocking command or `WAIT` before its reply, so each costs a pipeline one round trip.
 
 use crate::request::words;
 use std::time::Duration;

@@ -4,6 +4,7 @@
 //! The flags of a module prove nothing. So its commands count as scripts, as do unknown ones, unless they are known reads.
 
 use crate::blocking;
+use crate::cluster::Question;
 use crate::defect::Defect;
 use crate::handles::Handle;
 use crate::request::words;
@@ -63,7 +64,8 @@ pub(crate) enum Verb {
     SetInfo,
     ClientId,
     Tracking,
-    Caching,
+    /// It applies to the next command alone.
+    Prefix,
     Subscribe(Channels),
     Unsubscribe(Channels),
     Watch,
@@ -94,6 +96,8 @@ pub(crate) enum Setting {
     NoEvict,
     NoTouch,
     ImportSource,
+    /// Only a shared link has it.
+    ReadOnly,
 }
 
 /// The three sorts of subscriptions.
@@ -149,7 +153,7 @@ impl Class {
     }
 }
 
-const VERBS: [(&str, Kind, Verb); 33] = [
+const VERBS: [(&str, Kind, Verb); 34] = [
     ("auth", Kind::Session, Verb::Auth),
     ("hello", Kind::Session, Verb::Hello),
     ("select", Kind::Session, Verb::Set(Setting::Database)),
@@ -160,7 +164,8 @@ const VERBS: [(&str, Kind, Verb); 33] = [
     ("client|setinfo", Kind::Session, Verb::SetInfo),
     ("client|id", Kind::Session, Verb::ClientId),
     ("client|tracking", Kind::Session, Verb::Tracking),
-    ("client|caching", Kind::Session, Verb::Caching),
+    ("client|caching", Kind::Session, Verb::Prefix),
+    ("asking", Kind::Session, Verb::Prefix),
     ("subscribe", Kind::Session, Verb::Subscribe(Channels::Names)),
     ("psubscribe", Kind::Session, Verb::Subscribe(Channels::Patterns)),
     ("ssubscribe", Kind::Session, Verb::Subscribe(Channels::Shards)),
@@ -189,14 +194,15 @@ const KINDS: [(Kind, &str); 6] = [
     // A server that is busy with a script answers the last three, and tells no offset.
     (
         Kind::Session,
-        "client|capa client|getname client|getredir command script|kill function|kill function|stats",
+        "client|capa client|getname client|getredir command readonly readwrite script|kill function|kill function|stats",
     ),
     (Kind::Ping, "ping echo"),
     (
         Kind::Query,
         "scan sscan hscan zscan touch object memory|usage fcall_ro info role time lastsave pubsub \
          config|get client|info client|list client|trackinginfo client|unpause acl|whoami script|exists function|list module|list \
-         slowlog|get slowlog|len cluster|slots cluster|shards cluster|info cluster|nodes",
+         slowlog|get slowlog|len cluster|slots cluster|shards cluster|info cluster|nodes cluster|myid \
+         cluster|myshardid cluster|replicas cluster|keyslot cluster|countkeysinslot cluster|getkeysinslot",
     ),
     (Kind::Publish, "publish spublish"),
     (Kind::Script, "fcall"),
@@ -207,13 +213,19 @@ const READ_ONLY_SCRIPTS: [&str; 3] = ["eval_ro", "evalsha_ro", "fcall_ro"];
 /// With `WITHCURSOR` these leave a cursor at their server.
 const SEARCHES: [&str; 2] = ["ft.aggregate", "ft.hybrid"];
 
-const HANDLES: [(Handle, &str); 6] = [
+const HANDLES: [(Handle, &str); 12] = [
     (Handle::Cursor(1), "scan"),
     (Handle::Cursor(2), "sscan hscan zscan"),
     (Handle::IdArguments, "client|kill client|unblock client|tracking"),
     (Handle::IdList, "client|list client|info"),
     (Handle::IdReply, "client|id client|getredir client|trackinginfo"),
     (Handle::IdField, "hello"),
+    (Handle::Cluster(Question::Slots), "cluster|slots"),
+    (Handle::Cluster(Question::Shards), "cluster|shards"),
+    (Handle::Cluster(Question::Nodes), "cluster|nodes"),
+    (Handle::Cluster(Question::Id), "cluster|myid cluster|myshardid"),
+    (Handle::Cluster(Question::Info), "cluster|info"),
+    (Handle::Cluster(Question::Replicas), "cluster|replicas"),
 ];
 
 /// The commands of a server. No client adds a name, so a simple hash is safe.

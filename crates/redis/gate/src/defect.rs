@@ -32,6 +32,14 @@ pub(crate) enum Defect {
     OvertakesSharedWrites,
     /// `WAIT` counts only the writes on the client's own link.
     WaitMissesSharedWrites,
+    /// The same for a `WAIT` inside a script.
+    ScriptMissesSharedWrites,
+    /// A redirect passes as the server has sent it.
+    ShowsServers,
+    /// A client loses its sharded subscriptions when the primary is demoted.
+    DropsSubscriptions,
+    /// A gate that holds no replies reads from a primary of a shard that has restarted.
+    ReadsAfterRestart,
 }
 
 #[cfg(test)]

@@ -2,6 +2,9 @@
 //!
 //! A client may send, close its side, and go on over a new connection. If its first requests still wait in the gate, the
 //! later ones could overtake them. So such a client takes a ticket, which it keeps until the server has answered.
+//!
+//! Later writes wait for 3 s at most, and only at this gate. The requests are dropped instead if the client has
+//! waited for 100 ms, or for 30 ms in a switchover, or if there is no primary.
 
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,8 +1,9 @@
 //! One gate: it accepts clients, and follows its route.
 
 use crate::clients::GateClient;
+use crate::cluster::Shard;
 use crate::commands::Commands;
-use crate::primary::Primary;
+use crate::primary::{Primary, REFUSALS_HIDDEN_FOR};
 use crate::route::{GateTls, RedisGateOptions, Route, Stage};
 use crate::shared::{Job, ReadReason, Shared};
 use crate::sharing::SharedCount;
@@ -11,13 +12,14 @@ use crate::traffic::Traffic;
 use crate::{scripts, sockets};
 use parking_lot::Mutex;
 use primacy_core::Address;
-use primacy_redis::Server;
+use primacy_redis::{Server, TrialWrite};
 use primacy_relay::{GateStats, Port, add};
-use primacy_runtime::{Task, now, sleep, spawn, watch};
+use primacy_runtime::{Task, now, sleep, spawn, timeout, watch};
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 /// How long requests wait until a new primary has the scripts, and accepts writes.
@@ -29,9 +31,10 @@ const TABLE_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration
 
 /// A gate to a group of Redis servers. Dropping it closes the listener and every connection.
 pub struct RedisGate {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
     leading: Mutex<Leading>,
-    port: Port,
+    /// None for a shard.
+    port: Option<Port>,
     _jobs: Task<()>,
 }
 
@@ -54,19 +57,22 @@ struct Loading {
 impl RedisGate {
     /// Accepts connections on `listener`. Their requests wait until there is a route.
     pub fn spawn(listener: TcpListener, options: RedisGateOptions, tls: GateTls) -> RedisGate {
+        let mut gate = RedisGate::without_port(options, tls, None);
+        let (shared, name) = (gate.shared.clone(), gate.shared.options.name.clone());
+        gate.port = Some(Port::open(listener, name, move |client| admit(&shared, client)));
+        gate
+    }
+
+    pub(crate) fn without_port(options: RedisGateOptions, tls: GateTls, shard: Option<Shard>) -> RedisGate {
         let (sender, jobs) = unbounded_channel();
-        let shared = Arc::new(Shared::new(options, tls, sender, Threads::take_next(), now()));
-        let (gate, ids) = (shared.clone(), AtomicU64::new(0));
-        let port = Port::open(listener, shared.options.name.clone(), move |client| {
-            let is_serving = gate.may_serve(&gate.view(), now());
-            let Some(slot) = gate.counters.slot(gate.options.connections_max).filter(|_| is_serving) else {
-                return add(&gate.counters.refused, 1);
-            };
-            add(&gate.counters.accepted, 1);
-            let (Ok(client), id) = (client.into_std(), ids.fetch_add(1, Ordering::Relaxed)) else { return };
-            gate.threads.of_connection(id).spawn(Box::pin(sockets::serve(client, gate.clone(), id, slot)));
-        });
-        RedisGate { _jobs: spawn(do_jobs(shared.clone(), jobs)), shared, leading: Mutex::default(), port }
+        let threads = Threads::take_next(options.threads);
+        let shared = Arc::new(Shared::new(options, shard, tls, sender, threads, now()));
+        RedisGate {
+            _jobs: spawn(do_jobs(shared.clone(), jobs)),
+            shared,
+            leading: Mutex::default(),
+            port: None,
+        }
     }
 
     /// New connections use these settings.
@@ -136,7 +142,7 @@ impl RedisGate {
 
     /// Closes the listener, and ends each connection once its requests have their replies.
     pub fn drain(&self) {
-        self.port.drain();
+        self.port.iter().for_each(Port::drain);
         self.shared.change(|view| view.is_draining = true);
     }
 
@@ -210,6 +216,17 @@ impl Leading {
     }
 }
 
+/// Serves a new client, or closes its connection at once.
+pub(crate) fn admit(gate: &Arc<Shared>, client: TcpStream) {
+    let is_serving = gate.may_serve(&gate.view(), now());
+    let Some(slot) = gate.counters.slot(gate.options.connections_max).filter(|_| is_serving) else {
+        return add(&gate.counters.refused, 1);
+    };
+    add(&gate.counters.accepted, 1);
+    let (Ok(client), id) = (client.into_std(), gate.next_id.fetch_add(1, Ordering::Relaxed)) else { return };
+    gate.threads.of_connection(id).spawn(Box::pin(sockets::serve(client, gate.clone(), id, slot)));
+}
+
 async fn do_jobs(shared: Arc<Shared>, mut jobs: UnboundedReceiver<Job>) {
     while let Some(job) = jobs.recv().await {
         let (primary, shared) = (shared.view().primary.clone(), shared.clone());
@@ -230,13 +247,15 @@ async fn do_jobs(shared: Arc<Shared>, mut jobs: UnboundedReceiver<Job>) {
 /// Lets requests pass once the primary has the scripts and accepts writes. After a promotion or a rollback it refuses them
 /// until its replicas count, and a script may hide that from its client.
 async fn make_ready(shared: Arc<Shared>, primary: Arc<Primary>, scripts: Option<watch::Receiver<bool>>) {
-    let ready = async {
+    // The messages of a shard are not in its stream. So this write tells a subscriber that comes late of their beginning.
+    let write = if shared.shard.is_some() { TrialWrite::Replicated } else { TrialWrite::WithKey };
+    let mut ready = pin!(async {
         let began = now();
-        while primary.server.is_fenced().await.unwrap_or(true) {
+        while primary.server.is_fenced(write).await.unwrap_or(true) {
             sleep(if now().since(began) < READY_WITHIN { READY_PAUSES.0 } else { READY_PAUSES.1 }).await;
         }
         Some(scripts?.wait_for(|is_done| *is_done).await.is_ok())
-    };
+    });
     // Requests go on in either case. The time counts from when the leader has opened the primary.
     let late = async {
         while shared.view().closed_since.is_some() {
@@ -244,13 +263,20 @@ async fn make_ready(shared: Arc<Shared>, primary: Arc<Primary>, scripts: Option<
         }
         sleep(READY_WITHIN).await;
     };
-    tokio::select! {
+    let is_late = tokio::select! {
         biased;
-        _ = ready => {}
-        () = late => {}
-    }
+        _ = &mut ready => false,
+        () = late => true,
+    };
+    primary.delays_scripts.store(is_late, Ordering::SeqCst);
     primary.is_ready.store(true, Ordering::SeqCst);
     shared.wake_all();
+    if is_late {
+        // Scripts go on in either case, when the refusals of plain writes begin to show.
+        let _ = timeout(REFUSALS_HIDDEN_FOR, ready).await;
+        primary.delays_scripts.store(false, Ordering::SeqCst);
+        shared.wake_all();
+    }
 }
 
 /// What a gate does for the primary of one epoch. `scripts` is none unless it has just replaced another one.

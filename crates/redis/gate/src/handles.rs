@@ -3,15 +3,20 @@
 //! A client may bring such a number back on any connection and at any gate. So the number itself names the epoch of its
 //! server, in its highest digits. A cursor of another epoch begins its scan again, which only repeats keys. An id of another
 //! epoch is that of a connection which this gate has moved, or an error. A number without an epoch passes as it is.
+//!
+//! The last eleven digits of a client id are the server's own. A cursor or an id behind the first 64 MiB of the reply
+//! to `EXEC` closes the connection.
 
+use crate::cluster::{Question, Shard};
 use crate::defect::Defect;
 use crate::reply::find;
 use crate::request::words;
 use parking_lot::Mutex;
 use primacy_core::Epoch;
-use primacy_resp::{Scanner, command};
+use primacy_resp::{Protocol, Scanner, command};
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::net::SocketAddr;
 
 /// JavaScript and Lua count exactly up to here.
 const NUMBER_MAX: u64 = 1 << 53;
@@ -39,6 +44,8 @@ pub(crate) enum Handle {
     IdReply,
     /// The reply has the field `id`.
     IdField,
+    /// The reply shows the servers of a cluster.
+    Cluster(Question),
 }
 
 /// The open connections that have asked for their id. They keep it when they move.
@@ -66,6 +73,8 @@ pub(crate) struct Translator<'a> {
     /// None for a standby, whose numbers no primary takes.
     pub(crate) epoch: Option<Epoch>,
     pub(crate) aliases: &'a Mutex<Aliases>,
+    /// With the address at which the client has reached the gate, and its protocol.
+    pub(crate) shard: Option<(&'a Shard, (SocketAddr, Protocol))>,
 }
 
 impl Translator<'_> {
@@ -84,7 +93,7 @@ impl Translator<'_> {
                     words[at] = self.id_at_server(shown).map_or(NO_ID.into(), digits);
                 }
             }
-            Handle::IdReply | Handle::IdField => return None,
+            Handle::IdReply | Handle::IdField | Handle::Cluster(_) => return None,
         }
         Some(command(&words))
     }
@@ -97,6 +106,9 @@ impl Translator<'_> {
                 .any(|(_, shown)| self.id_at_server(shown).is_none())
                 .then(|| FORMER_ID.to_vec()),
             Handle::IdArguments => None,
+            Handle::Cluster(question) => {
+                self.shard.and_then(|(shard, client)| shard.answer(question, (request, reply), client))
+            }
             Handle::IdList => self.list(reply),
             Handle::IdReply => self.integer_behind(b":", reply),
             Handle::IdField => self.integer_behind(b"\r\nid\r\n:", reply),

@@ -1,4 +1,4 @@
-//! A gate that reads the commands of Redis (ADR 0066, ADR 0084, ADR 0106).
+//! A gate that reads the commands of Redis (ADR 0066, ADR 0084, ADR 0106, ADR 0110).
 //!
 //! The problem: a relay of bytes cannot tell a read from a write, nor which request a reply belongs to. So it must
 //! send everything to the primary, ask for the offset after the reply, and close each connection in a switch. The idea:
@@ -13,6 +13,7 @@
 mod blocking;
 mod buffer;
 mod clients;
+mod cluster;
 mod commands;
 mod connection;
 mod defect;
@@ -42,6 +43,7 @@ mod traffic;
 mod view;
 
 pub use clients::{ClientLink, GateClient};
+pub use cluster::{ClusterGate, ClusterGateOptions};
 pub use gate::RedisGate;
 pub use reader::frame_requests;
 pub use route::{GateTls, LocalReads, MissedMessages, RedisGateOptions, Route, Sharing, Stage};

@@ -31,6 +31,8 @@ pub(crate) struct Link {
     /// When its socket last took bytes.
     pub(crate) sent_at: Moment,
     pub(crate) admission: Option<Box<Admission>>,
+    /// Whether the gate has sent `READONLY`, and no read has failed since.
+    pub(crate) is_read_only: bool,
 }
 
 /// The server has run a plain command of a client with these settings.
@@ -84,6 +86,7 @@ impl Link {
             written_at: since,
             sent_at: since,
             admission: None,
+            is_read_only: false,
         }
     }
 

@@ -11,7 +11,7 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 /// A primary that refuses writes for longer is not being replaced, and clients get its errors.
-const REFUSALS_HIDDEN_FOR: Duration = Duration::from_secs(3);
+pub(crate) const REFUSALS_HIDDEN_FOR: Duration = Duration::from_secs(3);
 /// Refusals that are further apart have different causes.
 const REFUSALS_APART: Duration = Duration::from_secs(1);
 
@@ -29,6 +29,8 @@ pub(crate) struct Primary {
     pub(crate) until_us: AtomicU64,
     /// Whether it has the scripts and the replicas that requests need.
     pub(crate) is_ready: AtomicBool,
+    /// Whether it takes requests although it still lacks them. The gate could not hide the refusal of a script.
+    pub(crate) delays_scripts: AtomicBool,
     /// Each connection that is subscribed here has a clone.
     pub(crate) subscribers: Arc<()>,
     /// For the log line about the connections that cannot move here.
@@ -49,6 +51,7 @@ impl Primary {
             mark: AtomicU64::new(0),
             until_us: AtomicU64::new(0),
             is_ready: AtomicBool::new(false),
+            delays_scripts: AtomicBool::new(false),
             subscribers: Arc::default(),
             first_cut: Once::new(),
             refusals: Mutex::default(),

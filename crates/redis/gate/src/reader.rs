@@ -255,7 +255,8 @@ pub fn frame_requests<'a>(reads: impl Iterator<Item = &'a [u8]>, kept_bytes_max:
         session.apply(request, crate::reply::Outcome::Done);
         crate::blocking::shortened(&request.bytes, std::time::Duration::ZERO);
         crate::blocking::with_last_entries(&request.bytes, &[Some(Vec::new())]);
-        let translator = crate::handles::Translator { epoch: None, aliases: &parking_lot::Mutex::default() };
+        let translator =
+            crate::handles::Translator { epoch: None, aliases: &parking_lot::Mutex::default(), shard: None };
         request.class.handle.and_then(|handle| translator.request(handle, &request.bytes));
     }
     let followed = requests.iter().take_while(|request| request.class.kind != Kind::Raw);

@@ -17,7 +17,7 @@ pub(crate) enum Outcome {
 /// Why a server did not carry a request out that the next primary would.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// It is fenced, or lacks replicas.
+    /// It is fenced, lacks replicas, or finds its cluster down.
     Fenced,
     /// It is a replica.
     Demoted,
@@ -63,7 +63,7 @@ pub(crate) fn outcome(reply: &[u8], is_in_transaction: bool) -> Outcome {
 pub(crate) fn refusal(reply: &[u8]) -> Option<Refusal> {
     let error = reply.strip_prefix(b"-")?;
     let error = error.strip_prefix(b"EXECABORT Transaction discarded because of: ").unwrap_or(error);
-    if error.starts_with(b"NOREPLICAS ") {
+    if error.starts_with(b"NOREPLICAS ") || error.starts_with(b"CLUSTERDOWN The cluster is down") {
         Some(Refusal::Fenced)
     } else if error.starts_with(b"READONLY ") || error.starts_with(b"UNBLOCKED force unblock") {
         Some(Refusal::Demoted)
@@ -83,6 +83,7 @@ fn is_redirect(error: &[u8]) -> bool {
 pub(crate) fn is_early_error(reply: &[u8]) -> bool {
     ["-BUSY ", "-NOAUTH ", "-NOPERM ", "-EXECABORT ", "-ERR wrong number of arguments"]
         .iter()
+        .chain(&["-MOVED ", "-ASK ", "-CROSSSLOT ", "-TRYAGAIN ", "-CLUSTERDOWN "])
         .any(|error| reply.starts_with(error.as_bytes()))
 }
 

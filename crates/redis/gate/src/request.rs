@@ -50,6 +50,8 @@ pub(crate) enum Origin {
     LastMessage,
     /// The gate restores the session. An error closes the connection.
     Restore,
+    /// The gate makes `WAIT` count earlier writes at a shard. No request follows before the reply.
+    EmptyWrite,
     /// The gate needs only the arrival of the reply.
     Silent,
 }

@@ -1,6 +1,9 @@
 //! Whether the user of a client may run the commands that the gate adds to its connection.
 //!
 //! To try them would fill `ACL LOG` with commands that the application never sent. So the control user looks the rights up.
+//!
+//! Without `ROLE`, and under `CLIENT TRACKING` with `NOLOOP`, each held reply takes a second round trip. Without
+//! `SPUBLISH`, a `WAIT` after a switch gets the count of a new connection from Redis 7.2 on.
 
 use primacy_core::Moment;
 use primacy_redis::Server;
@@ -16,13 +19,17 @@ pub(crate) enum Right {
     Role,
     LastEntry,
     Publish,
+    EmptyWrite,
+    ReadOnly,
 }
 
 /// Each [`Right`] with its ACL categories.
-const COMMANDS: [(&str, &[&str]); 3] = [
+const COMMANDS: [(&str, &[&str]); 5] = [
     ("role", &["@admin", "@dangerous", "@fast"]),
     ("xrevrange", &["@read", "@stream", "@slow"]),
     ("spublish", &["@pubsub", "@fast"]),
+    ("function|restore", &["@write", "@scripting", "@slow"]),
+    ("readonly", &["@connection", "@fast"]),
 ];
 
 pub(crate) struct Rights {
@@ -37,7 +44,7 @@ impl Rights {
     pub(crate) fn new(user: &[u8]) -> Rights {
         Rights {
             user: user.into(),
-            allowed: [false, true, true].map(AtomicBool::new),
+            allowed: [false, true, true, true, true].map(AtomicBool::new),
             are_known: AtomicBool::new(false),
             due_us: AtomicU64::new(0),
         }

@@ -23,6 +23,8 @@ pub struct RedisGateOptions {
     pub standby_commands: Vec<String>,
     /// When the plain commands of its clients share connections to a member.
     pub sharing: Sharing,
+    /// The threads that all gates of the process have, at least 1.
+    pub threads: usize,
 }
 
 /// When plain commands share connections.

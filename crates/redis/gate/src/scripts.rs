@@ -1,4 +1,7 @@
 //! The scripts that clients have loaded through a gate. Redis does not replicate them.
+//!
+//! A gate keeps the last 1,000, up to 16 MiB, since its node started. `SCRIPT FLUSH` makes only its own gate forget
+//! them.
 
 use crate::commands::Verb;
 use crate::request::{Part, Request, words};

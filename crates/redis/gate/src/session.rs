@@ -30,8 +30,8 @@ pub(crate) struct Session {
     tracking: Vec<Bytes>,
     subscriptions: [BTreeSet<Vec<u8>>; 3],
     watch: Watch,
-    /// `CLIENT CACHING`, while it applies to the next command.
-    caching: Option<Bytes>,
+    /// `CLIENT CACHING` or `ASKING`, while it applies to the next command.
+    prefix: Option<Bytes>,
     transaction: Option<Transaction>,
     /// Whether the record lacks something.
     is_incomplete: bool,
@@ -66,7 +66,7 @@ pub(crate) struct Outlook {
     pub(crate) is_tracking: bool,
     /// Whether it may have `NOLOOP`. The server then withholds the invalidations that follow a probe.
     pub(crate) skips_own_changes: bool,
-    pub(crate) is_caching: bool,
+    pub(crate) has_prefix: bool,
     /// Whether a login is under way, so that the user is unknown.
     pub(crate) is_logging_in: bool,
     is_resp3: bool,
@@ -75,7 +75,7 @@ pub(crate) struct Outlook {
 
 impl Outlook {
     pub(crate) fn note(&mut self, class: Class) {
-        self.is_caching = class.verb == Some(Verb::Caching);
+        self.has_prefix = class.verb == Some(Verb::Prefix);
         self.is_logging_in |= class.is_login();
         self.is_resp3 &= !matches!(class.verb, Some(Verb::Hello | Verb::Reset));
         match (class.verb, &mut self.transaction) {
@@ -94,7 +94,7 @@ impl Outlook {
 
     /// Whether a command of the gate would change nothing here.
     pub(crate) fn allows_probe(self) -> bool {
-        self.transaction.is_none() && (self.is_resp3 || !self.is_subscribed) && !self.is_caching
+        self.transaction.is_none() && (self.is_resp3 || !self.is_subscribed) && !self.has_prefix
     }
 
     /// Whether the session has state that only the primary knows.
@@ -135,7 +135,7 @@ impl Session {
                 changes
                     .filter(|queued| queued.class.verb != Some(Verb::Multi))
                     .for_each(|queued| self.change(queued));
-                (self.watch, self.caching) = (Watch::None, None);
+                (self.watch, self.prefix) = (Watch::None, None);
             }
             // The error may not come again at the next server, and `EXEC` must fail there too.
             (_, Outcome::Failed, Some(open)) => {
@@ -143,14 +143,14 @@ impl Session {
                 // That failure comes before a conflict.
                 self.watch = Watch::None;
             }
-            (_, Outcome::Failed, None) => self.caching = None,
+            (_, Outcome::Failed, None) => self.prefix = None,
             (_, Outcome::Done | Outcome::Nil | Outcome::Queued, _) => self.change(request),
         }
     }
 
     fn change(&mut self, request: &Request) {
         if request.class.verb != Some(Verb::Multi) {
-            self.caching = None;
+            self.prefix = None;
         }
         let Some(verb) = request.class.verb else { return };
         let word_is =
@@ -165,7 +165,7 @@ impl Session {
             Verb::Tracking if self.tracking.contains(&request.bytes) => {}
             Verb::Tracking if self.tracking.len() == TRACKING_MAX => self.is_incomplete = true,
             Verb::Tracking => self.tracking.push(Bytes::copy_from_slice(&request.bytes)),
-            Verb::Caching => self.caching = Some(request.bytes.clone()),
+            Verb::Prefix => self.prefix = Some(request.bytes.clone()),
             Verb::Subscribe(sort) => {
                 self.subscriptions[sort as usize].extend(words(&request.bytes).skip(1).map(<[u8]>::to_vec));
             }
@@ -234,7 +234,7 @@ impl Session {
             is_subscribed: self.is_subscribed(),
             is_tracking: !self.tracking.is_empty(),
             skips_own_changes: self.tracks_with(b"noloop"),
-            is_caching: self.caching.is_some(),
+            has_prefix: self.prefix.is_some(),
             is_logging_in: false,
             is_resp3: self.is_resp3,
             is_incomplete: self.is_incomplete,
@@ -243,6 +243,12 @@ impl Session {
 
     pub(crate) fn is_subscribed(&self) -> bool {
         self.subscriptions.iter().any(|names| !names.is_empty())
+    }
+
+    /// Whether it has other subscriptions than sharded ones and keyspace notifications.
+    pub(crate) fn has_global_channels(&self) -> bool {
+        let mut names = self.subscriptions[..Channels::Shards as usize].iter().flatten();
+        names.any(|name| !name.starts_with(b"__key"))
     }
 
     pub(crate) fn is_in_transaction(&self) -> bool {
@@ -293,12 +299,14 @@ impl Session {
         let mut requests: VecDeque<_> =
             self.tracking.iter().map(|on| restore(on.clone(), Verb::Tracking)).collect();
         for (sort, name) in SUBSCRIBE {
-            let names = self.subscriptions[sort as usize].iter().map(Vec::as_slice);
-            let words: Vec<&[u8]> = [name.as_bytes()].into_iter().chain(names).collect();
-            requests
-                .extend((words.len() > 1).then(|| restore(command(&words).into(), Verb::Subscribe(sort))));
+            let names: Vec<&[u8]> = self.subscriptions[sort as usize].iter().map(Vec::as_slice).collect();
+            // A cluster refuses one command for channels of different slots.
+            for names in names.chunks(if sort == Channels::Shards { 1 } else { usize::MAX }) {
+                let words = [&[name.as_bytes()][..], names].concat();
+                requests.push_back(restore(command(&words).into(), Verb::Subscribe(sort)));
+            }
         }
-        requests.extend(self.caching.clone().map(|caching| restore(caching, Verb::Caching)));
+        requests.extend(self.prefix.clone().map(|prefix| restore(prefix, Verb::Prefix)));
         if let Some(open) = &self.transaction {
             requests.push_back(restore(command(&["MULTI"]).into(), Verb::Multi));
             requests.extend(open.requests.iter().map(|queued| {

@@ -1,6 +1,7 @@
 //! What the connections of a gate share.
 
 use crate::clients::Clients;
+use crate::cluster::Shard;
 use crate::departures::Departures;
 use crate::handles::Aliases;
 use crate::rights::Rights;
@@ -70,6 +71,9 @@ pub(crate) enum Job {
 
 pub(crate) struct Shared {
     pub(crate) options: RedisGateOptions,
+    /// None for a plain group.
+    pub(crate) shard: Option<Shard>,
+    pub(crate) next_id: AtomicU64,
     pub(crate) tls: Mutex<GateTls>,
     pub(crate) scripts: Mutex<Scripts>,
     /// The members that get a script as soon as a client loads it.
@@ -99,6 +103,7 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(
         options: RedisGateOptions,
+        shard: Option<Shard>,
         tls: GateTls,
         jobs: UnboundedSender<Job>,
         threads: Threads,
@@ -106,6 +111,8 @@ impl Shared {
     ) -> Shared {
         Shared {
             options,
+            shard,
+            next_id: AtomicU64::new(0),
             tls: Mutex::new(tls),
             scripts: Mutex::default(),
             standbys: Mutex::default(),

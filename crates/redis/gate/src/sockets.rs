@@ -39,6 +39,7 @@ thread_local! {
 pub(crate) async fn serve(socket: std::net::TcpStream, shared: Arc<Shared>, id: u64, _slot: ConnectionSlot) {
     let Ok(socket) = TcpStream::from_std(socket) else { return };
     let Ok(from) = keep_alive(&socket).and_then(|()| socket.peer_addr()) else { return };
+    let Ok(via) = socket.local_addr() else { return };
     let tls = shared.tls.lock().clients.clone();
     let mut client = Socket::new(match tls {
         None => Box::new(socket),
@@ -53,7 +54,7 @@ pub(crate) async fn serve(socket: std::net::TcpStream, shared: Arc<Shared>, id: 
         }
     });
     let waker = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
-    let connection = Connection::new(shared.clone(), id, from, waker, now());
+    let connection = Connection::new(shared.clone(), id, [from, via], waker, now());
     let mut driver = Driver { connection, shared, members: Vec::new(), alarm: Alarm::default() };
     while poll_fn(|cx| driver.poll(cx, &mut client)).await == Next::Turn {
         yield_now().await;

@@ -3,6 +3,9 @@
 //! The gate samples the primary's offset. A standby that has applied a sample is no further behind than the age of that
 //! sample. A sample counts only if the primary was not replaced: the node has a lease, or all standbys confirm it.
 //! A read also needs its mark applied. One question to the standby serves all reads that wait.
+//!
+//! A standby hides a key by its own clock. One that lags may also hide a key whose lifetime a client of another gate
+//! has just extended. While there is no primary, it answers for the gate's `stale_max`, also logins and `PING`.
 
 use crate::primary::Primary;
 use crate::shared::ReadReason;

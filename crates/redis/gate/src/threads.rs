@@ -5,36 +5,34 @@
 //! which they were woken, so a shared link finds the requests of all clients that were ready before it.
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::io;
-use std::num::NonZero;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{LazyLock, OnceLock};
 use tokio::runtime::{Builder, Handle};
 
 /// More threads would make the batches of a gate smaller, and its one server no faster.
 const OF_GATE_MAX: usize = 4;
 
 /// Each starts at its first use, and serves all gates of this process.
-static ALL: LazyLock<Vec<OnceLock<Option<Handle>>>> = LazyLock::new(|| {
-    vec![OnceLock::new(); std::thread::available_parallelism().map_or(1, NonZero::get).div_ceil(2)]
-});
+static ALL: Mutex<BTreeMap<usize, Option<Handle>>> = Mutex::new(BTreeMap::new());
 
 /// The threads of one gate.
 #[derive(Clone, Copy)]
 pub(crate) struct Threads {
     pub(crate) first: usize,
-    pub(crate) count: usize,
+    /// Those of the process.
+    pub(crate) all: usize,
 }
 
 impl Threads {
-    pub(crate) fn take_next() -> Threads {
+    pub(crate) fn take_next(all: usize) -> Threads {
         static NEXT: AtomicUsize = AtomicUsize::new(0);
-        let count = ALL.len().min(OF_GATE_MAX);
-        Threads { first: NEXT.fetch_add(count, Ordering::Relaxed), count }
+        Threads { first: NEXT.fetch_add(all.min(OF_GATE_MAX), Ordering::Relaxed), all }
     }
 
     pub(crate) fn of_connection(self, id: u64) -> Thread {
-        Thread(self.first + id as usize % self.count)
+        Thread((self.first + id as usize % self.all.min(OF_GATE_MAX)) % self.all)
     }
 }
 
@@ -44,7 +42,8 @@ pub(crate) struct Thread(usize);
 impl Thread {
     /// Runs `task` to its end. If the thread cannot be started, the caller's runtime does.
     pub(crate) fn spawn(self, task: BoxFuture<'static, ()>) {
-        let handle = ALL[self.0 % ALL.len()].get_or_init(|| {
+        let mut all = ALL.lock();
+        let handle = all.entry(self.0).or_insert_with(|| {
             start().inspect_err(|error| tracing::warn!(%error, "the gates get no thread of their own")).ok()
         });
         handle.clone().unwrap_or_else(Handle::current).spawn(task);

@@ -80,6 +80,9 @@ impl Client {
 fn show(value: &Value) -> String {
     match value {
         Value::Status(text) | Value::Bulk(text) => String::from_utf8_lossy(text).into_owned(),
+        Value::Error(text) if text.starts_with(b"MOVED ") || text.starts_with(b"ASK ") => {
+            format!("-{}", String::from_utf8_lossy(text))
+        }
         Value::Error(text) => format!("-{}", String::from_utf8_lossy(text).split(' ').next().unwrap()),
         Value::Number(number) => number.to_string(),
         Value::Nil | Value::NilArray => "nil".to_owned(),

@@ -68,6 +68,23 @@ pub(crate) struct Setup {
     pub(crate) wait_max: Duration,
     pub(crate) on_missed_messages: MissedMessages,
     pub(crate) sharing: Sharing,
+    pub(crate) threads: usize,
+}
+
+impl Setup {
+    pub(crate) fn options(self) -> RedisGateOptions {
+        let Setup { local_reads, wait_max, on_missed_messages, sharing, threads, .. } = self;
+        RedisGateOptions {
+            name: "shop".to_owned(),
+            connections_max: 300,
+            local_reads,
+            wait_max,
+            on_missed_messages,
+            sharing,
+            threads,
+            standby_commands: Vec::new(),
+        }
+    }
 }
 
 pub(crate) const NEAR: Setup = Setup {
@@ -77,6 +94,7 @@ pub(crate) const NEAR: Setup = Setup {
     wait_max: SOON,
     on_missed_messages: MissedMessages::Ignore,
     sharing: Sharing::WhenBusy,
+    threads: 1,
 };
 pub(crate) const FAR: Setup = Setup { is_far: true, ..NEAR };
 pub(crate) const ASYNC: Setup = Setup { holds_replies: false, ..NEAR };
@@ -127,17 +145,8 @@ impl Scene {
         let links = Links::new(|_| Access::default());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let Setup { is_far, holds_replies, local_reads, wait_max, on_missed_messages, sharing } = setup;
-        let options = RedisGateOptions {
-            name: "shop".to_owned(),
-            connections_max: 300,
-            local_reads,
-            wait_max,
-            on_missed_messages,
-            sharing,
-            standby_commands: Vec::new(),
-        };
-        let gate = RedisGate::spawn(listener, options, GateTls::default());
+        let Setup { is_far, holds_replies, local_reads, .. } = setup;
+        let gate = RedisGate::spawn(listener, setup.options(), GateTls::default());
         wait_attached(&primary, &standby).await;
         let (route, tracker) = route_to(&links, &primary, &standby, Epoch(1)).await;
         let route = Route { is_far, holds_replies, ..route };
@@ -248,7 +257,7 @@ impl Scene {
     }
 }
 
-async fn wait_attached(primary: &RedisServer, standby: &RedisServer) {
+pub(crate) async fn wait_attached(primary: &RedisServer, standby: &RedisServer) {
     eventually("the standby to have all", async || {
         // A primary streams to a new replica only after its first acknowledgement.
         let (sent, applied) = (primary.replication().await.unwrap(), standby.replication().await.unwrap());
@@ -261,7 +270,7 @@ fn server(links: &Links, of: &RedisServer) -> Server {
     Server::new(links, &"shop".parse().unwrap(), &of.name().parse().unwrap(), &of.address().parse().unwrap())
 }
 
-async fn route_to(
+pub(crate) async fn route_to(
     links: &Links,
     primary: &RedisServer,
     standby: &RedisServer,

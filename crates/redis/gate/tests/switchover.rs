@@ -173,6 +173,20 @@ async fn a_rollback_shows_in_no_reply_and_a_lasting_refusal_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_script_waits_longer_than_a_read_for_a_new_primary_that_lacks_replicas() {
+    let mut scene = Scene::start(NEAR).await;
+    let (mut reader, mut caller) = (scene.client().await, scene.client().await);
+    scene.stop().await;
+    scene.promote(true).await;
+    caller.send("EVAL return~redis.call('INCR','a') 0").await;
+    scene.lead(Stage::Open(None));
+    assert_eq!(reader.ask("GET a").await, "nil");
+    assert!(caller.is_silent().await);
+    scene.lift().await;
+    assert_eq!(caller.reply().await, "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_reply_of_a_script_is_held_and_never_interpreted() {
     let scene = Scene::start(NEAR).await;
     let (mut client, mut subscriber) = (scene.client().await, scene.client().await);

@@ -8,10 +8,12 @@
 mod decoder;
 mod header;
 mod scanner;
+mod slot;
 mod value;
 
 pub use decoder::{Decoder, Limits};
 pub use scanner::Scanner;
+pub use slot::slot;
 pub use value::{Protocol, Value, command};
 
 /// Why bytes were refused. The stream cannot continue behind them. Where Redis has a message, it is the same.

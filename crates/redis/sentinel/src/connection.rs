@@ -1,4 +1,7 @@
 //! One client: its login, its protocol, its subscriptions, and its limits.
+//!
+//! A connection is closed after 10 s without a login, after 10 wrong passwords, after an hour of silence unless it
+//! subscribes, when it takes no replies for 5 s, and when it is 256 changes behind. A request has at most 16 KiB.
 
 use crate::commands;
 use crate::events::{Events, News};

@@ -1,8 +1,12 @@
 //! Primaries, replicas and nodes as Sentinel describes them.
+//!
+//! The fields are those of Sentinel 7.0. `config-epoch` is the epoch, and `failover-timeout` is 0, because there is
+//! no such limit. A standby that is silent, loads its data or has no link is `s_down`, and still counts in
+//! `num-slaves`.
 
 use crate::{NamedGates, Node, Nodes, reversed};
 use primacy_core::view::{MemberRole, MemberStatus, View};
-use primacy_core::{Address, BlockReason, Group, MemberSpec, Moment, NodeId, WallTime};
+use primacy_core::{Address, BlockReason, Group, GroupSpec, MemberSpec, Moment, NodeId, WallTime};
 use primacy_resp::Value;
 use std::time::Duration;
 
@@ -21,9 +25,14 @@ pub(crate) struct SentinelGroup<'a> {
 
 type Fields = Vec<(&'static str, String)>;
 
+/// A client of Sentinel knows no slots, so it cannot use a shard.
+pub(crate) fn is_listed(spec: &GroupSpec) -> bool {
+    spec.is_redis() && spec.shard().is_none()
+}
+
 impl<'a> SentinelGroup<'a> {
     pub(crate) fn of(group: &'a Group, gates: &'a NamedGates) -> Option<SentinelGroup<'a>> {
-        let primary = group.primary.as_ref().filter(|_| group.spec.is_redis())?;
+        let primary = group.primary.as_ref().filter(|_| is_listed(&group.spec))?;
         Some(SentinelGroup {
             group,
             primary: group.spec.member(&primary.member)?,

@@ -2,6 +2,9 @@
 //!
 //! The problem: a client that hears an event asks at once, and some wait for seconds if the answer is not final. The idea:
 //! say nothing during a transition. When the new primary accepts writes, publish all events of a failover together.
+//!
+//! A standby gets `+sdown` and `-sdown` when its flag changes, and a primary `+sdown` and `+odown` when its group is
+//! blocked. There are no events `+slave-reconf-*`, `+sentinel` or `+tilt`.
 
 use crate::entries::{SentinelGroup, run_id};
 use crate::{Cluster, NamedGates, Nodes};

@@ -106,7 +106,8 @@ impl<'a, C: Cluster, L: Login> Queries<'a, C, L> {
     }
 
     fn one<'s>(&'s self, state: &'s State, name: &str) -> Option<SentinelGroup<'s>> {
-        let is_meant = |group: &&Group| group.spec.is_redis() && group.spec.sentinel_name() == name;
+        let is_meant =
+            |group: &&Group| crate::entries::is_listed(&group.spec) && group.spec.sentinel_name() == name;
         let of_that_name = GroupName::new(name).ok().and_then(|name| state.groups.get(&name));
         let group = of_that_name.into_iter().chain(state.groups.values()).find(is_meant)?;
         SentinelGroup::of(group, &self.gates).filter(|_| self.login.sees(state, &group.spec.name))

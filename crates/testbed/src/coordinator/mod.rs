@@ -24,7 +24,7 @@ use crate::host::Host;
 use crate::redis_address::Credentials;
 use crate::wait::wait_for;
 use crate::{ports, workdir::Workdir};
-use node_toml::{NodeText, Peer};
+use node_toml::{NodeText, Peer, SHARD_PORTS};
 
 /// The founding nodes must elect a leader before they are ready.
 const START_DEADLINE: Duration = Duration::from_secs(30);
@@ -61,6 +61,9 @@ pub struct ClusterOptions {
     pub gate_lines: Vec<String>,
     /// The Kafka groups that have a gate at each node, each with further lines for its `[[gate]]`.
     pub kafka_gates: Vec<(String, String)>,
+    /// The Redis Clusters that have a gate at each node, each with further lines for its `[[gate]]`. The ports of the
+    /// shards follow that of the gate.
+    pub sharded_gates: Vec<(String, String)>,
     /// Environment variables for all nodes.
     pub env: Vec<(String, String)>,
     /// Environment variables for single nodes, by id, in addition to those for all.
@@ -91,6 +94,7 @@ impl ClusterOptions {
             gates: Vec::new(),
             gate_lines: Vec::new(),
             kafka_gates: Vec::new(),
+            sharded_gates: Vec::new(),
             env: Vec::new(),
             node_env: Vec::new(),
             data_dirs: Vec::new(),
@@ -105,8 +109,12 @@ impl ClusterOptions {
     }
 
     fn free_address(&self, site: &str) -> Result<String> {
+        self.address_at(site, ports::free()?)
+    }
+
+    fn address_at(&self, site: &str, port: u16) -> Result<String> {
         let ip = self.host(site)?.map_or(Ipv4Addr::LOCALHOST, |host| host.address());
-        Ok(format!("{ip}:{}", ports::free()?))
+        Ok(format!("{ip}:{port}"))
     }
 }
 
@@ -262,7 +270,7 @@ impl Cluster {
         let file = self
             .nodes
             .first()
-            .filter(|_| self.options.redis.is_some())
+            .filter(|_| self.options.redis.is_some() || self.options.node_toml.contains("[redis."))
             .map(|node| node.dir().join("node.toml"));
         file.map_or_else(Vec::new, |file| vec!["-c".into(), file.into()])
     }
@@ -277,7 +285,11 @@ impl Cluster {
         let env = self.options.env.iter().chain(of_node).cloned().collect();
         let gate = |group: &String| Ok((group.clone(), self.options.free_address(&peer.site)?));
         let groups = self.options.gates.iter().chain(self.options.kafka_gates.iter().map(|(group, _)| group));
-        let gates: Vec<(String, String)> = groups.map(gate).collect::<Result<_>>()?;
+        let mut gates: Vec<(String, String)> = groups.map(gate).collect::<Result<_>>()?;
+        for (name, _) in &self.options.sharded_gates {
+            let listen = *ports::free_range(1 + SHARD_PORTS)?.start();
+            gates.push((name.clone(), self.options.address_at(&peer.site, listen)?));
+        }
         let (founding, options) = (&self.founding, &self.options);
         let text = NodeText {
             peer: &peer,

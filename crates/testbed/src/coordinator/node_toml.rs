@@ -14,6 +14,8 @@ use crate::{Distance, ports};
 const PASSWORD_FILE: &str = "redis.password";
 /// The ports of a Kafka gate for brokers.
 const KAFKA_PORTS: u16 = 6;
+/// The ports of a gate for the shards of a Redis Cluster.
+pub(super) const SHARD_PORTS: u16 = 16;
 
 /// A founding node, as each node's configuration lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,7 +92,8 @@ impl NodeText<'_> {
                 "\n[redis.default]\nusername = {username:?}\npassword_file = {PASSWORD_FILE:?}\n"
             );
         }
-        for (index, (group, listen)) in self.gates.iter().enumerate() {
+        let (of_groups, sharded) = self.gates.split_at(self.gates.len() - self.options.sharded_gates.len());
+        for (index, (group, listen)) in of_groups.iter().enumerate() {
             let _ = write!(text, "\n[[gate]]\ngroup = {group:?}\nlisten = {listen:?}\n");
             if let Some(lines) = self.options.gate_lines.get(index) {
                 let _ = writeln!(text, "{lines}");
@@ -100,6 +103,14 @@ impl NodeText<'_> {
                 let host = listen.rsplit_once(':').map_or("", |(host, _)| host);
                 let _ = writeln!(text, "ports = \"{first}-{last}\"\nannounce = {host:?}\n{lines}");
             }
+        }
+        for ((name, listen), (_, lines)) in sharded.iter().zip(&self.options.sharded_gates) {
+            let port = listen.parse::<std::net::SocketAddr>()?.port();
+            let ports = format!("{}-{}", port + 1, port + SHARD_PORTS);
+            let _ = writeln!(
+                text,
+                "\n[[gate]]\ncluster = {name:?}\nlisten = {listen:?}\nports = {ports:?}\n{lines}"
+            );
         }
         text.push_str(&self.options.node_toml);
         Ok(text)

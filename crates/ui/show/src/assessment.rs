@@ -93,6 +93,11 @@ impl FindingReport {
         FindingKind::from_word(&self.code)
     }
 
+    /// Whether every shard of a Redis Cluster has it, so that a display shows it once.
+    pub fn is_of_all_shards(&self) -> bool {
+        matches!(self.kind(), Some(FindingKind::SlotsUnserved | FindingKind::SlotsUnmanaged))
+    }
+
     /// The fact and its remedies in one line.
     pub fn words(&self) -> String {
         let remedies: Vec<String> = self.remedies.iter().map(RemedyReport::words).collect();
@@ -174,7 +179,7 @@ impl From<v1::AssessedFinding> for FindingReport {
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-fn condition_word<S: Serializer>(condition: &Condition, serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn condition_word<S: Serializer>(condition: &Condition, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(match condition {
         Condition::Ok => "ok",
         Condition::AtRisk => "at_risk",

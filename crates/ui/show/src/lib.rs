@@ -32,6 +32,7 @@ pub mod remark;
 pub mod restore;
 pub mod run;
 pub mod screen;
+pub mod shards;
 pub mod status;
 pub mod transition;
 pub mod vocabulary;

@@ -2,6 +2,7 @@
 
 mod findings;
 mod remarks;
+mod tables;
 
 use self::findings::FindingLines;
 use super::Stamp;
@@ -18,7 +19,8 @@ use super::outlook::OutlookReport;
 use super::transition::TransitionReport;
 use crate::remark;
 use crate::screen::Screen;
-use crate::screen::table::{Table, Tone, left, right, wrapped_findings};
+use crate::screen::table::wrapped_findings;
+use crate::shards::{RedisClusterReport, ShardReport};
 use crate::vocabulary::{GroupState, Health, Role};
 use primacy_core::Transition;
 use primacy_wire::{WireError, v1};
@@ -74,6 +76,8 @@ pub struct GroupStatusReport {
     pub outlook: Option<OutlookReport>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatusReport>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shard: Option<ShardReport>,
 }
 
 /// `status -o json`.
@@ -82,6 +86,8 @@ pub struct StatusReport {
     #[serde(flatten)]
     pub cluster: ClusterReport,
     pub groups: Vec<GroupStatusReport>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub redis_clusters: Vec<RedisClusterReport>,
 }
 
 impl StatusReport {
@@ -97,7 +103,7 @@ impl StatusReport {
         if self.groups.is_empty() {
             return text + "no groups yet; `primacy apply -f groups.toml` creates them\n";
         }
-        text += &screen.text(&self.groups_table(now_us));
+        text += &self.groups_text(now_us, screen);
         let concerns = findings.of_groups(self);
         if !concerns.is_empty() {
             text.extend(["\n", &concerns]);
@@ -113,6 +119,14 @@ impl StatusReport {
             }
         }
         text
+    }
+
+    /// Leaves only the shards of that Redis Cluster, by their numbers.
+    pub fn of_redis_cluster(mut self, name: &str) -> Self {
+        self.groups.retain(|status| status.shard.as_ref().is_some_and(|shard| shard.redis_cluster == name));
+        self.groups.sort_by_key(|status| status.shard.as_ref().map(|shard| shard.number));
+        self.redis_clusters.retain(|cluster| cluster.name == name);
+        self
     }
 
     /// Removes the numbers that change all the time. If the rest differs, something has happened.
@@ -155,36 +169,6 @@ impl StatusReport {
         }
         self
     }
-
-    fn groups_table(&self, now_us: u64) -> Table {
-        let columns = [
-            left("GROUP"),
-            left("KIND"),
-            left("PRIMARY"),
-            right("EPOCH"),
-            left("STATE"),
-            left("STANDBYS"),
-            right("LAG"),
-            right("LEASE"),
-            left("LAST CHANGE"),
-        ];
-        let mut table = Table::new(columns);
-        for status in &self.groups {
-            let GroupStatusReport { group, members, fence, .. } = status;
-            table.row([
-                (group.group.clone(), Tone::Plain),
-                (group.kind.to_string(), Tone::Plain),
-                (group.primary_words(), Tone::Plain),
-                (group.epoch_words(), Tone::Plain),
-                group.state_cell(),
-                (group.standbys_words(), Tone::Plain),
-                (lag_words(members), Tone::Plain),
-                (fence.as_ref().map_or_else(|| "-".to_owned(), FenceReport::lease_words), Tone::Plain),
-                (status.last_words(now_us), Tone::Plain),
-            ]);
-        }
-        table
-    }
 }
 
 impl GroupStatusReport {
@@ -226,38 +210,16 @@ fn lag_words(members: &[MemberReport]) -> String {
     furthest.and_then(MemberReport::lag_words).unwrap_or_else(|| "-".to_owned())
 }
 
-impl GroupStatusReport {
-    fn members_table(&self) -> Table {
-        let columns = [
-            left("MEMBER"),
-            left("SITE"),
-            left("ADDRESS"),
-            left("ROLE"),
-            left("HEALTH"),
-            left("SEEN FROM"),
-            right("OFFSET"),
-            right("LAG"),
-            left("FENCE"),
-            right("RTT"),
-            left("REMARK"),
-        ];
-        let mut table = Table::new(columns);
-        for member in &self.members {
-            table.row(member.cells());
-        }
-        table
-    }
-}
-
 impl TryFrom<v1::GroupStatus> for GroupStatusReport {
     type Error = WireError;
 
     fn try_from(status: v1::GroupStatus) -> Result<Self, WireError> {
         let assessment = AssessmentReport::of(&status);
-        let backup = BackupStatusReport::of(&status);
+        let (backup, shard) = (BackupStatusReport::of(&status), ShardReport::of(&status));
         let mut group = GroupReport::try_from(status.summary.ok_or_else(|| WireError::missing("summary"))?)?;
-        // A node before version 0.5.0 goes by the committed state.
-        if group.state == GroupState::Serving && assessment.condition == Condition::Outage {
+        // A node before version 0.5.0 goes by the committed state. It has no shards, whose outage may be that of other slots.
+        if group.state == GroupState::Serving && assessment.condition == Condition::Outage && shard.is_none()
+        {
             group.state = if status.outlook.is_some() { GroupState::Switching } else { GroupState::Blocked };
         }
         let transition = status.transition.map(Transition::try_from).transpose()?;
@@ -288,6 +250,7 @@ impl TryFrom<v1::GroupStatus> for GroupStatusReport {
             hooks: HookReport::all(status.hooks),
             outlook: status.outlook.map(Into::into),
             backup,
+            shard,
         })
     }
 }
@@ -306,8 +269,9 @@ impl TryFrom<v1::StatusResponse> for StatusReport {
                 ..group
             })
         };
-        let groups = status.groups.into_iter().map(group).collect::<Result<_, _>>()?;
-        Ok(StatusReport { cluster, groups })
+        let groups: Vec<_> = status.groups.into_iter().map(group).collect::<Result<_, _>>()?;
+        let redis_clusters = RedisClusterReport::all(&groups).into_iter().map(|(sum, _)| sum).collect();
+        Ok(StatusReport { cluster, groups, redis_clusters })
     }
 }
 
@@ -327,7 +291,7 @@ mod tests {
 
     fn assessed(writes: &str, findings: Vec<assess::Finding>) -> AssessmentReport {
         let findings = findings.into_iter().map(Into::into).collect();
-        v1::GroupAssessment { writes: writes.to_owned(), site_losses: vec![], findings }.into()
+        v1::GroupAssessment { writes: writes.to_owned(), site_losses: vec![], findings, shard: None }.into()
     }
 
     fn member(name: &str, site: &str) -> MemberReport {
@@ -408,10 +372,12 @@ mod tests {
             hooks: Vec::new(),
             outlook: None,
             backup: None,
+            shard: None,
         };
         let members = vec![member("east-a", "east"), member("north-a", "north"), dead()];
         StatusReport {
             cluster: cluster::tests::report(),
+            redis_clusters: vec![],
             groups: vec![
                 status(group::tests::serving(), members, Some(fence())),
                 status(group::tests::blocked(), Vec::new(), None),
@@ -482,6 +448,37 @@ mod tests {
         let text = reports[3].text(NOW_US, false, PLAIN);
         assert!(
             text.contains("refound") && !text.contains("serving") && !text.contains("leader n"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn what_shards_have_in_common_is_printed_once() {
+        let mut report = report();
+        let model = report.groups.remove(0);
+        let kinds = [FindingKind::SlotsUnserved, FindingKind::StandbyDown, FindingKind::SlotsMoving];
+        let shard = |(number, count): (u32, usize)| GroupStatusReport {
+            group: GroupReport { group: format!("shop-{number}"), ..model.group.clone() },
+            assessment: assessed(
+                "pass",
+                kinds[..count].iter().map(|kind| assess::Finding::new(*kind, kind.word())).collect(),
+            ),
+            shard: Some(ShardReport {
+                redis_cluster: "shop".into(),
+                number,
+                slots: None,
+                slot_count: None,
+                moves: vec![],
+            }),
+            ..model.clone()
+        };
+        report.groups = [(1, 2), (2, 3), (3, 3)].map(shard).into();
+        let text = report.text(NOW_US, false, PLAIN);
+        assert!(text.starts_with("outage: shop: slots_unserved\n\n"), "{text}");
+        assert!(
+            text.ends_with(
+                "\n\nat risk: each shard of shop: standby_down\nat risk: shop-2, shop-3: slots_moving\n"
+            ),
             "{text}"
         );
     }

@@ -11,6 +11,7 @@ use primacy_core::assess::FindingKind;
 use primacy_show::assessment::{Condition, FindingReport, RemedyReport, Severity};
 use primacy_show::screen::table::Tone;
 use primacy_show::screen::units::plural;
+use primacy_show::shards::RedisClusterReport;
 use primacy_show::vocabulary::{GroupState, Writes};
 
 /// The overview names so many groups, and counts the others.
@@ -68,9 +69,33 @@ pub(crate) fn headline(visit: &Visit) -> (String, Tone) {
 
 /// The notices below that headline.
 pub(crate) fn notices(visit: &Visit) -> Markup {
-    let groups: Vec<_> = visit.groups().filter(|group| group.concern().is_some()).collect();
+    let groups: Vec<_> = visit.groups().collect();
     let approvals = visit.committed.access.approvals.len();
     html! {
+        (of_groups(visit, &groups))
+        @if approvals > 0 {
+            (notice(Tone::Busy, "A second person is needed", &html! {
+                a href="approvals" { "Review " (plural(approvals as u64, "request")) }
+            }))
+        }
+        (crate::pages::run::under_way(visit))
+        (of_cluster(visit))
+    }
+}
+
+/// What all shards of a Redis Cluster have in common is shown once.
+pub(crate) fn of_groups(visit: &Visit, all: &[&GroupView]) -> Markup {
+    let clusters = RedisClusterReport::all(all.iter().map(|group| &group.status));
+    let mut groups = all.to_vec();
+    groups.retain(|group| !group.status.assessment.concerns().all(FindingReport::is_of_all_shards));
+    groups.sort_by_key(|group| std::cmp::Reverse(group.concern()));
+    html! {
+        @for (cluster, shards) in &clusters {
+            @for finding in shards[0].assessment.concerns().filter(|finding| finding.is_of_all_shards()) {
+                @let (tone, words) = if finding.severity == Severity::Outage { (Tone::Bad, "has an outage") } else { (Tone::Busy, "is at risk") };
+                (notice(tone, &format!("{} {words}", cluster.name), &findings([finding], None)))
+            }
+        }
         @for group in groups.iter().take(GROUPS_MAX) { (group_notice(visit, group, Buttons::Shown)) }
         @if groups.len() > GROUPS_MAX {
             p {
@@ -79,13 +104,6 @@ pub(crate) fn notices(visit: &Visit) -> Markup {
                 }
             }
         }
-        @if approvals > 0 {
-            (notice(Tone::Busy, "A second person is needed", &html! {
-                a href="approvals" { "Review " (plural(approvals as u64, "request")) }
-            }))
-        }
-        (crate::pages::run::under_way(visit))
-        (of_cluster(visit))
     }
 }
 

@@ -31,7 +31,9 @@ const IN_OTHER_FIELDS: &[FindingKind] = &[
 
 /// Sets only the fields that an assessment decides.
 impl From<GroupAssessment> for v1::GroupStatus {
-    fn from(GroupAssessment { writes, site_losses, findings, outlook, backup, .. }: GroupAssessment) -> Self {
+    fn from(
+        GroupAssessment { writes, site_losses, findings, outlook, backup, shard, .. }: GroupAssessment,
+    ) -> Self {
         let loss = |SiteLoss { site, effect, ends_majority }| v1::SiteLoss {
             site: site.to_string(),
             effect: effect.word().to_owned(),
@@ -47,6 +49,7 @@ impl From<GroupAssessment> for v1::GroupStatus {
             backup: backup.map(Into::into),
             notes: lines(&findings),
             assessment: Some(v1::GroupAssessment {
+                shard: shard.map(Into::into),
                 writes: writes.word().to_owned(),
                 site_losses: site_losses.into_iter().map(loss).collect(),
                 findings: findings.into_iter().map(Into::into).collect(),

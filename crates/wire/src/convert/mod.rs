@@ -15,6 +15,7 @@ mod outlook;
 mod proof;
 mod refounding;
 mod restore;
+mod shard;
 mod spec;
 mod state;
 mod transition;

@@ -35,6 +35,9 @@ pub fn foreign_key(spec: &v1::GroupSpec) -> Option<v1::Problem> {
         v1::GroupKind::Endpoint | v1::GroupKind::Kafka if spec.backup.is_some() => {
             ("backup_store", "only Redis has backups")
         }
+        v1::GroupKind::Endpoint | v1::GroupKind::Kafka if spec.shard.is_some() => {
+            ("shard", "only Redis has shards")
+        }
         v1::GroupKind::Endpoint
         | v1::GroupKind::Redis
         | v1::GroupKind::Kafka
@@ -87,6 +90,7 @@ impl From<&GroupSpec> for v1::GroupSpec {
             only_gate_clients: spec.has_only_gate_clients(),
             copies_users: spec.copies_users(),
             backup: spec.backup().cloned().map(Into::into),
+            shard: spec.shard().map(Into::into),
             busy_max_ms: Some(redis.map_or(BUSY_MAX_MS, |redis| redis.busy_max_ms)),
             durability: Some(v1::Durability::from(spec.durability()).into()),
             on_no_site: Some(
@@ -150,6 +154,7 @@ fn redis(spec: &v1::GroupSpec) -> Result<RedisSpec, WireError> {
         entrance: if spec.only_gate_clients { Entrance::Gate } else { Entrance::Direct },
         users: if spec.copies_users { UserPolicy::Copy } else { UserPolicy::Compare },
         backup: spec.backup.clone().map(Into::into),
+        shard: optional(spec.shard.clone(), "shard")?,
         busy_max_ms: spec.busy_max_ms.unwrap_or(BUSY_MAX_MS),
         durability: durability(spec)?.unwrap_or(match fence {
             FencePolicy::Witness => Durability::Local,

@@ -6,6 +6,7 @@ use crate::v1;
 use primacy_core::Epoch;
 use primacy_core::tuning::{Resources, Tuning};
 use primacy_core::view::{Condition, DataMark, LocalFacts, LogAtStart, Persistence};
+use std::sync::Arc;
 
 fn persistence(value: i32) -> Persistence {
     match v1::Persistence::try_from(value) {
@@ -37,6 +38,7 @@ impl From<&Condition> for v1::Condition {
             obstacle: condition.obstacle.map(|o| v1::WriteObstacle::from(o).into()),
             persistence: v1::Persistence::from(condition.persistence).into(),
             mark: condition.mark.as_ref().map(mark),
+            shard: condition.shard.as_deref().map(Into::into),
             container_bytes: condition.local.container_bytes,
             log_at_start: condition.local.log_at_start.map(|change| change == LogAtStart::SwitchedOn),
             markable: condition.markable,
@@ -44,6 +46,7 @@ impl From<&Condition> for v1::Condition {
             mark_collides: condition.mark_collides,
             process_unseen: condition.process_unseen,
             writes_wait: condition.writes_wait,
+            bus_unreachable: condition.bus_unreachable,
             resources: condition.resources.map(Into::into),
         }
     }
@@ -56,6 +59,7 @@ impl From<v1::Condition> for Condition {
             .map(|on| if on { LogAtStart::SwitchedOn } else { LogAtStart::SwitchedOff });
         Self {
             follows_name: false,
+            shard: condition.shard.map(|shard| Arc::new(shard.into())),
             local: LocalFacts { container_bytes: condition.container_bytes, log_at_start },
             syncing: condition.syncing,
             obstacle: condition.obstacle.and_then(obstacle),
@@ -66,6 +70,7 @@ impl From<v1::Condition> for Condition {
             mark_collides: condition.mark_collides,
             process_unseen: condition.process_unseen,
             writes_wait: condition.writes_wait,
+            bus_unreachable: condition.bus_unreachable,
             resources: condition.resources.map(Into::into),
         }
     }

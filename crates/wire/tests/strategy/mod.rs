@@ -286,7 +286,7 @@ prop_compose! {
         mirror in option::of(mirror_spec()),
     ) -> GroupSpec {
         GroupSpec {
-            name,
+            name: name.clone(),
             kind: match (mirror, endpoint) {
                 (Some(mirror), _) => GroupKind::Kafka(primacy_core::KafkaSpec {
                     durability,
@@ -306,6 +306,7 @@ prop_compose! {
                     on_no_site: if degrade { OnNoSite::Degrade } else { OnNoSite::Refuse },
                     entrance: if may_kill { primacy_core::Entrance::Gate } else { primacy_core::Entrance::Direct },
                     announced: members.iter().take(1).map(|m| (m.name.clone(), m.address.clone())).collect(),
+                    shard: may_kill.then(|| primacy_core::Shard { cluster: name.clone(), number: 7 }),
                     sentinel_name: degrade.then(|| "shop:cache".to_owned()),
                     users: if automatic { primacy_core::UserPolicy::Copy } else { primacy_core::UserPolicy::Compare },
                     backup: degrade.then(|| primacy_core::BackupSpec { store: "vault".to_owned(), key: "main".to_owned(), retention_ms: 9_000, test_every_ms: automatic.then_some(7_000) }),

@@ -6,7 +6,8 @@ use primacy_core::tuning::{Resources, Tuning};
 use primacy_core::view::{
     AppliedRevision, AttachedReplica, BootFence, Bypass, BypassKind, Condition, ConnectFailure, DataMark,
     EntranceReport, GateReport, GateRequests, LinkEnd, LocalFacts, LogAtStart, MemberRole, MemberStatus,
-    Observation, Persistence, Reach, WitnessReport,
+    MoveDirection, MoveMethod, Observation, Persistence, Reach, ReplicationLogin, ShardStatus, SlotMove,
+    WitnessReport, WrongSetting,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -39,6 +40,53 @@ fn boot() -> impl Strategy<Value = BootFence> {
     ]
 }
 
+fn slots() -> impl Strategy<Value = primacy_core::Slots> {
+    any::<[(u16, u16); 3]>().prop_map(|ranges| ranges.into_iter().map(|(first, last)| first..=last).collect())
+}
+
+fn shard() -> impl Strategy<Value = ShardStatus> {
+    let login = proptest::sample::select(vec![
+        ReplicationLogin::None,
+        ReplicationLogin::ForSource,
+        ReplicationLogin::ForOther,
+        ReplicationLogin::Foreign,
+    ]);
+    let method = proptest::sample::select(vec![MoveMethod::Keys, MoveMethod::UnsafeAtomic]);
+    let direction = proptest::sample::select(vec![MoveDirection::In, MoveDirection::Out]);
+    let moving = (slots(), direction, text(), method)
+        .prop_map(|(slots, direction, peer_id, method)| SlotMove { slots, direction, peer_id, method });
+    let setting = (text(), text()).prop_map(|(name, wanted)| WrongSetting { name, wanted });
+    let parts = (
+        text(),
+        option::of(text()),
+        slots(),
+        slots(),
+        login,
+        moving,
+        setting,
+        any::<(u64, u32, [bool; 3])>(),
+    );
+    let status = parts.prop_map(|(id, primary_id, slots, assigned, login, moving, setting, rest)| {
+        let (config_epoch, known_nodes, [is_down, is_promoted, untested]) = rest;
+        let (moves, wrong_settings) = (vec![moving], vec![setting]);
+        ShardStatus {
+            id,
+            primary_id,
+            slots,
+            config_epoch,
+            moves,
+            assigned,
+            known_nodes,
+            is_down,
+            login,
+            is_promoted,
+            wrong_settings,
+            untested,
+        }
+    });
+    status.boxed()
+}
+
 fn condition() -> impl Strategy<Value = Condition> {
     let persistence = proptest::sample::select(vec![
         Persistence::Unknown,
@@ -60,29 +108,41 @@ fn condition() -> impl Strategy<Value = Condition> {
         option::of(proptest::sample::select(vec![LogAtStart::SwitchedOn, LogAtStart::SwitchedOff]));
     let local = (any::<Option<u64>>(), log_at_start)
         .prop_map(|(container_bytes, log_at_start)| LocalFacts { container_bytes, log_at_start });
-    (any::<[bool; 6]>(), option::of(obstacle()), persistence, mark, option::of(resources), local).prop_map(
-        |(
-            [syncing, markable, from_disk, mark_collides, process_unseen, writes_wait],
-            obstacle,
-            persistence,
-            mark,
-            resources,
-            local,
-        )| Condition {
-            local,
-            mark_collides,
-            process_unseen,
-            writes_wait,
-            follows_name: false,
-            resources,
-            syncing,
-            obstacle,
-            persistence,
-            mark,
-            markable,
-            from_disk,
-        },
+    (
+        any::<[bool; 7]>(),
+        option::of(obstacle()),
+        persistence,
+        mark,
+        option::of(resources),
+        local,
+        option::of(shard()),
     )
+        .prop_map(
+            |(
+                [syncing, markable, from_disk, mark_collides, process_unseen, writes_wait, bus_unreachable],
+                obstacle,
+                persistence,
+                mark,
+                resources,
+                local,
+                shard,
+            )| Condition {
+                shard: shard.map(Into::into),
+                local,
+                mark_collides,
+                process_unseen,
+                writes_wait,
+                bus_unreachable,
+                follows_name: false,
+                resources,
+                syncing,
+                obstacle,
+                persistence,
+                mark,
+                markable,
+                from_disk,
+            },
+        )
 }
 
 prop_compose! {

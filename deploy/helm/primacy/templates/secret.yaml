@@ -3,7 +3,7 @@
 {{- fail "existingSecret: it is empty, but the sites must share their passwords and their authority; see deploy/manual/kubernetes.md" }}
 {{- end }}
 {{- if not (or .Values.renderSecret (include "primacy.canLookUp" .)) }}
-{{- fail "existingSecret: it is empty, and this rendering cannot look into the cluster, as with helm template and Argo CD. Each sync would replace the passwords and certificates. Create the Secret once, and name it in existingSecret; see deploy/manual/argo-cd.md. For a preview, add --dry-run=server. To print a new Secret, add --set renderSecret=true" }}
+{{- fail "existingSecret: it is empty, and this rendering cannot look into the cluster, as with helm template and Argo CD. Each sync would replace the passwords and certificates. Create the Secret once, and name it in existingSecret; see deploy/manual/kubernetes.md#argo-cd. For a preview, add --dry-run=server. To print a new Secret, add --set renderSecret=true" }}
 {{- end }}
 {{- $name := include "primacy.name" . }}
 {{- $found := lookup "v1" "Secret" .Release.Namespace $name }}

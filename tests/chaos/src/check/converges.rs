@@ -43,7 +43,7 @@ async fn settle(world: &World, clients: &Clients, record: &Record, began: Instan
     for site in 0..SITES.len() {
         world.node(site)?.wait_ready(left()).await?;
     }
-    operator::follow_remedy(&world.d.cluster.cli(), record).await?;
+    operator::follow_remedies(world, record).await?;
     let primary = wait_for("a group at rest", left(), async || {
         let primary = world.d.wait_settled(Duration::from_secs(2)).await?;
         let checks = world.d.cli(["--timeout", "5s", "switchover", GROUP, "--dry-run"]).await?;

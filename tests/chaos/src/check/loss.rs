@@ -8,12 +8,11 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
 use primacy_testbed::ledger::{Lost, LostRecord};
-use primacy_testbed::{Deployment, Ledger, RedisAddress};
+use primacy_testbed::{Cli, Ledger, RedisAddress, RedisGroup};
 use serde_json::Value;
 
 use super::Violation;
 use super::reads::Allowance;
-use crate::world::GROUP;
 
 /// The missing records that are known, and the last epoch that was read from the history.
 #[derive(Debug, Default)]
@@ -35,14 +34,16 @@ impl LossAccount {
     /// When either cannot be read.
     pub(crate) async fn check(
         &mut self,
-        d: &Deployment,
+        cli: &Cli,
+        group: &RedisGroup,
         primary: &str,
         ledgers: &(Ledger, Ledger),
         gates_lose_nothing: bool,
     ) -> Result<(Vec<Violation>, Allowance)> {
-        let since: Vec<Value> = history(d).await?.into_iter().filter(|t| epoch(t) > self.epoch).collect();
+        let since: Vec<Value> =
+            history(cli, group.name()).await?.into_iter().filter(|t| epoch(t) > self.epoch).collect();
         let reported = since.iter().map(bytes).fold(0, u64::saturating_add);
-        let address = RedisAddress::new(d.group.member(primary)?.address());
+        let address = RedisAddress::new(group.member(primary)?.address());
         let direct = newly_lost(ledgers.0.lost(&address).await?, &mut self.direct);
         let gated = newly_lost(ledgers.1.lost(&address).await?, &mut self.gated);
         self.lost.0 += direct.count();
@@ -88,8 +89,8 @@ fn bytes(transition: &Value) -> u64 {
     }
 }
 
-async fn history(d: &Deployment) -> Result<Vec<Value>> {
-    let output = d.cli(["history", GROUP, "--last", "100", "-o", "json"]).await?.success()?;
+async fn history(cli: &Cli, group: &str) -> Result<Vec<Value>> {
+    let output = cli.run(["history", group, "--last", "100", "-o", "json"]).await?.success()?;
     let lines = output.stdout.lines().map(serde_json::from_str);
     let mut all: Vec<Value> = lines.collect::<Result<_, _>>().context("the history is not JSON")?;
     // A transition that still waits may lose more. It counts when it has ended.

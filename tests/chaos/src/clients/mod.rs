@@ -9,7 +9,7 @@ pub(crate) mod pulse;
 mod watch;
 mod write;
 
-pub(crate) use write::{direct_delay, gate_name};
+pub(crate) use write::{direct_delay, gate_name, shard_writers};
 
 use std::future::Future;
 

@@ -45,7 +45,7 @@ impl Pulse {
 async fn write(gate: &str, acks: &Mutex<Vec<Instant>>) -> Result<()> {
     let mut connection = Connection::open(gate).await?;
     loop {
-        connection.send(&encode(&["SET", "pulse", "1"])).await?;
+        connection.send(&encode(&["SET", "{b}pulse", "1"])).await?;
         if connection.receive().await? == ["+OK"] {
             acks.lock().push(Instant::now());
         }

@@ -11,7 +11,7 @@ use super::ask::connect;
 use crate::dialer::Dialer;
 use crate::fault::SITES;
 use crate::record::{Record, WatchContent, WatchEvent, WatchLine};
-use crate::world::{AddressBook, NodeAddresses, World};
+use crate::world::{AddressBook, GROUP, NodeAddresses, World};
 
 const PAUSE: Duration = Duration::from_millis(100);
 const OPEN_WITHIN: Duration = Duration::from_secs(2);
@@ -23,8 +23,16 @@ const SILENCE_MAX: Duration = Duration::from_secs(15);
 pub(super) fn start(world: &World, record: &Record, tasks: &mut JoinSet<()>) {
     for site in 0..SITES.len() {
         let (address_book, record) = (world.address_book.clone(), record.clone());
-        let stays =
-            Watcher { number: site, site, last: None, address_book, dialer: world.dialer.clone(), record };
+        let groups = world.other_shards.iter().map(|_| GROUP.to_owned()).collect();
+        let stays = Watcher {
+            number: site,
+            site,
+            last: None,
+            groups,
+            address_book,
+            dialer: world.dialer.clone(),
+            record,
+        };
         // A second watcher that goes from node to node, like a client whose node died.
         let wanders = Watcher { number: SITES.len() + site, ..stays.clone() };
         tasks.spawn(stays.run());
@@ -38,6 +46,8 @@ struct Watcher {
     site: usize,
     /// The last revision that was seen.
     last: Option<u64>,
+    /// Empty for all. The checks know only one group.
+    groups: Vec<String>,
     address_book: AddressBook,
     dialer: Dialer,
     record: Record,
@@ -63,7 +73,7 @@ impl Watcher {
     /// Reads until the stream ends, or until the site has another node.
     async fn follow(&mut self, node: &NodeAddresses) {
         let Some(mut client) = connect(&self.dialer, node).await else { return };
-        let request = v1::WatchRequest { groups: Vec::new(), from_revision: self.last };
+        let request = v1::WatchRequest { groups: self.groups.clone(), from_revision: self.last };
         let opened = timeout(OPEN_WITHIN, client.watch(request)).await;
         let mut stream = match opened {
             Ok(Ok(response)) => response.into_inner(),

@@ -8,8 +8,9 @@ use anyhow::{Context, Result};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use primacy_client::Client;
-use primacy_testbed::load::RunId;
-use primacy_testbed::{Load, LoadOptions, Locate, Target};
+use primacy_testbed::load::{RunId, StaticLocate};
+use primacy_testbed::redis_cluster::shard_gate;
+use primacy_testbed::{Load, LoadOptions, Locate, Shard, ShardedLoad, Target};
 
 use crate::fault::SITES;
 use crate::history::Level;
@@ -22,13 +23,14 @@ const RETRY: Duration = Duration::from_millis(10);
 /// Only a safety limit: an act stops its writers earlier.
 const DURATION_MAX: Duration = Duration::from_mins(30);
 const LOOKUP_WITHIN: Duration = Duration::from_secs(2);
+const GATE_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn options(prefix: &str) -> LoadOptions {
     LoadOptions {
         writers: WRITERS,
         pace: Some(PACE),
         duration_max: DURATION_MAX,
-        key_prefix: prefix.to_owned(),
+        key_prefix: format!("{{b}}{prefix}"),
         retry_pause: RETRY,
         ..LoadOptions::default()
     }
@@ -55,13 +57,26 @@ pub(super) fn gated(world: &World) -> Result<Load> {
     };
     // A gate sends each write over the WAN, and each reply waits for the witness or for another site.
     // These writers give up before a gate does, and try the next one. The clients in `levels` wait.
-    let options = LoadOptions {
-        response_timeout: Duration::from_secs(3),
-        through_gate: true,
-        run_id,
-        ..options("gated")
+    let options =
+        LoadOptions { response_timeout: GATE_TIMEOUT, through_gate: true, run_id, ..options("gated") };
+    Load::start(options, GateLocate { address_book: world.address_book.clone(), shard: 1 })
+}
+
+/// The writers of another shard than the first: direct, and through the gates.
+pub(crate) fn shard_writers(world: &World, shard: &Shard) -> Result<(Load, Load)> {
+    let light = |name: &str| LoadOptions {
+        duration_max: DURATION_MAX,
+        ..ShardedLoad::light(&format!("{}{name}", shard.tag))
     };
-    Load::start(options, GateLocate { address_book: world.address_book.clone() })
+    let direct = LoadOptions { strays: shard.group.targets(), stray_pace: RETRY, ..light("direct") };
+    let gated = LoadOptions {
+        writers: WRITERS,
+        response_timeout: GATE_TIMEOUT,
+        through_gate: true,
+        ..light("gated")
+    };
+    let gates = GateLocate { address_book: world.address_book.clone(), shard: shard.number };
+    Ok((Load::start(direct, StaticLocate::new(shard.group.targets()))?, Load::start(gated, gates)?))
 }
 
 /// Finds the primary through the SDK, which knows all present nodes.
@@ -109,6 +124,8 @@ impl Locate for SdkLocate {
 /// Tries the gates in turn.
 struct GateLocate {
     address_book: AddressBook,
+    /// The number of the shard. The address book has the ports of the first.
+    shard: u16,
 }
 
 /// The name of a site's gate in the ledger.
@@ -120,8 +137,8 @@ impl Locate for GateLocate {
     fn locate<'a>(&'a self, failed: Option<&'a Target>) -> BoxFuture<'a, Result<Target>> {
         let after = |failed: &Target| (0..SITES.len()).find(|site| gate_name(*site) == failed.member);
         let site = failed.and_then(after).map_or(0, |site| (site + 1) % SITES.len());
-        let target =
-            self.address_book.at(site).map(|node| Target::new(gate_name(site), node.gate(Level::Strong)));
-        std::future::ready(target.context("no gate is known")).boxed()
+        let node = self.address_book.at(site).context("no gate is known");
+        let address = node.and_then(|node| shard_gate(node.gate(Level::Strong), self.shard - 1));
+        std::future::ready(address.map(|address| Target::new(gate_name(site), address))).boxed()
     }
 }

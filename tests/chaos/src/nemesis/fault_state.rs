@@ -70,12 +70,11 @@ impl FaultState {
     ) -> Result<()> {
         let want = wanted(active, now);
         for site in 0..COUNT {
-            let redis = world.d.group.member(&World::member(site))?;
             if want.frozen_redis[site] != self.frozen_redis[site] {
                 if !want.frozen_redis[site] {
                     record.recorded().woken.push((World::member(site), Instant::now()));
                 }
-                freeze(redis.process(), want.frozen_redis[site])?;
+                world.servers(site).try_for_each(|redis| freeze(redis.process(), want.frozen_redis[site]))?;
             }
             if want.frozen_node[site] != self.frozen_node[site] {
                 freeze(world.node(site)?.process(), want.frozen_node[site])?;
@@ -183,6 +182,9 @@ fn wanted(active: &[ActiveFault], now: Instant) -> FaultState {
             | Fault::Reload(_)
             | Fault::Evacuate(_)
             | Fault::Replace(_)
+            | Fault::LoseNodesConf(_)
+            | Fault::BumpEpoch(_)
+            | Fault::Takeover(_)
             | Fault::Operator(_) => {}
         }
     }

@@ -96,6 +96,9 @@ fn describe(text: &mut String, act: &Act) {
         gated.acked(),
         act.account.lost.1
     );
+    for (number, summary) in (2..).zip(&act.shards) {
+        let _ = writeln!(text, "  shard {number}     {summary}");
+    }
     let reads = |freshness| act.recorded.reads.iter().filter(|read| read.freshness == freshness).count();
     let _ = writeln!(
         text,

@@ -7,6 +7,7 @@ pub(crate) mod flapping;
 mod gates;
 mod host_off;
 pub(crate) mod restart;
+mod shard;
 mod unfenced;
 
 use crate::setup::Setup;
@@ -28,6 +29,8 @@ pub enum Family {
     Unfenced,
     /// The primary falls silent in a group whose clients all use gates.
     Gates,
+    /// The group is one shard of a Redis Cluster.
+    Shard,
 }
 
 impl Family {
@@ -40,6 +43,7 @@ impl Family {
             Family::HostOff => host_off::SEEDS,
             Family::Unfenced => unfenced::SEEDS,
             Family::Gates => gates::SEEDS,
+            Family::Shard => shard::SEEDS,
         }
     }
 
@@ -51,6 +55,7 @@ impl Family {
             Family::HostOff => host_off::setup(seed),
             Family::Unfenced => unfenced::setup(seed),
             Family::Gates => gates::setup(seed),
+            Family::Shard => shard::setup(seed),
         }
     }
 
@@ -58,6 +63,7 @@ impl Family {
         match self {
             Family::Random => crate::coverage::wanted(),
             Family::Restart => restart::wanted(),
+            Family::Shard => shard::wanted(),
             Family::Flapping => vec!["rule leave_unstable".to_owned()],
             Family::HostOff => vec!["proof waived".to_owned(), "rule host_off".to_owned()],
             Family::Gates => {

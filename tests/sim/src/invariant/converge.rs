@@ -93,6 +93,8 @@ fn leads_for_long(world: &World) -> bool {
 fn best(world: &World) -> Option<usize> {
     let up =
         (0..world.servers.len()).filter(|m| world.servers[*m].runs() && !world.truth.taken_out.contains(m));
+    // The checks refuse a server without nodes.conf.
+    let up = up.filter(|m| !world.is_shard() || world.servers[*m].cluster.claim.is_some());
     up.max_by_key(|m| (world.servers[*m].keys > 0, world.servers[*m].place.offset))
 }
 

@@ -30,9 +30,11 @@ pub(crate) fn effect(world: &mut World, m: usize, epoch: Option<Epoch>, control:
     let needed = match control {
         // A candidate at the end of a tail is promoted before its rescue is committed.
         Control::Promote { .. } | Control::Look | Control::ReadTail { .. } => Some(Phase::Rescue),
-        Control::Open { .. } | Control::SetFence { .. } | Control::Follow { .. } | Control::Mark(_) => {
-            Some(Phase::Redirect)
-        }
+        Control::Open { .. }
+        | Control::SetFence { .. }
+        | Control::Follow { .. }
+        | Control::Mark(_)
+        | Control::RaiseEpoch { .. } => Some(Phase::Redirect),
         Control::Lift { .. } => Some(Phase::RollBack),
         Control::Fence { .. } | Control::Detach { .. } => Some(Phase::Fence),
         Control::Probe

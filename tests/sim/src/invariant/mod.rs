@@ -19,6 +19,7 @@ pub(crate) mod quorum;
 pub(crate) mod residue;
 pub(crate) mod runs;
 pub(crate) mod sealed;
+pub(crate) mod shard;
 pub(crate) mod stopped;
 pub(crate) mod unstable;
 pub(crate) mod watch;

@@ -115,6 +115,7 @@ impl World {
             }
             // The modelled servers have no limit of memory.
             ActionKind::Tune { .. } => Control::Reach,
+            ActionKind::RaiseEpoch { above } => Control::RaiseEpoch { above: above.0 },
             ActionKind::Kill { .. } | ActionKind::RecoverTail { .. } => return None,
         })
     }
@@ -303,6 +304,7 @@ impl World {
             (ActionKind::Open { .. }, _) => Outcome::Opened,
             (ActionKind::Mark { .. }, _) => Outcome::Marked,
             (ActionKind::Tune { .. }, _) => Outcome::Tuned,
+            (ActionKind::RaiseEpoch { .. }, _) => Outcome::EpochRaised,
             (ActionKind::Follow { .. }, _) => Outcome::Following,
             _ => return Err(("an answer to another question".to_owned(), false)),
         })

@@ -14,7 +14,7 @@ use std::sync::Arc;
 impl World {
     pub(crate) fn control_arrives(&mut self, m: usize, conn: ConnId, id: u32, control: Control) {
         self.servers[m].controls.insert(conn);
-        let answer = self.run_control(m, conn, control);
+        let answer = self.refusal_in_shard(m, &control).unwrap_or_else(|| self.run_control(m, conn, control));
         self.end_pauses(m);
         self.send(conn, End::Server(m), Payload::Answer { id, answer: Box::new(answer) });
     }
@@ -35,6 +35,7 @@ impl World {
                 Answer::Done
             }
             Control::Mark(_) => Answer::Refused("it refuses writes".to_owned(), false),
+            Control::RaiseEpoch { above } => self.raise_epoch(m, above),
             Control::Reach => self.reach(m),
             Control::Fence { pause_us } => self.run_fence(m, conn, pause_us),
             Control::Detach { promoted } => {
@@ -42,7 +43,7 @@ impl World {
                 self.shut(m);
                 self.servers[m].read_only = true;
                 if !promoted {
-                    self.replicate_from(m, Source::Nowhere);
+                    self.point_at(m, Source::Nowhere);
                 } else if !self.servers[m].is_primary() {
                     return Answer::Refused("it is no primary".to_owned(), false);
                 }
@@ -80,7 +81,9 @@ impl World {
             Control::Follow { primary, evict } => {
                 self.shut(m);
                 self.servers[m].read_only = true;
-                self.replicate_from(m, Source::Member(primary));
+                if !self.point_at(m, Source::Member(primary)) {
+                    return Answer::Refused("gossip names another primary".to_owned(), false);
+                }
                 self.servers[m].promoted_from = None;
                 self.servers[m].pings = true;
                 self.unpause(m);
@@ -91,7 +94,7 @@ impl World {
             }
             Control::ReadTail { node } => {
                 self.shut(m);
-                self.replicate_from(m, Source::Tail(node));
+                self.point_at(m, Source::Tail(node));
                 Answer::Done
             }
             Control::CloseReplica { member } => {
@@ -161,6 +164,9 @@ impl World {
         self.servers[m].promoted_from = expected.map(id_of);
         if !self.has(Defect::NotRefusedAtPromotion) {
             self.switch_users(m, admit, refuse);
+        }
+        if self.is_shard() {
+            self.take_over(m);
         }
         let server = &self.servers[m];
         let (previous, start) = match server.replid2 {

@@ -18,6 +18,9 @@ impl World {
         if !residue::is_watched(self, m) {
             self.servers[m].unwatched_at = now;
         }
+        if self.is_shard() {
+            self.gossip(m);
+        }
         self.tend_link(m);
         self.close_silent(m);
         self.servers[m].count_good(now);

@@ -31,7 +31,7 @@ impl World {
             (status.condition.persistence, status.condition.markable) = (persistence, true);
             status.keys = u64::from(self.has_keys(m));
         }
-        status
+        if self.is_shard() { self.as_shard(m, status) } else { status }
     }
 
     pub(super) fn write_mark(&mut self, m: usize, mark: DataMark) {

@@ -101,6 +101,9 @@ impl World {
         server.source = Some(Source::Nowhere);
         server.min_replicas = FENCED_MIN_REPLICAS;
         let run = server.run;
+        if self.is_shard() {
+            self.boot_in_cluster(m, before.cluster, disk);
+        }
         let phase = self.dice.below(1_000_000);
         self.schedule(self.now + phase, Event::Cron { server: m, run });
         self.server_changed(m);

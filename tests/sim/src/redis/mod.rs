@@ -11,11 +11,13 @@ mod client;
 mod control;
 mod cron;
 mod disk;
+mod gossip;
 mod life;
 mod replica;
 mod source;
 
 pub(crate) use disk::Contents;
+pub(crate) use gossip::ShardFault;
 #[cfg(test)]
 pub(crate) use life::Disk;
 pub(crate) use replica::id_of;
@@ -126,6 +128,7 @@ pub(crate) struct Server {
     pub(crate) saved: Option<(Place, u32)>,
     /// The epoch under which it was promoted or opened. Only invariants may read this.
     pub(crate) promoted: u64,
+    pub(crate) cluster: gossip::ClusterMode,
     pub(crate) inbox: Vec<crate::world::Event>,
 }
 
@@ -176,6 +179,7 @@ impl Server {
             flushing: false,
             saved: None,
             promoted: 0,
+            cluster: gossip::ClusterMode::default(),
             inbox: vec![],
         }
     }

@@ -30,7 +30,7 @@ impl World {
             Some(Source::Tail(n)) => End::Node(n),
             Some(Source::Nowhere | Source::Foreign) | None => return,
         };
-        if server.stage != Stage::Down || to == End::Server(m) {
+        if server.stage != Stage::Down || to == End::Server(m) || !self.may_log_in(m) {
             return;
         }
         let at = server.wall_s(self.now);

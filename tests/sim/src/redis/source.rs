@@ -35,6 +35,7 @@ impl World {
             acked: 0,
             sent: if partial { from } else { place.offset },
         };
+        crate::invariant::shard::feeds(self, m, conn, &replica);
         self.servers[m].replicas.insert(conn, replica);
         if partial {
             self.coverage.mark(Mark::PartialResync);

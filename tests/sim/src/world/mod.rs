@@ -140,6 +140,9 @@ impl World {
             let phase = self.dice.below(1_000_000);
             self.schedule(self.now + phase, Event::Cron { server: m, run: 1 });
         }
+        if self.is_shard() {
+            self.create_cluster();
+        }
         self.run_before_us();
         for n in 0..self.setup.nodes.len() {
             let node = Node::new(self, n);

@@ -283,6 +283,7 @@ impl World {
         if let Some(t) = by {
             invariant::gate_fence::promoted(self, last.0, t.proof.as_ref());
             invariant::newest::promoted(self, m, t);
+            invariant::shard::promoted(self, t);
         }
     }
 

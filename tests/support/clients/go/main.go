@@ -27,6 +27,8 @@ func main() {
 		runRedis(openCluster, args)
 	case "redis-valkey-go":
 		runRedis(openValkey, args)
+	case "cluster-go-redis":
+		runRedis(openShards, args)
 	case "gate-go-redis":
 		runGate(name, args[0], args[1])
 	default:

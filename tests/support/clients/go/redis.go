@@ -34,6 +34,10 @@ func openCluster(sentinels []string, group string) setter {
 	return setterOf(redis.NewFailoverClusterClient(&redis.FailoverOptions{MasterName: group, SentinelAddrs: sentinels}))
 }
 
+func openShards(gates []string, _ string) setter {
+	return setterOf(redis.NewClusterClient(&redis.ClusterOptions{Addrs: gates}))
+}
+
 func setterOf(client redis.Cmdable) setter {
 	return func(key string) error { return client.Set(context.Background(), key, "1", 0).Err() }
 }

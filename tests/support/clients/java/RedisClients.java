@@ -1,6 +1,7 @@
 import io.lettuce.core.RedisClient;
 import io.lettuce.core.RedisURI;
 import io.lettuce.core.api.StatefulRedisConnection;
+import io.lettuce.core.cluster.RedisClusterClient;
 import io.lettuce.core.codec.StringCodec;
 import io.lettuce.core.masterreplica.MasterReplica;
 import java.util.Arrays;
@@ -58,6 +59,14 @@ public final class RedisClients {
             }
             case "redis-redisson" -> () -> openRedisson(addresses, group);
             case "geo-jedis" -> () -> openGeoJedis(addresses);
+            case "cluster-jedis" -> () -> {
+                var client = redis.clients.jedis.RedisClusterClient.create(addresses.get(0));
+                return key -> client.set(key, "1");
+            };
+            case "cluster-lettuce" -> () -> {
+                var commands = RedisClusterClient.create("redis://" + addresses.get(0)).connect().sync();
+                return key -> commands.set(key, "1");
+            };
             default -> throw new IllegalArgumentException("there is no client " + name);
         };
     }

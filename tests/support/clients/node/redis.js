@@ -17,6 +17,7 @@ const CLIENTS = {
     "redis-ioredis": () => openIoredis({}),
     "redis-ioredis-detector": () => openIoredis({ failoverDetector: true }),
     "redis-node-redis": openNodeRedis,
+    "cluster-ioredis": openCluster,
 };
 
 limitLifetime();
@@ -33,6 +34,12 @@ for (let n = 0; ; n++) {
 async function openIoredis(options) {
     const { Redis } = await import("ioredis");
     return new Redis({ sentinels, name: group, ...options }).on("error", log);
+}
+
+/** @returns {Promise<Client>} */
+async function openCluster() {
+    const { Cluster } = await import("ioredis");
+    return new Cluster([`redis://${addresses}`]).on("error", log);
 }
 
 /** @returns {Promise<Client>} */

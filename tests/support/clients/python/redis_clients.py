@@ -62,10 +62,16 @@ def open_geo(gates: Addresses, _group: str) -> Write:
     return lambda key: client.set(key, 1)  # type: ignore[misc]
 
 
+def open_cluster(gates: Addresses, _group: str) -> Write:
+    client = redis.RedisCluster(*gates[0])
+    return lambda key: client.set(key, 1)
+
+
 CLIENTS: dict[str, Callable[[Addresses, str], Write]] = {
     "redis-py": open_sync,
     "redis-py-asyncio": open_asyncio,
     "geo-redis-py": open_geo,
+    "cluster-redis-py": open_cluster,
 }
 
 if __name__ == "__main__":

@@ -2,6 +2,7 @@
 //!
 //! Each batch is a transaction that watches a mark in its database, and begins by adding its keys to that mark. So no copy
 //! arrives after a client has emptied the database, and the backup tells copies from the writes of applications.
+//! A shard gets a transaction for each slot, and its mark is checked after them.
 
 use crate::batches::Batch;
 use crate::connection::{Connection, Info, cmd, number};
@@ -29,22 +30,21 @@ impl Guard {
     /// Selects the database of the next batches, and marks it.
     pub(crate) async fn enter(&self, primary: &mut Connection, database: u32) -> Result<()> {
         primary.select(database).await?;
-        primary.transaction(&[cmd!["SET", self.mark, "0"]]).await?;
-        if !marks::watch(primary, database, self.mark).await? {
+        primary.transaction(&[cmd!["SET", primary.mark(self.mark), "0"]]).await?;
+        if primary.shard.is_none() && !marks::watch(primary, database, self.mark).await? {
             return Err(Error::emptied());
         }
         if self.mark == marks::STAGING { marks::check_unused(primary, database).await } else { Ok(()) }
     }
 
     pub(crate) async fn write(&mut self, primary: &mut Connection, batch: Batch) -> Result<()> {
-        let mut commands = vec![cmd!["MULTI"], cmd!["INCRBY", self.mark, batch.keys.to_string()]];
-        commands.extend(batch.commands);
-        commands.extend([
-            cmd!["EXEC"],
-            cmd!["WATCH", self.mark],
-            cmd!["EXISTS", self.mark],
-            cmd!["INFO", "memory"],
-        ]);
+        let mut commands = if let Some(slots) = &primary.shard {
+            [slots.transactions(&batch.commands)?, vec![cmd!["PING"]]].concat()
+        } else {
+            let begin = [cmd!["MULTI"], cmd!["INCRBY", self.mark, batch.keys.to_string()]];
+            begin.into_iter().chain(batch.commands).chain([cmd!["EXEC"], cmd!["WATCH", self.mark]]).collect()
+        };
+        commands.extend([cmd!["EXISTS", primary.mark(self.mark)], cmd!["INFO", "memory"]]);
         let replies = primary.pipeline(&commands).await?;
         let [.., Value::Array(_), _, Value::Number(1), memory] = &replies[..] else {
             return Err(Error::emptied());

@@ -18,6 +18,7 @@ use crate::error::{Check, Error, Result};
 use crate::fit::{self, Version};
 use crate::later::{LOOK_EVERY, STORED_WITHIN};
 use crate::scratch::ScratchServer;
+use crate::shard::{self, OwnSlots};
 use crate::{Existing, Phase, Progress, Recipe, Scratch, marks};
 use futures::future::{BoxFuture, join_all};
 use primacy_base::WallTime;
@@ -123,12 +124,13 @@ impl RestoreId {
     }
 
     /// In a transaction they leave a mark in the stream, and no key.
-    fn mark(self, mark: Mark) -> [Vec<u8>; 2] {
-        [cmd!["SET", self.key(mark), ""], cmd!["DEL", self.key(mark)]]
+    fn mark(self, mark: Mark, primary: &Connection) -> [Vec<u8>; 2] {
+        let key = primary.mark(&self.key(mark));
+        [cmd!["SET", key, ""], cmd!["DEL", key]]
     }
 
-    fn done(self, keys: u64) -> Vec<u8> {
-        cmd!["SET", marks::DONE, format!("{} {keys}", self.0.0)]
+    fn done(self, keys: u64, primary: &Connection) -> Vec<u8> {
+        cmd!["SET", primary.mark(marks::DONE), format!("{} {keys}", self.0.0)]
     }
 }
 
@@ -205,6 +207,10 @@ impl<'a> InPlace<'a> {
 
     /// Returns how many databases each member has. A standby that lacks one would write into another.
     async fn check(&self, source: &mut ScratchServer, census: &Census, members: &Members) -> Result<u32> {
+        if let Some(slots) = OwnSlots::read(&mut members.primary.connect().await?).await? {
+            slots.check(&mut source.connection, census, self.selection).await?;
+            shard::check_pruning(self.recipe, self.selection).await?;
+        }
         let mut fewest = u32::MAX;
         for member in members.standbys.iter().chain([&members.primary]) {
             let member = &mut member.connect().await?;
@@ -285,11 +291,20 @@ impl<'a> InPlace<'a> {
             swap.commit(&mut copier, id).await?
         } else {
             self.wait_for_backup(copier.target, id, undo).await?;
+            // Only now the backup is known to have a move that has just ended.
+            if copier.target.shard.is_some() {
+                copier.target.keep_during(shard::check_pruning(self.recipe, self.selection)).await?;
+            }
             self.progress.begin(Phase::Copying, census.count.restored);
-            copier.target.transaction(&id.mark(Mark::Begin)).await?;
+            copier.target.transaction(&id.mark(Mark::Begin, copier.target)).await?;
             let keys = copier.copy_over(census).await?;
             copy::check_no_eviction(copier.target, evicted).await?;
-            copier.target.transaction(&[&id.mark(Mark::End)[..], &[id.done(keys)]].concat()).await?;
+            copier
+                .target
+                .transaction(
+                    &[&id.mark(Mark::End, copier.target)[..], &[id.done(keys, copier.target)]].concat(),
+                )
+                .await?;
             keys
         };
         self.progress.begin(Phase::Confirming, 0);
@@ -303,7 +318,7 @@ impl<'a> InPlace<'a> {
         }
         self.progress.begin(Phase::Confirming, 0);
         let info = primary.info().await?;
-        primary.transaction(&id.mark(Mark::Probe)).await?;
+        primary.transaction(&id.mark(Mark::Probe, primary)).await?;
         primary.keep_during(self.stored_beyond(&info)).await
     }
 
@@ -341,7 +356,7 @@ pub fn abandon(id: RestoreId, cluster: &dyn Cluster) -> BoxFuture<'_, Result<Res
                 None if staging.is_empty() => RestoreOutcome::NoCopies,
                 None => {
                     // A full primary refuses the mark. The search for it then fails, and says so.
-                    session.writer.transaction(&id.mark(Mark::Removal)).await.ok();
+                    session.writer.transaction(&id.mark(Mark::Removal, &session.writer)).await.ok();
                     RestoreOutcome::CopiesRemoved
                 }
             })

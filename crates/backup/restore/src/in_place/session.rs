@@ -6,6 +6,7 @@
 use super::{Cluster, Members, RestoreId};
 use crate::connection::{Connection, Endpoint, Info, cmd, number, text};
 use crate::error::{Error, Result};
+use crate::shard::OwnSlots;
 use crate::{NAME, marks, random_id};
 use primacy_runtime::{sleep, timeout};
 use std::time::Duration;
@@ -47,14 +48,15 @@ impl Session {
         if !writer.info().await?.is_primary() {
             return Err(Error::Interrupted(format!("{} is no longer the primary", primary.address)));
         }
+        writer.shard = OwnSlots::read(&mut control).await?;
         Ok(Session { control, writer, standbys: members.standbys.clone() })
     }
 
     /// None if the restore has not happened.
     pub(super) async fn keys_restored(&mut self, id: RestoreId) -> Result<Option<u64>> {
-        for database in marks::databases_with(&mut self.writer, marks::DONE).await? {
+        for (database, key) in marks::find(&mut self.writer, marks::DONE).await? {
             self.writer.select(database).await?;
-            let mark = text(&self.writer.call(cmd!["GET", marks::DONE]).await?);
+            let mark = text(&self.writer.call(cmd!["GET", key]).await?);
             if let Some(keys) = mark.strip_prefix(&format!("{} ", id.0.0)).and_then(|keys| keys.parse().ok())
             {
                 return Ok(Some(keys));

@@ -1,4 +1,9 @@
 //! Fills spare databases of the primary, and swaps them in.
+//!
+//! A database is spare if it is empty and no client has selected it. The restore fails if an application begins to
+//! write there, or if the primary comes within 4 MiB of `maxmemory`. At the swap, tracking clients empty their
+//! caches, a `WATCH` fails, no keyspace event is sent, and a blocked `XREADGROUP` ends if its group did not exist at
+//! that moment.
 
 use super::{Mark, RestoreId};
 use crate::connection::{Connection, cmd, select};
@@ -64,7 +69,7 @@ impl Swap {
     /// Returns the number of keys. `SWAPDB` tells no client that its cache is outdated, but `FLUSHDB` of any database
     /// tells all of them.
     pub(super) async fn commit(&self, copier: &mut Copier<'_>, id: RestoreId) -> Result<u64> {
-        let mut commands = id.mark(Mark::Begin).to_vec();
+        let mut commands = id.mark(Mark::Begin, copier.target).to_vec();
         commands.extend(copier.functions().await?);
         let primary = &mut *copier.target;
         for pair in &self.pairs {
@@ -81,7 +86,7 @@ impl Swap {
         script.extend(self.pairs.iter().map(|pair| pair.live.to_string()));
         commands.push(primacy_resp::command(&script));
         let keys = self.pairs.iter().map(|pair| pair.keys).sum();
-        commands.extend(id.mark(Mark::End).into_iter().chain([id.done(keys)]));
+        commands.extend(id.mark(Mark::End, primary).into_iter().chain([id.done(keys, primary)]));
         primary.transaction(&commands).await.map(|_| keys)
     }
 }

@@ -1,5 +1,7 @@
 //! Recognises bursts of deletions. Keys that expire or are evicted look the same in the stream, so a burst must stand
 //! out from the seconds before it.
+//!
+//! A burst is a second that deletes at least 100 keys, and ten times as many as usual.
 
 use crate::Found;
 use primacy_base::WallTime;

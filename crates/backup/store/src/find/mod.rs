@@ -3,7 +3,7 @@
 mod bursts;
 mod subject;
 
-pub use subject::Subject;
+pub use subject::{EMPTY_DUMP_BYTES, Subject};
 
 use crate::catalogue::Span;
 use crate::format::content::Content;

@@ -1,4 +1,6 @@
 //! Which commands a search finds. There may be no server to ask, so the places of keys are listed here.
+//!
+//! The stream has the effects of a script, not its call. Of most commands of modules, only the first argument counts.
 
 use crate::Command;
 use crate::commands::changes_data;
@@ -12,13 +14,18 @@ pub enum Subject {
     Command(String),
     /// Those that change a key of this name in any database, or replace a whole database.
     Key(Vec<u8>),
+    /// Each `SET` of a key that begins with this text.
+    Mark(String),
 }
+
+/// A dump without functions has only a version and a checksum. A gate restores one where it needs a write without a key.
+pub const EMPTY_DUMP_BYTES: usize = 10;
 
 impl Subject {
     /// How much of each word the search needs. The added byte tells a longer word from an equal one.
     pub(super) fn word_bytes(&self) -> usize {
         match self {
-            Subject::Command(words) => words.len() + 1,
+            Subject::Command(words) | Subject::Mark(words) => words.len() + 1,
             Subject::Key(key) => key.len() + 1,
             Subject::Destructive => 0,
         }
@@ -29,10 +36,11 @@ impl Subject {
     }
 
     pub(super) fn matches(&self, command: &Command) -> bool {
-        let [name, first, _] = &command.words;
+        let [name, first, second] = &command.words;
         match self {
             Subject::Destructive if name == b"FUNCTION" => {
-                !first.eq_ignore_ascii_case(b"LOAD") && !is_own(command)
+                let is_empty_write = first == b"RESTORE" && second.len() == EMPTY_DUMP_BYTES;
+                !first.eq_ignore_ascii_case(b"LOAD") && !is_own(command) && !is_empty_write
             }
             Subject::Destructive => {
                 replaces_database(name) || name.starts_with(b"FT.DROP") || name.starts_with(b"FT._DROP")
@@ -46,6 +54,7 @@ impl Subject {
                     )
                 })
             }
+            Subject::Mark(start) => name.eq_ignore_ascii_case(b"SET") && first.starts_with(start.as_bytes()),
             Subject::Key(_) => replaces_database(name),
         }
     }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 const WITHOUT_NODE: &str = "give --store with --backup-key-file, or --config with a node.toml that has them";
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Without a node")]
 pub(crate) struct StoreArgs {
     /// Take the store and the keys from this node.toml
@@ -101,7 +101,7 @@ impl StoreArgs {
         Ok(Backup::remote(group.clone(), Arc::new(node)))
     }
 
-    fn needs_node(&self) -> bool {
+    pub(super) fn needs_node(&self) -> bool {
         matches!(
             self,
             StoreArgs { config: None, store: None, credentials_file: None, hidden_versions: false, .. }

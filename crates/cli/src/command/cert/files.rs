@@ -1,5 +1,6 @@
 //! Writes files so that a reader never finds half of one, and the only copy of a key or a certificate is never lost.
 
+use crate::command::dry_run::check_writable;
 use crate::exit::Failure;
 use primacy_core::WallTime;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -20,13 +21,33 @@ pub(in crate::command) fn create(file: &Path, text: &str, mode: u32) -> Result<S
 
 /// Writes or replaces a file, unless that has a key or a certificate.
 pub(in crate::command) fn write(file: &Path, text: &str, mode: u32) -> Result<String, Failure> {
+    check_no_credentials(file)?;
+    replace(file, text, mode)
+}
+
+/// Makes the checks of [`write()`], and says what it would do.
+pub(in crate::command) fn foresee_write(file: &Path) -> Result<String, Failure> {
+    check_no_credentials(file)?;
+    check_place(file).map(|file| format!("would write {file}"))
+}
+
+/// Checks that a file could be created or replaced, and returns its path.
+pub(super) fn check_place(file: &Path) -> Result<String, Failure> {
+    let checked = match file.parent().filter(|_| !file.is_dir()) {
+        Some(dir) => check_writable(dir),
+        None => Err(io::ErrorKind::IsADirectory.into()),
+    };
+    checked.map(|()| file.display().to_string()).map_err(|error| unwritten(file, &error))
+}
+
+fn check_no_credentials(file: &Path) -> Result<(), Failure> {
     match file.is_file().then(|| fs::read(file)).transpose() {
         Ok(Some(before)) if primacy_tls::pem::has_credentials(&before) => Err(Failure::usage(format!(
             "{} holds a key or a certificate, and stays as it is",
             file.display()
         ))
         .remedy("name another file")),
-        Ok(_) => replace(file, text, mode),
+        Ok(_) => Ok(()),
         Err(error) => Err(unwritten(file, &error)),
     }
 }

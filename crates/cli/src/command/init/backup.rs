@@ -60,7 +60,7 @@ impl BackupOptions {
             }
             (Some(Location::S3 { .. }), None) => {
                 return Err(Failure::usage("a bucket needs an endpoint and a login")
-                    .remedy("add --backup-credentials-file, as deploy/manual/backup-store.md describes it"));
+                    .remedy("add --backup-credentials-file, as deploy/manual/backup.md describes it"));
             }
         };
         let key = Keys::new_line().map_err(|error| Failure::failed(error.to_string()))?;

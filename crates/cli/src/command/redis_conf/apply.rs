@@ -1,6 +1,6 @@
 //! `redis-conf --apply`: new lines for running servers.
 
-use super::{RedisConfArgs, from_file, lines, member_of, write};
+use super::{RedisConfArgs, foresee, from_file, lines, member_of, write};
 use crate::args::Global;
 use crate::command::adoption::{secret, usual};
 use crate::command::{Ask, failure_of, invalid_file, understood};
@@ -135,7 +135,9 @@ fn renew_file(
         return Ok(None);
     }
     keeps_logins(file, &before, &text)?;
-    if !args.dry_run {
+    if args.dry_run {
+        foresee(file)?;
+    } else {
         write(file, &text)?;
     }
     Ok(Some(format!("{member}: write {}", file.display())))

@@ -3,6 +3,7 @@
 use super::{RestoreArgs, say};
 use crate::command::backup::{Reach, catch_up};
 use crate::command::bar::Bar;
+use crate::command::dry_run::{self, Request};
 use crate::command::{Ask, failure_of, now_us, requested_by, understood};
 use crate::exit::{Exit, Failure};
 use crate::show::Stamp;
@@ -20,6 +21,9 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
     if args.cancel {
         let request =
             v1::CancelRestoreRequest { group: args.group.to_string(), requested_by: requested_by() };
+        if args.dry_run {
+            return dry_run::show_request(Request::CancelRestore(request), ask).await;
+        }
         let ended =
             follow(admin.cancel_restore(request).await.map_err(|error| failure_of(&error))?, ask).await?;
         return match ended.restored_at {
@@ -60,12 +64,13 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
         screen,
         &format!("{}\nthis sets aside what came later, so far {later}", report.moment_text(now_us())),
     )?;
-    if args.dry_run {
-        return if screen.json() { Ok(screen.object(&report)?) } else { say(screen, &report.dry_run_text()) };
-    }
     let (request, node_id, reason) = (plan.request, plan.node_id, args.asked.reason);
     let start =
         v1::StartRestoreRequest { request, node_id, again: args.again, requested_by: requested_by(), reason };
+    if args.dry_run {
+        say(screen, &dry_run::foresee(Request::StartRestore(start), &args.emergency, ask).await?.join("\n"))?;
+        return if screen.json() { Ok(screen.object(&report)?) } else { say(screen, &report.dry_run_text()) };
+    }
     let started = admin.start_restore(start).await.map_err(|error| failure_of(&error))?;
     let (id, node, group) = (started.id, started.node_id, args.group);
     say(

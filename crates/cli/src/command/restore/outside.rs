@@ -20,7 +20,7 @@ use primacy_core::Address;
 use std::path::PathBuf;
 
 /// The server of `--into`, and the scratch server on this host.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(super) struct ServerArgs {
     /// The user at the server of --into
     #[arg(long, value_name = "NAME", requires = "into_password_file")]
@@ -62,14 +62,7 @@ pub(super) async fn run(args: &RestoreArgs, global: &Global, screen: Screen) -> 
         .iter()
         .try_for_each(|directory| check_directory(directory, options.existing))
         .map_err(failure)?;
-    let backup = args.store.open(global, &args.group).await?;
-    let stored = args.store.catch_up(global, &args.group, args.time()).await?;
-    let moment = match (args.before.clone(), args.stored_time(stored, screen)?) {
-        (Some(command), time) => Moment::Before(command, time),
-        (None, Some(time)) => Moment::At(time, args.branch.clone()),
-        (None, None) => Moment::Latest,
-    };
-    let recipe = &shown(Recipe::find(&backup, &moment), progress).await.map_err(failure)?;
+    let recipe = &recipe(args, global, screen).await?;
     let mut report = report(args, recipe);
     say(screen, &report.moment_text(now_us()))?;
     if args.dry_run {
@@ -98,6 +91,17 @@ pub(super) async fn run(args: &RestoreArgs, global: &Global, screen: Screen) -> 
         )?;
     }
     if screen.json() { Ok(screen.object(&report)?) } else { Ok(()) }
+}
+
+pub(super) async fn recipe(args: &RestoreArgs, global: &Global, screen: Screen) -> Result<Recipe, Failure> {
+    let backup = args.store.open(global, &args.group).await?;
+    let stored = args.store.catch_up(global, &args.group, args.time()).await?;
+    let moment = match (args.before.clone(), args.stored_time(stored, screen)?) {
+        (Some(command), time) => Moment::Before(command, time),
+        (None, Some(time)) => Moment::At(time, args.branch.clone()),
+        (None, None) => Moment::Latest,
+    };
+    shown(Recipe::find(&backup, &moment), &Progress::default()).await.map_err(failure)
 }
 
 impl ServerArgs {

@@ -38,6 +38,12 @@ pub(super) fn complete(
     for spec in cluster.groups.iter().map(|group| &group.spec) {
         let like = if is_new_site { standby_like(spec, &fullest.host()) } else { predecessor(&goal, spec)? };
         let Some(like) = like else { continue };
+        if spec.shard().is_some() {
+            return Err(unsupported(&format!(
+                "`setup` installs no server of a Redis Cluster, as {} needs",
+                spec.name
+            )));
+        }
         if like.address.tls {
             return Err(unsupported(&format!("`setup` installs no server with TLS, as {} needs", spec.name)));
         }
@@ -58,7 +64,7 @@ pub(super) fn complete(
 
 fn unsupported(reason: &str) -> Failure {
     Failure::usage(reason)
-        .remedy("install this host by hand: `primacy cluster --help`, and deploy/manual/operations.md")
+        .remedy("install this host by hand: `primacy cluster --help`, and deploy/manual/sites.md")
 }
 
 /// The member on `host`, with a priority that takes no group from its home. A Kafka cluster does not come with a site.

@@ -7,7 +7,7 @@ use crate::plan::{Context, Origin, never_fenced, start};
 use crate::view::View;
 use crate::{
     Estimate, FencePolicy, Group, Loss, MemberName, MemberSpec, Moment, Primary, Proof, StartTransition,
-    WallTime,
+    WallTime, shards,
 };
 
 /// `off` are the members whose hosts are off, by the operator's word.
@@ -32,6 +32,12 @@ pub(crate) fn failover(
     } else {
         fence(&mut list, group, primary, &verdict, view, now)
     };
+    // A primary that serves is drained as in a switchover, and can finish its moves.
+    if verdict.health == Health::Up {
+        super::switchover::slots_rest(&mut list, group, view);
+    } else if shards::slots_move(group, view) {
+        list.check(Rule::Warning, true, shards::STRANDED_KEYS);
+    }
     let chosen = choose(&mut list, group, primary, request, view, now);
     let lost = match &chosen {
         Some(Choice { candidate: c, certain: true }) => {
@@ -166,7 +172,7 @@ fn choose<'a>(
 fn of_any_history<'a>(group: &'a Group, to: &MemberName, view: &View, now: Moment) -> Option<Candidate<'a>> {
     let member: &MemberSpec = group.spec.member(to).filter(|m| m.priority > 0)?;
     let (_, status) = view.answer(&group.spec.name, to, now)?;
-    let usable = !status.loading;
+    let usable = !status.loading && shards::why_barred(group, view, status).is_none();
     let (reach_bytes, history) = (status.reach_bytes(), status.replid.clone());
     usable.then_some(Candidate { member, reach_bytes, history, in_lineage: false })
 }

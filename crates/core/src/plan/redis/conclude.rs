@@ -105,6 +105,7 @@ fn single(
             | Outcome::FenceSet { .. }
             | Outcome::Marked
             | Outcome::Tuned
+            | Outcome::EpochRaised
             | Outcome::Following,
             _,
         ) => None,

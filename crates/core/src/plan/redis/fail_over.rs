@@ -1,6 +1,7 @@
 //! The primary is down: start a failover, or say why not.
 
 pub(super) mod busy;
+mod demoted;
 
 use self::busy::BusyResponse;
 use super::write_access;
@@ -11,7 +12,7 @@ use crate::view::{ConnectFailure, Observation, Reach};
 use crate::vouch::PATH_EVERY;
 use crate::{
     BlockReason, Cause, Command, Durability, Estimate, FailoverMode, FencePolicy, MaxLoss, MemberName,
-    Moment, Position, Primary, Proof, RepliesOn, StartTransition, TransitionOutcome, WallTime,
+    Moment, Position, Primary, Proof, RepliesOn, StartTransition, TransitionOutcome, WallTime, shards,
 };
 use std::time::Duration;
 
@@ -114,6 +115,9 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
         (Health::Restarted, _) => (Cause::Death, None),
         (Health::Demoted, _) => (Cause::Demotion, None),
     };
+    if let Some(start) = demoted::start(c, primary, verdict) {
+        return Decision::Start(Box::new(start));
+    }
     if c.group.spec.failover == FailoverMode::Manual {
         return Decision::Block(BlockReason::ManualFailover { member: primary.member.clone() });
     }
@@ -150,6 +154,7 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
 pub(super) fn over_budget(c: &Context<'_>, to: &MemberName, estimate: Estimate) -> BlockReason {
     let budget = c.group.spec.max_loss();
     let excess = match (budget, estimate.time) {
+        _ if shards::slots_move(c.group, c.view) => Some(shards::STRANDED_KEYS.to_owned()),
         (MaxLoss::Bytes(_) | MaxLoss::Any, _) => None,
         (MaxLoss::Auto | MaxLoss::Ms(_), None) => Some(format!("no node knows how far {to} is behind")),
         (MaxLoss::Auto, Some(time)) => {

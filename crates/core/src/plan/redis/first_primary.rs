@@ -7,7 +7,7 @@
 use crate::plan::block::block;
 use crate::plan::{Context, Step};
 use crate::view::{MemberRole, MemberStatus, Reach};
-use crate::{BlockReason, Command, Evidence, MemberSpec, StartTransition, lost_sites};
+use crate::{BlockReason, Command, Evidence, MemberSpec, StartTransition, lost_sites, shards};
 use std::cmp::Reverse;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const RULE: &str = "first_primary";
 const PATIENCE: Duration = Duration::from_secs(3);
 
 pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
-    match choose(c) {
+    match choose(c).and_then(|member| unless_barred(c, member)) {
         Ok(member) => {
             let (group, to) = (c.group.spec.name.clone(), member.name.clone());
             // If the member restarts before its promotion, it may have lost the data for which it was chosen.
@@ -58,6 +58,14 @@ fn is_given_up(c: &Context<'_>, member: &MemberSpec) -> bool {
 enum NoChoice {
     NotSeenYet(String),
     Ambiguous(String),
+}
+
+fn unless_barred<'a>(c: &Context<'_>, member: &'a MemberSpec) -> Result<&'a MemberSpec, NoChoice> {
+    let why = c
+        .view
+        .freshest(&c.group.spec.name, &member.name)
+        .and_then(|(_, status)| shards::why_barred(c.group, c.view, status));
+    why.map_or(Ok(member), |why| Err(NoChoice::Ambiguous(format!("{} {why}", member.name))))
 }
 
 fn choose<'a>(c: &Context<'a>) -> Result<&'a MemberSpec, NoChoice> {

@@ -6,12 +6,13 @@
 mod leave;
 
 use super::write_access::{may_reopen, others};
-use super::{fence_quorum, follow_ip, mark, tune};
+use super::{fence_quorum, follow_ip, mark, raise_epoch, tune};
 use crate::ActionVerb;
 use crate::detect::{self, Health};
+use crate::lost_sites::keeps_its_data;
 use crate::plan::{Context, Step, StepKind};
-use crate::view::{FENCED_MIN_REPLICAS, MemberStatus};
-use crate::{Acknowledgements, ActionKind, Command, MemberSpec, Primary};
+use crate::view::{FENCED_MIN_REPLICAS, MemberStatus, ReplicationLogin};
+use crate::{Acknowledgements, ActionKind, Command, MemberSpec, Primary, shards};
 
 pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     if let Some(opened) = opened_late(c) {
@@ -26,6 +27,7 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
         steps.extend(fence_quorum::steps(c));
     }
     steps.extend(reopened);
+    steps.extend(raise_epoch::step(c));
     if steps.is_empty() {
         steps.extend(mark::step(c));
         steps.extend(tune::steps(c));
@@ -39,15 +41,25 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
 pub(super) fn followers(c: &Context<'_>, rule: &'static str) -> Vec<Step> {
     let Some(primary) = &c.group.primary else { return vec![] };
     let Some(at) = c.group.spec.member(&primary.member) else { return vec![] };
+    if shards::is_dissolved(c.group, c.view) {
+        return vec![];
+    }
     let mut wrong: Vec<(&MemberSpec, &MemberStatus)> =
         others(c).filter(|(_, status)| !follows(status, at)).collect();
     // The primary refuses replicas outside its fence quorum, so a member must be admitted before it can
-    // follow. But a member that accepts writes is fenced at once.
-    wrong.retain(|(m, status)| fence_quorum::admitted(c.group, &m.name) || !status.is_fenced());
+    // follow. But a member that accepts writes is fenced at once, and one that claims slots stops answering reads.
+    wrong.retain(|(m, status)| {
+        fence_quorum::admitted(c.group, &m.name)
+            || !status.is_fenced()
+            || (status.is_primary_by_gossip() && !keeps_its_data(c.group, m, c.view))
+    });
     // A member that was promoted in a transition that was given up may hold data that only the primary has
     // besides. While the primary is not up, it stays a candidate and does not follow.
     let is_up = || detect::verdict(c.group, &at.name, c.view, c.now).health == Health::Up;
     wrong.retain(|(_, status)| detect::promoted_out_of(status, primary).is_none() || is_up());
+    // To follow, such a member may have to drop its data first.
+    wrong.retain(|(_, status)| !(status.is_primary_by_gossip() && status.is_fenced()) || is_up());
+    wrong.retain(|(_, status)| !(status.is_fenced() && shards::was_emptied(c.group, c.view)));
     wrong.sort_by_key(|(_, status)| (!status.accepts_writes(), status.is_fenced()));
     let step = |(m, status): (&MemberSpec, &MemberStatus)| {
         let kind = ActionKind::Follow { primary: at.address.clone(), evict: status.is_primary() };
@@ -62,7 +74,12 @@ pub(super) fn followers(c: &Context<'_>, rule: &'static str) -> Vec<Step> {
 }
 
 fn follows(status: &MemberStatus, primary: &MemberSpec) -> bool {
-    status.role.follows(&primary.address) && status.is_fenced() && status.min_replicas == FENCED_MIN_REPLICAS
+    let has_own_login =
+        status.condition.shard.as_ref().is_none_or(|shard| shard.login == ReplicationLogin::ForSource);
+    has_own_login
+        && status.role.follows(&primary.address)
+        && status.is_fenced()
+        && status.min_replicas == FENCED_MIN_REPLICAS
 }
 
 /// Records that the group's first primary accepts writes, if that is not committed: its transition was given

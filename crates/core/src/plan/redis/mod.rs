@@ -10,6 +10,7 @@ mod mark;
 mod new_members;
 mod orphaned;
 mod proceed;
+mod raise_epoch;
 mod remote_copy;
 mod restart;
 mod tune;
@@ -24,6 +25,10 @@ use super::{Context, Step};
 pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     if c.group.transition.as_ref().is_some_and(|t| t.phase.refuses_writes()) {
         return proceed::steps(c);
+    }
+    if crate::shards::is_dissolved(c.group, c.view) {
+        return super::block::unblock(c)
+            .map_or_else(|| proceed::steps(c), |unblock| Context::propose("dissolved", unblock));
     }
     if let Some(change) = crate::short_leases::change(c.group, c.view, c.now, c.wall) {
         return Context::propose("short_leases", change);

@@ -37,8 +37,11 @@ pub(super) fn record(
     let bytes = status.reach_bytes().checked_sub(fork.or(known_end.map(|end| end.offset_bytes))?)?;
     let is_whole = fork.is_some()
         && own.is_some_and(|lineage| lineage.run_id == status.run_id)
-        && status.is_primary()
+        // Gossip demotes it at once, and leaves its data alone.
+        && (status.is_primary() || c.group.spec.shard().is_some())
         && !status.accepts_writes();
+    // The stream does not show what an interrupted move of slots has cost.
+    let is_whole = is_whole && !(c.group.spec.shard().is_some() && t.lost == Loss::Unknown);
     // After a drain the surplus has no write of a client.
     let lost = (is_whole && !t.lost.exact() && is_measured(c.view)).then_some(if bytes == 0 {
         Loss::Exact(0)

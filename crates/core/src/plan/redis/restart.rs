@@ -29,7 +29,7 @@ use crate::plan::{Context, Step, StepKind};
 use crate::view::{DataMark, MemberStatus, Persistence};
 use crate::{
     BlockReason, Cause, Command, Epoch, Estimate, MaxLoss, MemberName, MemberSpec, NodeId, Phase, Primary,
-    lost_sites,
+    lost_sites, shards,
 };
 use std::time::Duration;
 
@@ -60,7 +60,7 @@ pub(super) fn steps(c: &Context<'_>, failover: Vec<Step>) -> Vec<Step> {
     }
     let members = look(c);
     let Some(back) = members.iter().flatten().find(|m| m.is_primary) else { return failover };
-    if back.holds_each_write(c, primary) {
+    if back.holds_each_write(c, primary) && shards::why_unfit(c.group, c.view, back.status).is_none() {
         return begin(c, primary, &verdict, back, Estimate::NOTHING);
     }
     if blocked_by.is_none() {
@@ -79,7 +79,8 @@ pub(super) fn steps(c: &Context<'_>, failover: Vec<Step>) -> Vec<Step> {
         Ok(best) => {
             let lost = lost(c, primary, best, back, &verdict);
             let budget = c.group.spec.max_loss();
-            if budget.is_zero() && !budget.allows(lost) {
+            let needs_consent = budget.is_zero() || (!best.is_primary && shards::slots_move(c.group, c.view));
+            if needs_consent && !budget.allows(lost) {
                 return propose(block(c, over_budget(c, &best.spec.name, lost)));
             }
             begin(c, primary, &verdict, best, lost)
@@ -264,7 +265,8 @@ fn newest<'m, 'a>(
         // The second that a file has lost may have had the first keys.
         let is_sound = replicated(m) && (m.status.keys > 0 || persistence == Persistence::EveryWrite);
         let recent = (!comparable).then(|| (m.is_recent(), is_sound, m.is_primary, persistence));
-        (recent, m.reach_bytes, m.is_primary, !c.view.avoids_member(c.group, m.spec), m.spec.priority)
+        let is_fit = shards::why_unfit(c.group, c.view, m.status).is_none();
+        (recent, m.reach_bytes, is_fit, m.is_primary, !c.view.avoids_member(c.group, m.spec), m.spec.priority)
     });
     let best = best.ok_or("every member has priority 0")?;
     let name = &best.spec.name;
@@ -277,7 +279,8 @@ fn newest<'m, 'a>(
         (Some(unknown), _) if last != Some(primary.epoch) => Err(unknown),
         (_, Some(other)) if best.status.keys == 0 => Err(format!("{name} is empty, and {other} has data")),
         _ if best.spec.priority == 0 => Err(format!("{name} has the newest data, and priority 0")),
-        _ => Ok(best),
+        _ => shards::why_unfit(c.group, c.view, best.status)
+            .map_or(Ok(best), |why| Err(format!("{name} has the newest data, and {why}"))),
     }
 }
 

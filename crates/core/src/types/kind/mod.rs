@@ -8,7 +8,7 @@ mod kafka;
 mod redis;
 
 pub use kafka::KafkaSpec;
-pub use redis::{Durability, FencePolicy, OnNoSite, RedisSpec, UserPolicy};
+pub use redis::{Durability, FencePolicy, OnNoSite, RedisSpec, Shard, UserPolicy};
 
 use super::{Address, BackupSpec, Entrance, GroupSpec, MaxLoss, MemberSpec, MirrorSpec};
 use std::fmt;
@@ -61,6 +61,11 @@ impl GroupSpec {
     /// Whether the members are Redis servers.
     pub fn is_redis(&self) -> bool {
         self.redis().is_some()
+    }
+
+    /// Its place in a Redis Cluster, if it is a shard of one.
+    pub fn shard(&self) -> Option<&Shard> {
+        self.redis()?.shard.as_ref()
     }
 
     /// The keys of a Kafka group.

@@ -1,7 +1,8 @@
 //! The keys of a Redis group.
 
-use crate::{Address, BackupSpec, Entrance, MaxLoss, MemberName};
+use crate::{Address, BackupSpec, Entrance, GroupName, MaxLoss, MemberName};
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 /// The keys of `[[redis]]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +31,22 @@ pub struct RedisSpec {
     pub users: UserPolicy,
     /// Its backup, if it has one.
     pub backup: Option<BackupSpec>,
+    /// Set if the members are one shard of a Redis Cluster: see [`crate::shards`].
+    pub shard: Option<Shard>,
+}
+
+/// The place of a group in a Redis Cluster. The name of the group is `CLUSTER-NUMBER`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Shard {
+    /// The name of the Redis Cluster. No group has it.
+    pub cluster: GroupName,
+    /// Gates derive the shard's port from it.
+    pub number: u16,
+}
+
+impl Shard {
+    /// The numbers that a shard may have.
+    pub const NUMBERS: RangeInclusive<u16> = 1..=1_024;
 }
 
 /// The defaults of groups.toml.
@@ -48,6 +65,7 @@ impl Default for RedisSpec {
             sentinel_name: None,
             users: UserPolicy::Compare,
             backup: None,
+            shard: None,
         }
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! A refused transaction stays open, and keeps the other producers of its healthy partitions waiting. No client can
 //! abort while it repeats a commit. So the gate asks for an abort where that frees a partition.
+//!
+//! The error is `POLICY_VIOLATION` for librdkafka, and `TRANSACTION_ABORTABLE` for Java and brokers from 3.8 on.
+//! Other clients retry until their transaction times out.
 
 use super::GateHold;
 use crate::library::ClientLibrary;

@@ -2,6 +2,10 @@
 //!
 //! Most clients cannot be given another producer id. So the gate asks the present cluster for one in their place, and
 //! remembers it. Another gate finds the transactional id in use, and fences the producer.
+//!
+//! A producer is also fenced if it sent nothing between two switchovers or for a day before one, if the former
+//! cluster does not answer within 10 s, if a topic is translated, if a cluster is older than Kafka 3.0, if our user
+//! lacks Write on the transactional id, and if the node of its gate restarts before the next switchover.
 
 use super::known::FormerAliases;
 use super::request::TransactionalRequest;

@@ -1,4 +1,6 @@
 //! Lets gates acknowledge records that the standby lacks, as far as `max_lag` allows. Time is an argument.
+//!
+//! What a partition that cannot be copied lacks counts against a `max_lag` in records, and not against one in time.
 
 use super::copies::{LogId, Pace, PartitionCopy};
 use primacy_base::LagBudget;

@@ -1,4 +1,8 @@
 //! When a partition counts as one that cannot be copied. Time is an argument.
+//!
+//! That takes 3 s without a leader on the standby, unaligned, or refused by a broker. It takes 10 s for one that is
+//! more than 2 s behind, or not yet created or compared. Until then its producers wait, and so do the later answers
+//! on their connections.
 
 use super::copies::Pace;
 use crate::context::list;

@@ -7,6 +7,8 @@
 //!
 //! The names of these topics hold MirrorMaker's alias of the other cluster. There may be several, for several
 //! standbys. The heartbeats on a cluster tell its alias.
+//!
+//! So with several standbys, our user needs Read on the topic `heartbeats`, or the members the names of the aliases.
 
 mod messages;
 

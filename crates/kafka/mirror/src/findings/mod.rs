@@ -5,6 +5,9 @@
 //! does not answer. A subject without a result is unknown, and the status says so.
 //!
 //! No finding stops the mirror, a producer or a failover.
+//!
+//! A subject has eight findings at most, and the rest is counted. The last findings outlive the active cluster,
+//! unless both the leader and the node of the mirror are lost with it.
 
 mod brokers;
 pub(crate) mod command;

@@ -4,6 +4,9 @@
 //! The problem: a standby has no consumers, and most offsets rarely change. If they were written only once,
 //! they could expire soon after the active cluster is lost. The idea: the mirror writes them again long before
 //! that. It reads from a broker how long this cluster keeps them.
+//!
+//! That needs DescribeConfigs on the cluster, which matters if they are kept for less than a day. A mirror that
+//! starts after the loss of the source renews no offsets.
 
 use super::deletions::pairings_groups;
 use crate::context::Context;

@@ -1,5 +1,7 @@
 //! Fills the offsets of records that the source has deleted with empty records, and deletes those at once. So
 //! the records that still exist get their own offsets.
+//!
+//! At most a billion offsets in a row are filled.
 
 use crate::context::{Context, Survey};
 use crate::{Remedy, Unaligned, decisions};

@@ -4,6 +4,8 @@
 //! begin at the present end. Fillers keep the offsets equal where that is quick. Otherwise offsets are translated.
 //!
 //! The choice is kept in memory. A mirror that restarts before it has begun a partition copies that one whole.
+//!
+//! Only `gaps = "translate"` translates, above 7 million fillers. Compacted topics are always copied whole.
 
 use crate::Gaps;
 use crate::context::Context;

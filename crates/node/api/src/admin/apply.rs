@@ -55,6 +55,7 @@ impl Api {
         problems.extend(self.versions.check_entrance(&groups).await);
         problems.extend(self.versions.check_users(&groups).await);
         problems.extend(self.versions.check_backup(&groups).await);
+        problems.extend(self.versions.check_shards(&groups).await);
         problems.extend(self.versions.check_canary(&groups).await);
         problems.extend(self.versions.check_sync_standby(&groups).await);
         problems.extend(
@@ -88,7 +89,7 @@ impl Api {
         }
         if !problems.is_empty() || dry_run {
             let weakened = self.consensus.read(|state| approval::needed_for_groups(state, &groups, prune));
-            if let Some(problem) = problems.first().filter(|_| !dry_run) {
+            if let Some(problem) = problems.first().filter(|_| !dry_run && !requester.execution.is_dry()) {
                 self.trail.note_refusal(
                     &requester.caller,
                     operation.action,

@@ -7,7 +7,7 @@
 use super::transition;
 use super::turn::Turn;
 use crate::caller::Caller;
-use crate::trail::{Operation, Requester, Trail};
+use crate::trail::{FORESEEN, Operation, Requester, Trail};
 use crate::{Api, refuse};
 use futures::StreamExt;
 use primacy_core::approval::Effect;
@@ -63,6 +63,13 @@ impl Api {
         if let Some((id, second)) = &requester.approved {
             return self.use_approval(requester, operation, &protected.effect, id, second).await;
         }
+        if requester.execution.is_dry() {
+            let (role, what) = (protected.role.word(), operation.words());
+            return Err(Refusal::rule(
+                FORESEEN,
+                format!("would wait for a second {role} to approve: {what}"),
+            ));
+        }
         let Approval { id, role, ends_at, .. } = self.store(requester, operation, protected, author).await?;
         let role = role.word();
         let message = format!(
@@ -98,14 +105,10 @@ impl Api {
         };
         let detail = format!("the effect of request {id} is no longer the one that was shown; {now}");
         let message = format!("{detail}; nothing was changed, and {} must request it again", requester.by);
-        self.trail
-            .audit(
-                requester,
-                &Operation { detail, groups: approval.groups, ..operation },
-                ActOutcome::Refused,
-                None,
-            )
-            .await?;
+        if !requester.execution.is_dry() {
+            let operation = Operation { detail, groups: approval.groups, ..operation };
+            self.trail.audit(requester, &operation, ActOutcome::Refused, None).await?;
+        }
         Err(Refusal::rule("effect_changed", message))
     }
 
@@ -186,6 +189,7 @@ impl Api {
         self.guard.permit_all(&requester.caller, approval.role, &approval.groups, operation.action)?;
         if answer.reject {
             let command = Trail::rejection(requester, &operation, &approval.id);
+            self.trail.end_dry_run(requester, &operation, std::slice::from_ref(&command))?;
             self.consensus.propose(command, requester.within).await.map_err(refuse::propose)?;
             return Ok(vec![format!("rejected {told}")]);
         }
@@ -193,7 +197,7 @@ impl Api {
         let second =
             self.consensus.read(|state| approval::second_person(&state.admin.settings, &approval, by));
         let second = second.map_err(|refusal| self.trail.refused(requester, &operation, refusal.into()))?;
-        if answer.reason.is_some() {
+        if answer.reason.is_some() && !requester.execution.is_dry() {
             // The entry of the effect has only the reason of the author.
             self.trail.audit(requester, &operation, ActOutcome::Begun, None).await?;
         }
@@ -204,6 +208,7 @@ impl Api {
             approved: Some((approval.id.clone(), second)),
             within: requester.within,
             seen: None,
+            execution: requester.execution,
         };
         let result = self.carry_out(requester, &approval).await?;
         Ok([format!("approved {told}")].into_iter().chain(result).collect())

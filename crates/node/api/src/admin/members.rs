@@ -3,6 +3,7 @@
 
 mod kafka;
 mod settings;
+mod shards;
 
 use crate::Api;
 use futures::StreamExt;
@@ -78,7 +79,9 @@ pub(super) async fn inspect_new(
     let mut servers: BTreeMap<String, String> = running(api, groups, known);
     let inspected =
         found.iter().filter_map(|(group, member, found)| Some((*group, *member, found.as_ref().ok()?)));
-    results.notes.extend(settings::notes(&inspected.collect::<Vec<_>>()));
+    let inspected: Vec<_> = inspected.collect();
+    results.notes.extend(settings::notes(&inspected));
+    results.problems.extend(shards::problems(api, &inspected));
     for (group, member, found) in found {
         let key = format!("redis.{}.member.{}.address", group.name, member.name);
         match found {
@@ -142,7 +145,7 @@ fn is_known_and_down(api: &Api, spec: &GroupSpec, member: &MemberSpec) -> bool {
 /// A standby that uses TLS reads a tail only from a node that has a certificate.
 fn without_certificate(redis: &RedisAccess, group: &GroupName) -> Option<Problem> {
     redis.of(group).tls.as_ref().filter(|tls| tls.server.is_none())?;
-    let section = if redis.groups.contains_key(group) { group.as_str() } else { "default" };
+    let (section, _) = redis.section_of(group);
     Some(Problem {
         key: format!("redis.{section}.cert_file"),
         reason: "it is missing in node.toml: standbys that use TLS could not read the tail of a lost primary"
@@ -219,8 +222,12 @@ fn boot(group: &GroupSpec, member: &MemberSpec, fence: BootFence) -> Option<Boot
             key: format!("redis.{}.member.{}", group.name, member.name),
             reason: format!("it could restart writable: {why}"),
             remedy: format!(
-                "append the lines that `{lines}` prints to its configuration, or ask for Sentinel's kind of safety \
-                 by fence = \"none\""
+                "append the lines that `{lines}` prints to its configuration{}",
+                if group.shard().is_some() {
+                    ""
+                } else {
+                    ", or ask for Sentinel's kind of safety by fence = \"none\""
+                }
             ),
         })),
         (BootFence::Open { why }, FencePolicy::None) => {
@@ -241,6 +248,12 @@ async fn look<'a>(
     addresses: Vec<Address>,
 ) -> (&'a GroupSpec, &'a MemberSpec, Result<Inspection, InspectError>) {
     let found = inspect(&member.address, &access, &addresses, &tails, WITHIN).await;
+    let found = found.and_then(|inspection| match inspection.fits(group) {
+        Ok(()) => Ok(inspection),
+        Err((reason, remedy)) => {
+            Err(InspectError { key: member.address.to_string(), reason, remedy: remedy.to_owned() })
+        }
+    });
     (group, member, found)
 }
 

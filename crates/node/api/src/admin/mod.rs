@@ -6,6 +6,7 @@ mod apply;
 mod approvals;
 mod budgets;
 mod diff;
+mod dry_run;
 mod gate_clients;
 mod members;
 mod nodes;
@@ -19,6 +20,7 @@ mod turn;
 mod users;
 
 pub(super) use access::{AccessService, settings};
+pub(super) use dry_run::{DRY_RUN, DryRunService};
 pub(super) use restore::{RestoreReports, RestoreService, keep_restores};
 pub(super) use turn::Turns;
 
@@ -107,28 +109,7 @@ impl Admin for AdminService {
         request: Request<v1::PauseRequest>,
     ) -> Result<Response<v1::RevisionResponse>, Status> {
         at_leader!(self, request, AdminClient::pause, async |message: v1::PauseRequest, metadata| {
-            let group: GroupName = refuse::name(&message.group, "group")?;
-            let (requester, reason) = (
-                Requester::of(metadata, &message.requested_by).having_seen(message.seen_epoch),
-                message.reason,
-            );
-            let (by, operation) = (
-                requester.by.clone(),
-                Operation::new("pause", vec![group.clone()], reason.clone().unwrap_or_default()),
-            );
-            let command =
-                Command::Pause { group: group.clone(), by: by.clone(), reason: reason.clone(), at: wall() };
-            let committed = self
-                .0
-                .operate_unless(|group| group.paused.is_some(), &requester, &operation, command)
-                .await?;
-            let already = self.0.consensus.read(|state| {
-                let group = state.groups.get(&group).filter(|_| committed.events.is_empty())?;
-                // The client may have sent the same request before and lost the answer.
-                let is_this = group.paused.as_ref().is_some_and(|p| p.by == by && p.reason == reason);
-                group.paused.as_ref().map(ToString::to_string).filter(|_| !is_this)
-            });
-            Ok(v1::RevisionResponse { revision: committed.revision.0, already })
+            self.0.pause(Requester::of(metadata, &message.requested_by), message).await
         })
     }
 
@@ -137,22 +118,7 @@ impl Admin for AdminService {
         request: Request<v1::ResumeRequest>,
     ) -> Result<Response<v1::RevisionResponse>, Status> {
         at_leader!(self, request, AdminClient::resume, async |message: v1::ResumeRequest, metadata| {
-            let group: GroupName = refuse::name(&message.group, "group")?;
-            let (requester, operation) = (
-                Requester::of(metadata, &message.requested_by).having_seen(message.seen_epoch),
-                Operation::new("resume", vec![group.clone()], message.reason.unwrap_or_default()),
-            );
-            let committed = self
-                .0
-                .operate_unless(
-                    |group| group.paused.is_none(),
-                    &requester,
-                    &operation,
-                    Command::Resume { group, by: requester.by.clone(), at: wall() },
-                )
-                .await?;
-            let already = committed.events.is_empty().then(|| "not paused".to_owned());
-            Ok(v1::RevisionResponse { revision: committed.revision.0, already })
+            self.0.resume(Requester::of(metadata, &message.requested_by), message).await
         })
     }
 
@@ -328,6 +294,52 @@ impl Admin for AdminService {
 }
 
 impl Api {
+    async fn pause(
+        &self,
+        requester: Requester,
+        message: v1::PauseRequest,
+    ) -> Result<v1::RevisionResponse, Status> {
+        let group: GroupName = refuse::name(&message.group, "group")?;
+        let (requester, reason) = (requester.having_seen(message.seen_epoch), message.reason);
+        let (by, operation) = (
+            requester.by.clone(),
+            Operation::new("pause", vec![group.clone()], reason.clone().unwrap_or_default()),
+        );
+        let command =
+            Command::Pause { group: group.clone(), by: by.clone(), reason: reason.clone(), at: wall() };
+        let committed =
+            self.operate_unless(|group| group.paused.is_some(), &requester, &operation, command).await?;
+        let already = self.consensus.read(|state| {
+            let group = state.groups.get(&group).filter(|_| committed.events.is_empty())?;
+            // The client may have sent the same request before and lost the answer.
+            let is_this = group.paused.as_ref().is_some_and(|p| p.by == by && p.reason == reason);
+            group.paused.as_ref().map(ToString::to_string).filter(|_| !is_this)
+        });
+        Ok(v1::RevisionResponse { revision: committed.revision.0, already })
+    }
+
+    async fn resume(
+        &self,
+        requester: Requester,
+        message: v1::ResumeRequest,
+    ) -> Result<v1::RevisionResponse, Status> {
+        let group: GroupName = refuse::name(&message.group, "group")?;
+        let (requester, operation) = (
+            requester.having_seen(message.seen_epoch),
+            Operation::new("resume", vec![group.clone()], message.reason.unwrap_or_default()),
+        );
+        let committed = self
+            .operate_unless(
+                |group| group.paused.is_none(),
+                &requester,
+                &operation,
+                Command::Resume { group, by: requester.by.clone(), at: wall() },
+            )
+            .await?;
+        let already = committed.events.is_empty().then(|| "not paused".to_owned());
+        Ok(v1::RevisionResponse { revision: committed.revision.0, already })
+    }
+
     /// Refuses an operation on a group that has changed since the requester saw it.
     pub(super) fn check_seen(&self, requester: &Requester, operation: &Operation) -> Result<(), Refusal> {
         self.consensus
@@ -378,6 +390,12 @@ impl Api {
             return self.operate(requester, operation, command).await;
         }
         self.check_seen(requester, operation)?;
+        if requester.execution.is_dry() {
+            return Ok(CommitResult {
+                revision: self.consensus.read(|state| state.revision),
+                events: vec![],
+            });
+        }
         self.trail.audit(requester, &operation.without_effect(), ActOutcome::Done, None).await
     }
 

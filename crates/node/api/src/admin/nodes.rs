@@ -1,7 +1,7 @@
 //! The coordinator nodes: their status, and changes of the membership.
 
 use crate::{Api, refuse};
-use primacy_consensus::{ChangeError, Peer};
+use primacy_consensus::{ChangeError, NodeChange, Peer};
 use primacy_core::assess::{self, Finding, Source, Surroundings};
 use primacy_core::{NodeId, SiteName};
 use primacy_runtime::{now, sleep};
@@ -71,18 +71,8 @@ impl Api {
         address: String,
         within: Duration,
     ) -> Result<v1::ClusterStatusResponse, Status> {
-        if id.0 == 0 {
-            return Err(WireError::new("id", "it is zero; ids begin with 1").into());
-        }
+        let node = peer(id, site, &address)?;
         self.guard.check_not_retired(id)?;
-        let parsed: Result<primacy_core::Address, _> = address.parse();
-        let dialled = parsed.map_err(|e| WireError::new("address", e.to_string()))?;
-        if dialled.tls || address.contains("://") {
-            return Err(
-                WireError::new("address", format!("{address:?} has a scheme; write HOST:PORT")).into()
-            );
-        }
-        let node = Peer { id, site, address: dialled.authority() };
         self.consensus.add_learner(node, within).await.map_err(refuse::change)?;
         Ok(self.cluster_status())
     }
@@ -119,9 +109,7 @@ impl Api {
         let (before, leader) = loop {
             let before = heard(&self.cluster_status());
             match self.consensus.transfer(to, deadline.since(now())).await {
-                Err(ChangeError::Refused {
-                    code: "node_unreachable" | "node_lags" | "no_successor", ..
-                }) if now() < fit_until => sleep(SUCCESSOR_PAUSE).await,
+                Err(error) if may_pass(&error) && now() < fit_until => sleep(SUCCESSOR_PAUSE).await,
                 outcome => break (before, outcome.map_err(refuse::change)?),
             }
         };
@@ -135,6 +123,37 @@ impl Api {
             }
             sleep(SETTLED_WITHIN / 100).await;
         }
+    }
+
+    /// Makes the checks of a change, and says what it would do, if anything.
+    pub(super) async fn foresee_nodes(
+        &self,
+        change: NodeChange,
+        within: Duration,
+    ) -> Result<Option<String>, Status> {
+        match &change {
+            NodeChange::Add(node) => self.guard.check_not_retired(node.id)?,
+            NodeChange::Remove(id) => self.archivist.check_removal(*id).await?,
+            NodeChange::Promote(_) | NodeChange::Transfer(_) => {}
+        }
+        let fit_until = now().after(within / 2);
+        let id = loop {
+            match self.consensus.check_change(change.clone(), within).await {
+                Err(error) if may_pass(&error) && now() < fit_until => sleep(SUCCESSOR_PAUSE).await,
+                outcome => break outcome.map_err(refuse::change)?,
+            }
+        };
+        let known = self.consensus.membership().nodes.remove(&id);
+        Ok(match change {
+            NodeChange::Add(Peer { site, address, .. }) => {
+                known.is_none().then(|| format!("would add n{id} at {address} ({site}) as a learner"))
+            }
+            NodeChange::Promote(_) => known
+                .filter(|node| !node.voter || node.is_promoting)
+                .map(|_| format!("would make n{id} a voter")),
+            NodeChange::Remove(_) => Some(format!("would remove n{id} for good")),
+            NodeChange::Transfer(_) => Some(format!("would make n{id} the leader")),
+        })
     }
 
     /// The nodes as the node at `address` knows them, or as this node does if that one does not answer.
@@ -152,4 +171,20 @@ impl Api {
         let size_bytes = self.consensus.read(|state| primacy_wire::encode_state(state).len() as u64);
         Ok(v1::SnapshotResponse { log_index, size_bytes })
     }
+}
+
+pub(super) fn peer(id: NodeId, site: SiteName, address: &str) -> Result<Peer, WireError> {
+    if id.0 == 0 {
+        return Err(WireError::new("id", "it is zero; ids begin with 1"));
+    }
+    let parsed: Result<primacy_core::Address, _> = address.parse();
+    let dialled = parsed.map_err(|e| WireError::new("address", e.to_string()))?;
+    if dialled.tls || address.contains("://") {
+        return Err(WireError::new("address", format!("{address:?} has a scheme; write HOST:PORT")));
+    }
+    Ok(Peer { id, site, address: dialled.authority() })
+}
+
+fn may_pass(error: &ChangeError) -> bool {
+    matches!(error, ChangeError::Refused { code: "node_unreachable" | "node_lags" | "no_successor", .. })
 }

@@ -193,7 +193,13 @@ impl TransitionCall {
         let committed = match turn {
             // Both are proposed at once, so that no rule starts another transition between them.
             Some(turn) if host_is_off => {
-                let cleared = host_off::clear_the_way(api, &request.group, term);
+                let before = host_off::commands_before(api, &request.group);
+                api.trail.end_dry_run(
+                    requester,
+                    &operation,
+                    &[before.as_slice(), std::slice::from_ref(&command)].concat(),
+                )?;
+                let cleared = host_off::clear_the_way(api, before, term);
                 futures::future::join(cleared, turn.commit(requester, operation, command)).await.1?
             }
             Some(turn) => turn.commit(requester, operation, command).await?,

@@ -61,6 +61,7 @@ impl Actions {
                 | ActionKind::Open { .. }
                 | ActionKind::Mark { .. }
                 | ActionKind::Tune { .. }
+                | ActionKind::RaiseEpoch { .. }
                 | ActionKind::Follow { .. } => executor.perform(&action, within).await,
             };
             let done = match &result {
@@ -108,6 +109,7 @@ fn within(kind: &ActionKind) -> Duration {
         | ActionKind::Open { .. }
         | ActionKind::Mark { .. }
         | ActionKind::Tune { .. }
+        | ActionKind::RaiseEpoch { .. }
         | ActionKind::Follow { .. } => WITHIN,
     }
 }

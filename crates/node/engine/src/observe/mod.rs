@@ -209,7 +209,7 @@ impl Observer {
             self.links.ticks().set_groups(state.groups.len());
             groups.active.extend(changed.iter().cloned());
             for name in changed {
-                self.links.address_book().set_group(&name, state.groups.get(&name).map(|group| &group.spec));
+                self.links.set_group(&name, state.groups.get(&name).map(|group| &group.spec));
                 let members = if let Some(group) = state.groups.get(&name) {
                     groups.all.entry(name.clone()).or_default().follow(self, group, sink, at)
                 } else {

@@ -4,7 +4,7 @@
 use crate::credentials::cluster_access;
 use futures::future::BoxFuture;
 use primacy_config::NodeConfig;
-use primacy_core::{Epoch, GroupName, MemberName, MemberSpec};
+use primacy_core::{Epoch, Execution, GroupName, MemberName, MemberSpec};
 use primacy_kafka::link::authority;
 use primacy_kafka::{Cluster, ClusterAccess, LinkError, Security};
 pub use primacy_kafka_mirror::Duplicates;
@@ -57,6 +57,7 @@ pub fn replay<'a>(
     node: &'a NodeConfig,
     group: &'a GroupName,
     file: &'a mut ExportFile,
+    execution: Execution,
 ) -> BoxFuture<'a, Result<(), ReplayError>> {
     Box::pin(async move {
         let mut gates = node.gates.iter().filter(|gate| gate.group == *group);
@@ -76,7 +77,7 @@ pub fn replay<'a>(
                     ..ClusterAccess::default()
                 })
             });
-        export::replay(file, &logins.collect::<Result<Vec<_>, _>>()?).await
+        export::replay(file, &logins.collect::<Result<Vec<_>, _>>()?, execution).await
     })
 }
 
@@ -102,9 +103,10 @@ pub async fn recopy(
     group: &GroupName,
     standby: &MemberSpec,
     topics: &[String],
+    execution: Execution,
 ) -> Result<Vec<String>, String> {
     let standby = cluster_access(&node.kafka, group, standby.addresses());
-    primacy_kafka_mirror::recopy(standby, group.as_str(), topics).await
+    primacy_kafka_mirror::recopy(standby, group.as_str(), topics, execution).await
 }
 
 /// The records that producers wrote again after the active cluster last changed.

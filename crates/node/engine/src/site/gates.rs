@@ -12,6 +12,7 @@
 
 mod bypasses;
 mod clients;
+mod cluster;
 mod copy;
 mod entrance;
 mod kafka;
@@ -79,6 +80,7 @@ impl Gates {
     pub(crate) async fn replace(
         &self,
         node: &NodeConfig,
+        execution: primacy_core::Execution,
     ) -> Result<(Vec<GroupName>, Vec<Arc<Entrance>>), StartError> {
         let (kept, removed): (Vec<_>, Vec<_>) = self
             .all()
@@ -87,7 +89,8 @@ impl Gates {
         let new =
             || node.gates.iter().filter(|gate| !kept.iter().any(|open| gate.is_same_gate(&open.config)));
         let mut listeners: Listeners = removed.iter().flat_map(|gate| gate.listeners()).collect_ordered();
-        let addresses: Vec<_> = new().flat_map(|gate| gate.broker_addresses().chain([gate.listen])).collect();
+        let addresses: Vec<_> =
+            new().flat_map(|gate| gate.further_addresses().chain([gate.listen])).collect();
         for address in addresses {
             if let Entry::Vacant(place) = listeners.entry(address) {
                 let key = "gate.listen";
@@ -99,9 +102,12 @@ impl Gates {
                 })?));
             }
         }
-        let opened = new().map(|gate| Entrance::open(gate, &listeners)).collect::<Result<Vec<_>, _>>()?;
-        let groups = opened.iter().map(|gate| gate.group().clone()).collect();
-        for gate in opened {
+        if execution.is_dry() {
+            return Ok((new().map(|gate| gate.group.clone()).collect(), removed));
+        }
+        let opened = new().map(|gate| cluster::open(gate, &listeners)).collect::<Result<Vec<_>, _>>()?;
+        let groups = opened.iter().flatten().map(|gate| gate.group().clone()).collect();
+        for gate in opened.into_iter().flatten() {
             self.entrances.lock().entry(gate.group().clone()).or_default().push(Arc::new(gate));
         }
         Ok((groups, removed))
@@ -121,7 +127,7 @@ impl Gates {
             of_group.retain(|open| !gates.iter().any(|gate| Arc::ptr_eq(gate, open)));
             !of_group.is_empty()
         });
-        for gate in gates {
+        for gate in gates.iter().filter(|gate| gate.has_metrics()) {
             gate.record();
             let labels = gate.labels();
             gauge!("primacy_gate_connections", &labels).set(0.0);
@@ -138,7 +144,7 @@ impl Gates {
 
     /// Records the metrics of the gates.
     pub(crate) fn record(&self) {
-        self.entrances.lock().values().flatten().for_each(|entrance| entrance.record());
+        self.all().iter().filter(|entrance| entrance.has_metrics()).for_each(|entrance| entrance.record());
     }
 
     /// Closes the gates of a removed group.

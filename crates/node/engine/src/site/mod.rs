@@ -190,6 +190,7 @@ impl SiteServices {
             let changed = self.consensus.read(|state| {
                 let mut changed = changes.since_last(state);
                 changed.extend(std::mem::take(&mut *self.regated.lock()));
+                self.gates.set_shards(&self.links, state, changed.iter());
                 for name in &changed {
                     let group = state.groups.get(name);
                     asking.want(name, group.and_then(|group| self.wanted(group)));

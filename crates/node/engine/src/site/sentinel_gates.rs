@@ -139,7 +139,7 @@ impl SiteServices {
     fn note_own_gates(&self, passed: Duration) {
         let (config, mut own) = (self.latest(), BTreeMap::new());
         let before = self.gate_offers.lock().get(&self.me).cloned().unwrap_or_default();
-        for gate in config.gates.iter().rev().filter(|gate| gate.kafka.is_none()) {
+        for gate in config.gates.iter().rev().filter(|gate| gate.kafka.is_none() && gate.cluster.is_none()) {
             let Some(sentinel) = self.naming_section() else { break };
             let Some(mut address) = announced(gate, sentinel) else { continue };
             address.tls = self.consensus.read(|state| {

@@ -178,6 +178,9 @@ fn describe_recovery() {
     describe_gauge!("primacy_finding", "Findings of the assessment.");
     describe_gauge!("primacy_group_writes", "1 for what a client that writes would find.");
     describe_gauge!("primacy_standbys_ready", "Standbys that follow the primary and can be promoted.");
+    describe_gauge!("primacy_redis_cluster_slots_served", "Slots whose shard accepts writes.");
+    describe_gauge!("primacy_shard_slots", "Slots of a shard.");
+    describe_gauge!("primacy_shard_slots_moving", "Slots that move to or from a shard.");
     describe_gauge!("primacy_site_loss_groups", "Groups by what the loss of a site would do to them.");
     describe_gauge!("primacy_failover_would_block", "1 while a lost host would block a group.");
     describe_gauge!("primacy_objective_at_risk", "1 while a group would miss an objective.");

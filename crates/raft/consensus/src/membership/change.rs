@@ -9,7 +9,7 @@ use crate::{ChangeError, HaltReason, Peer, ProposeError};
 use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, RaftError};
-use primacy_core::{Moment, NodeId};
+use primacy_core::{Execution, Moment, NodeId};
 use primacy_storage::{NodeInfo, TypeConfig};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,12 +24,47 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 type Change = ChangeMembers<u64, NodeInfo>;
 
+/// A change of the nodes, or of their leader.
+#[derive(Clone, Debug)]
+pub enum NodeChange {
+    /// A new learner.
+    Add(Peer),
+    /// A vote for a learner.
+    Promote(NodeId),
+    /// The removal of a node.
+    Remove(NodeId),
+    /// This leader, or the best one.
+    Transfer(Option<NodeId>),
+}
+
+/// Makes the checks of a change, and returns its node.
+pub(crate) async fn check(
+    core: Arc<Core>,
+    change: NodeChange,
+    within: Duration,
+) -> Result<NodeId, ChangeError> {
+    match change {
+        NodeChange::Add(node) => {
+            let id = node.id;
+            add_learner(core, node, within, Execution::DryRun).await.map(|()| id)
+        }
+        NodeChange::Promote(id) => promote(core, id, within, Execution::DryRun).await.map(|()| id),
+        NodeChange::Remove(id) => removal(&core, id).map(|_| id),
+        NodeChange::Transfer(to) => core.check_transfer(to).await.map(|(_, to)| to),
+    }
+}
+
 fn refused(code: &'static str, message: String) -> ChangeError {
     ChangeError::Refused { code, message }
 }
 
 /// Adds `node` as a learner and waits until it has caught up with the log.
-pub(crate) async fn add_learner(core: Arc<Core>, node: Peer, within: Duration) -> Result<(), ChangeError> {
+pub(crate) async fn add_learner(
+    core: Arc<Core>,
+    node: Peer,
+    within: Duration,
+    execution: Execution,
+) -> Result<(), ChangeError> {
     let deadline = primacy_runtime::now().after(within);
     core.lease()?;
     if let Some(known) = core.membership().nodes.get(&node.id) {
@@ -42,14 +77,22 @@ pub(crate) async fn add_learner(core: Arc<Core>, node: Peer, within: Duration) -
         );
         return Err(refused("node_exists", message));
     }
-    core.check_and_register(&node, deadline).await?;
+    core.check_and_register(&node, deadline, execution).await?;
+    if execution.is_dry() {
+        return Ok(());
+    }
     let info = NodeInfo { site: node.site.to_string(), address: node.address.clone() };
     change(core.clone(), Change::AddNodes(BTreeMap::from([(node.id.0, info)])), deadline).await?;
     core.caught_up(node.id, deadline).await
 }
 
 /// Gives a learner a vote after it has caught up with the log. Also completes a promotion that a former leader began.
-pub(crate) async fn promote(core: Arc<Core>, node: NodeId, within: Duration) -> Result<(), ChangeError> {
+pub(crate) async fn promote(
+    core: Arc<Core>,
+    node: NodeId,
+    within: Duration,
+    execution: Execution,
+) -> Result<(), ChangeError> {
     let deadline = primacy_runtime::now().after(within);
     core.lease()?;
     let membership = core.membership();
@@ -59,6 +102,9 @@ pub(crate) async fn promote(core: Arc<Core>, node: NodeId, within: Duration) -> 
         Some(_) => {}
     }
     core.caught_up(node, deadline).await?;
+    if execution.is_dry() {
+        return Ok(());
+    }
     change(core.clone(), Change::AddVoterIds(BTreeSet::from([node.0])), deadline).await?;
     // openraft may answer before its metrics show the commit.
     let mut metrics = core.raft.metrics();
@@ -72,13 +118,18 @@ pub(crate) async fn promote(core: Arc<Core>, node: NodeId, within: Duration) -> 
 /// Removes a node from the cluster. No other node ever gets its id.
 pub(crate) async fn remove(core: Arc<Core>, node: NodeId, within: Duration) -> Result<(), ChangeError> {
     let deadline = primacy_runtime::now().after(within);
+    let removal = removal(&core, node)?;
+    change(core, removal, deadline).await
+}
+
+fn removal(core: &Core, node: NodeId) -> Result<Change, ChangeError> {
     core.lease()?;
     let membership = core.membership();
     let Some(member) = membership.nodes.get(&node) else {
         return Err(unknown(node));
     };
     if !member.voter {
-        return change(core, Change::RemoveNodes(BTreeSet::from([node.0])), deadline).await;
+        return Ok(Change::RemoveNodes(BTreeSet::from([node.0])));
     }
     let rest = membership.nodes.iter().filter(|(id, member)| **id != node && member.voter);
     let (mut voters, mut in_touch) = (0, 0);
@@ -96,7 +147,7 @@ pub(crate) async fn remove(core: Arc<Core>, node: NodeId, within: Duration) -> R
         );
         return Err(refused("quorum_would_be_lost", message));
     }
-    change(core, Change::RemoveVoters(BTreeSet::from([node.0])), deadline).await
+    Ok(Change::RemoveVoters(BTreeSet::from([node.0])))
 }
 
 fn unknown(node: NodeId) -> ChangeError {
@@ -174,7 +225,12 @@ impl Core {
 
     /// Checks the site and the data directory of a node that is to be added, and registers a new data
     /// directory.
-    async fn check_and_register(&self, node: &Peer, deadline: Moment) -> Result<(), ChangeError> {
+    async fn check_and_register(
+        &self,
+        node: &Peer,
+        deadline: Moment,
+        execution: Execution,
+    ) -> Result<(), ChangeError> {
         let store = self.replica().store_of(node.id);
         let asked_at = primacy_runtime::now();
         let patience = |status: &Status| match status.code() {
@@ -205,6 +261,7 @@ impl Core {
             Some(_) => {
                 Err(refused("known_elsewhere", HaltReason::KnownElsewhere { node: node.id }.to_string()))
             }
+            None if execution.is_dry() => Ok(()),
             None => self.register(node.id, answer.store_id).await.map_err(|error| match error {
                 ProposeError::NotLeader { leader } => ChangeError::NotLeader { leader },
                 ProposeError::OutcomeUnknown { reason } => ChangeError::OutcomeUnknown { reason },

@@ -8,12 +8,11 @@
 //! Elsewhere they replicate as `default`. Rights that an operator chose stay as they are.
 
 use super::Attempt;
-use super::settings::{Answers, Commands};
-use crate::conf::{DEFAULT_DENIED, DEFAULT_DENIED_6, replication_user};
+use super::settings::{Answers, Commands, MASTER_USER};
+use crate::conf::{DEFAULT_DENIED_6, denied, replication_user, split_user};
 use crate::reply;
 use primacy_core::users::DEFAULT_USER;
 
-const MASTER_USER: &str = "masteruser";
 const GET_DEFAULT: [&str; 3] = ["ACL", "GETUSER", DEFAULT_USER];
 const SET_DEFAULT: [&str; 3] = ["ACL", "SETUSER", DEFAULT_USER];
 
@@ -29,12 +28,15 @@ pub(super) fn limit(attempt: &Attempt<'_>, commands: &mut Commands, found: &Answ
     let user = found.raw(&GET_DEFAULT.join(" "));
     let rights = reply::field(user, "commands").and_then(reply::text);
     let wanted = attempt.link.access().own_user().is_some()
-        && replicates_as == Some(own.as_str())
+        && replicates_as.is_some_and(|user| split_user(user).0 == own)
         && rights == Some("+@all");
     if wanted {
         // Users have selectors from Redis 7.0 on.
-        let denied =
-            if reply::field(user, "selectors").is_some() { DEFAULT_DENIED } else { DEFAULT_DENIED_6 };
+        let denied = if reply::field(user, "selectors").is_some() {
+            denied(attempt.mode)
+        } else {
+            DEFAULT_DENIED_6.to_owned()
+        };
         let words: Vec<&str> = SET_DEFAULT.into_iter().chain(denied.split(' ')).collect();
         commands.add(&words);
     }

@@ -8,7 +8,8 @@
 //! The pause ends by itself soon after the time given for the fence, even if this node dies.
 
 use super::settings::{Answers, Commands, MAX_LAG, MIN_REPLICAS, PING_PERIOD, PING_PERIOD_FENCED, READ_ONLY};
-use super::{Attempt, Fault};
+use super::{Attempt, Fault, upstream};
+use crate::cluster::{Mode, write_refusal};
 use crate::info::Replication;
 use crate::link::Session;
 use crate::{info, reply};
@@ -27,14 +28,18 @@ pub(super) async fn perform(
     attempt: &Attempt<'_>,
     drain: Option<&(MemberName, Address)>,
 ) -> Result<Outcome, Fault> {
-    let commands = commands(attempt);
-    let answers = commands.answers(attempt.shut(commands.pipeline()).await?);
+    let mut commands = commands(attempt);
+    upstream::ask(attempt, &mut commands);
+    let answers = attempt.exchange(&commands).await?;
     let fenced_at = now();
-    let code = refusal_code(&answers)?;
+    let code = refusal_code(attempt.mode, &answers)?;
     let run_id = answers.server()?.run_id;
     let end = end_of(&answers.replication()?);
     let drained_us = match drain {
-        Some((member, address)) => drained(attempt, member, address, &end, fenced_at).await,
+        Some((member, address)) => {
+            upstream::check_handover(attempt, &answers)?;
+            drained(attempt, member, address, &end, fenced_at).await
+        }
         None => None,
     };
     Ok(Outcome::Fenced { code, run_id, end, drained_us })
@@ -49,7 +54,7 @@ fn commands(attempt: &Attempt<'_>) -> Commands {
     commands.shut();
     commands.set(READ_ONLY, "yes");
     // Before the pause: if the server still accepts this write, the pause would delay its answer.
-    commands.probe_write();
+    commands.probe_write(attempt.mode);
     commands.add(&["CLIENT", "PAUSE", &pause_ms, "WRITE"]);
     commands.set(PING_PERIOD, &PING_PERIOD_FENCED.to_string());
     commands.get(MIN_REPLICAS).get(MAX_LAG);
@@ -58,7 +63,7 @@ fn commands(attempt: &Attempt<'_>) -> Commands {
 }
 
 /// The code of the refused write; an error when nothing proves that the member refuses writes.
-fn refusal_code(answers: &Answers) -> Result<String, Fault> {
+fn refusal_code(mode: Mode, answers: &Answers) -> Result<String, Fault> {
     answers.all_accepted("CONFIG SET")?;
     answers.all_accepted("CLIENT")?;
     let in_force = answers.setting(MIN_REPLICAS)?;
@@ -69,8 +74,9 @@ fn refusal_code(answers: &Answers) -> Result<String, Fault> {
             "find out who else sets it, such as a Sentinel or an operator's script",
         ));
     }
-    let probe = answers.raw("DEL");
-    let refused = reply::refusal(probe);
+    let command = mode.probe_write()[0];
+    let probe = answers.raw(command);
+    let refused = write_refusal(probe);
     let lag_is_ignored = answers.setting(MAX_LAG)? == 0;
     match refused.as_ref().map(|r| r.code.as_str()) {
         // A server that refuses writes only because its disk is full accepts them again when there is space.
@@ -82,8 +88,8 @@ fn refusal_code(answers: &Answers) -> Result<String, Fault> {
             Ok(refused.map(|r| r.code).unwrap_or_default())
         }
         Some(_) => {
-            super::accepted("DEL", probe)?;
-            Err(Fault::unexpected("DEL", probe))
+            super::accepted(command, probe)?;
+            Err(Fault::unexpected(command, probe))
         }
         None => Err(Fault::passing("it still accepts writes", "see the server's log")),
     }

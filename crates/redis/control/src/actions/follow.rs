@@ -7,7 +7,7 @@
 use super::settings::{
     Answers, BACKLOG_FOR_EVER, BACKLOG_TTL, Commands, MIN_REPLICAS, READ_ONLY, REPL_TIMEOUT_STANDBY,
 };
-use super::{Attempt, Fault, applications};
+use super::{Attempt, Fault, applications, upstream};
 use crate::link::NAME_PREFIX;
 use crate::reply;
 use primacy_core::view::{FENCED_MIN_REPLICAS, MemberRole};
@@ -17,22 +17,21 @@ pub(super) async fn perform(attempt: &Attempt<'_>, primary: &Address, evict: boo
     if *primary == attempt.action.address {
         return Err(Fault::permanent("it cannot follow itself", "correct the addresses in groups.toml"));
     }
-    let primary = &attempt.link.source_for(primary);
     let mut commands = Commands::default();
     commands.shut().set(READ_ONLY, "yes").notice_silence(REPL_TIMEOUT_STANDBY).acknowledge_each_second();
-    commands.speak_like(primary, &attempt.link.access());
-    commands.add(&["REPLICAOF", &primary.host, &primary.port.to_string()]);
+    let upstream = upstream::follow(attempt, primary, &mut commands).await?;
     commands.add(&["CLIENT", "UNPAUSE"]);
     commands.set(BACKLOG_TTL, BACKLOG_FOR_EVER).exit_at_once();
     commands.ping();
     commands.get(MIN_REPLICAS);
     commands.info("replication");
     applications::ask(&mut commands);
-    let answers = commands.answers(attempt.shut(commands.pipeline()).await?);
-    verify(&answers, primary)?;
+    let answers = attempt.exchange(&commands).await?;
+    verify(&answers)?;
+    upstream::confirm_following(attempt, &upstream, &answers).await?;
     let mut limits = Commands::default();
     if applications::limit(attempt, &mut limits, &answers) {
-        applications::report(attempt, &limits.answers(attempt.shut(limits.pipeline()).await?));
+        applications::report(attempt, &attempt.exchange(&limits).await?);
     }
     if evict {
         evict_clients(attempt).await?;
@@ -40,40 +39,25 @@ pub(super) async fn perform(attempt: &Attempt<'_>, primary: &Address, evict: boo
     Ok(Outcome::Following)
 }
 
-fn verify(answers: &Answers, primary: &Address) -> Result<(), Fault> {
+fn verify(answers: &Answers) -> Result<(), Fault> {
     answers.all_accepted("CONFIG SET")?;
-    answers.all_accepted("REPLICAOF")?;
     answers.all_accepted("CLIENT")?;
     let in_force = answers.setting(MIN_REPLICAS)?;
     if in_force != FENCED_MIN_REPLICAS {
         let what = format!("{MIN_REPLICAS} was set to {FENCED_MIN_REPLICAS} and is {in_force}");
         return Err(Fault::passing(what, "find out who else sets it"));
     }
-    let replication = answers.replication()?;
-    match &replication.role {
-        MemberRole::Replica { host, port, read_only: true, .. }
-            if *host == primary.host && *port == primary.port =>
-        {
-            Ok(())
-        }
-        MemberRole::Replica { read_only: false, .. } => Err(Fault::passing(
-            "it is a replica that accepts writes",
-            format!("find out who sets {READ_ONLY} to no"),
-        )),
-        MemberRole::Replica { .. }
-        | MemberRole::Primary { .. }
-        | MemberRole::Endpoint
-        | MemberRole::Cluster(_) => {
-            let what = format!("it was pointed at {primary} and is {}", replication.describe());
-            Err(Fault::passing(what, "find out who re-pointed it, such as a Sentinel"))
-        }
+    if matches!(answers.replication()?.role, MemberRole::Replica { read_only: false, .. }) {
+        let remedy = format!("find out who sets {READ_ONLY} to no");
+        return Err(Fault::passing("it is a replica that accepts writes", remedy));
     }
+    Ok(())
 }
 
 async fn evict_clients(attempt: &Attempt<'_>) -> Result<(), Fault> {
     let mut list = Commands::default();
     list.add(&["CLIENT", "LIST", "TYPE", "normal"]).add(&["CLIENT", "LIST", "TYPE", "pubsub"]);
-    let answers = list.answers(attempt.shut(list.pipeline()).await?);
+    let answers = attempt.exchange(&list).await?;
     answers.all_accepted("CLIENT")?;
     let mut kill = Commands::default();
     let mut count = 0_usize;

@@ -4,12 +4,12 @@
 //! and stays.
 
 use super::settings::{Commands, MIN_REPLICAS};
-use super::{Attempt, Fault, open};
+use super::{Attempt, Fault, open, upstream};
 use primacy_core::Outcome;
 use primacy_core::view::FENCED_MIN_REPLICAS;
 
 pub(super) async fn perform(attempt: &Attempt<'_>, min_replicas: u64) -> Result<Outcome, Fault> {
-    let session = attempt.session().await?;
+    let session = upstream::session_to_open(attempt).await?;
     let mut look = Commands::default();
     look.get(MIN_REPLICAS);
     let found = look.answers(attempt.act(&session, look.pipeline()).await?);
@@ -19,7 +19,7 @@ pub(super) async fn perform(attempt: &Attempt<'_>, min_replicas: u64) -> Result<
     commands.set(MIN_REPLICAS, &min_replicas.to_string());
     if found.setting(MIN_REPLICAS)? == FENCED_MIN_REPLICAS {
         commands.add(&["CLIENT", "UNPAUSE"]);
-        commands.probe_write();
+        commands.probe_write(attempt.mode);
     }
     commands.info("replication");
     commands.get(MIN_REPLICAS);

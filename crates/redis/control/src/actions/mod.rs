@@ -34,11 +34,14 @@ mod quorum;
 mod read_tail;
 mod settings;
 mod tune;
+mod upstream;
 
+pub(crate) use promote::is_promoted;
 pub(crate) use settings::PROBE_KEY;
 
 pub use read_tail::MemberReach;
 
+use crate::cluster::Mode;
 use crate::link::{AskError, DialError, Link, Session};
 use crate::{Links, reply};
 use futures::future::BoxFuture;
@@ -113,6 +116,7 @@ impl ActionExecutor {
                 | ActionKind::Open { .. }
                 | ActionKind::Mark { .. }
                 | ActionKind::Tune { .. }
+                | ActionKind::RaiseEpoch { .. }
                 | ActionKind::Follow { .. } => within,
             };
             let attempt = self.attempt(action, within);
@@ -128,6 +132,7 @@ impl ActionExecutor {
                 }
                 ActionKind::Open { min_replicas } => open::perform(&attempt, *min_replicas).await,
                 ActionKind::Mark { replid } => mark::perform(&attempt, replid).await,
+                ActionKind::RaiseEpoch { above } => upstream::raise_epoch(&attempt, *above).await,
                 ActionKind::Tune { from, to } => tune::perform(&attempt, *from, *to).await,
                 ActionKind::Kill { .. } | ActionKind::RecoverTail { .. } => Err(Fault::permanent(
                     "it is not done over the control connection",
@@ -158,9 +163,11 @@ impl ActionExecutor {
     }
 
     fn attempt<'a>(&'a self, action: &'a Action, within: Duration) -> Attempt<'a> {
+        let link = self.links.link(&action.group, &action.member, &action.address);
         Attempt {
             action,
-            link: self.links.link(&action.group, &action.member, &action.address),
+            mode: link.mode(),
+            link,
             links: &self.links,
             permission: &self.permission,
             deadline: now().after(within),
@@ -208,6 +215,7 @@ impl From<AskError> for Fault {
 /// One action in progress.
 struct Attempt<'a> {
     action: &'a Action,
+    mode: Mode,
     link: Arc<Link>,
     links: &'a Links,
     permission: &'a Permission,
@@ -279,6 +287,11 @@ impl Attempt<'_> {
                 Err(error) => return Err(error.into()),
             }
         }
+    }
+
+    /// [`Attempt::shut`], for commands whose answers are found by name.
+    async fn exchange(&self, commands: &settings::Commands) -> Result<settings::Answers, Fault> {
+        Ok(commands.answers(self.shut(commands.pipeline()).await?))
     }
 
     /// Sends commands that make a member accept writes, or a primary: once, and not after the deadline.

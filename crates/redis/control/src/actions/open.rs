@@ -1,13 +1,13 @@
 //! Open: the new primary accepts writes.
 
 use super::settings::{Answers, Commands, MIN_REPLICAS, PING_PERIOD, PING_PERIOD_OPEN, REPL_TIMEOUT_OPEN};
-use super::{Attempt, Fault, accepted};
+use super::{Attempt, Fault, accepted, upstream};
+use crate::cluster::{Mode, write_refusal};
 use crate::link::Session;
-use crate::reply;
 use primacy_core::Outcome;
 
 pub(super) async fn perform(attempt: &Attempt<'_>, min_replicas: u64) -> Result<Outcome, Fault> {
-    let session = attempt.session().await?;
+    let session = upstream::session_to_open(attempt).await?;
     let mut commands = Commands::default();
     commands.get(PING_PERIOD);
     commands.notice_silence(REPL_TIMEOUT_OPEN);
@@ -16,13 +16,13 @@ pub(super) async fn perform(attempt: &Attempt<'_>, min_replicas: u64) -> Result<
     commands.add(&["CLIENT", "UNPAUSE"]);
     commands.info("replication");
     commands.get(MIN_REPLICAS);
-    commands.probe_write();
+    commands.probe_write(attempt.mode);
     let answers = commands.answers(attempt.act(&session, commands.pipeline()).await?);
     verify(attempt, &session, &answers, min_replicas).await?;
     if answers.setting(PING_PERIOD)? != PING_PERIOD_OPEN {
         let mut commands = Commands::default();
         commands.ping();
-        let answers = commands.answers(attempt.shut(commands.pipeline()).await?);
+        let answers = attempt.exchange(&commands).await?;
         answers.all_accepted("CONFIG SET")?;
     }
     Ok(Outcome::Opened)
@@ -36,7 +36,7 @@ pub(super) async fn verify(
     answers: &Answers,
     min_replicas: u64,
 ) -> Result<(), Fault> {
-    let verified = verdict(answers, min_replicas);
+    let verified = verdict(attempt.mode, answers, min_replicas);
     if verified.is_err() {
         let mut commands = Commands::default();
         commands.shut();
@@ -47,7 +47,7 @@ pub(super) async fn verify(
     verified
 }
 
-fn verdict(answers: &Answers, min_replicas: u64) -> Result<(), Fault> {
+fn verdict(mode: Mode, answers: &Answers, min_replicas: u64) -> Result<(), Fault> {
     answers.all_accepted("CONFIG SET")?;
     answers.all_accepted("CLIENT")?;
     let replication = answers.replication()?;
@@ -60,8 +60,8 @@ fn verdict(answers: &Answers, min_replicas: u64) -> Result<(), Fault> {
         let what = format!("{MIN_REPLICAS} was set to {min_replicas} and is {in_force}");
         return Err(Fault::passing(what, "find out who else sets it"));
     }
-    let probe = answers.raw("DEL");
-    match reply::refusal(probe).as_ref().map(|r| r.code.as_str()) {
+    let probe = answers.raw(mode.probe_write()[0]);
+    match write_refusal(probe).as_ref().map(|r| r.code.as_str()) {
         // The member is open. A full disk or full memory is the server's own fault, and its log names it.
         None | Some("MISCONF" | "OOM") => Ok(()),
         // No replica of its fence quorum is attached yet: the member accepts writes as soon as enough are.

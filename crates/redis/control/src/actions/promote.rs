@@ -12,7 +12,7 @@
 //! never expires.
 
 use super::settings::{Answers, BACKLOG_TTL, Commands, MAX_LAG, MIN_REPLICAS, READ_ONLY, REPL_TIMEOUT_OPEN};
-use super::{Attempt, Fault, applications, quorum};
+use super::{Attempt, Fault, applications, quorum, upstream};
 use crate::info::Replication;
 use crate::link::{Resync, Session};
 use primacy_core::view::FENCED_MIN_REPLICAS;
@@ -20,6 +20,13 @@ use primacy_core::{Lineage, Position, Promotion, PromotionResult};
 use std::time::Duration;
 
 const SETTLE_PAUSE: Duration = Duration::from_millis(1);
+/// The lowest `repl-backlog-ttl` that a promotion sets.
+const MARK_MIN: u64 = 1_000_000_000;
+
+/// Whether a process with this `repl-backlog-ttl` was promoted, and has not been told to follow since.
+pub(crate) fn is_promoted(backlog_ttl: u64) -> bool {
+    backlog_ttl >= MARK_MIN
+}
 
 pub(super) async fn perform(attempt: &Attempt<'_>, promotion: &Promotion) -> Result<PromotionResult, Fault> {
     let Promotion { admit, refuse, .. } = promotion;
@@ -30,8 +37,9 @@ pub(super) async fn perform(attempt: &Attempt<'_>, promotion: &Promotion) -> Res
     // promotion. What was sent on older connections must not run after it.
     attempt.close_others(&mut look);
     look.shut().set(READ_ONLY, "yes").get(MAX_LAG).get(BACKLOG_TTL).info("server").info("replication");
-    quorum::ask_users(&mut look, admit.iter().chain(refuse));
+    quorum::ask_users(attempt, &mut look, admit.iter().chain(refuse));
     applications::ask(&mut look);
+    upstream::ask(attempt, &mut look);
     let found = look.answers(attempt.act(&session, look.pipeline()).await?);
     found.all_accepted("CLIENT")?;
     found.all_accepted("CONFIG SET")?;
@@ -56,17 +64,17 @@ pub(super) async fn perform(attempt: &Attempt<'_>, promotion: &Promotion) -> Res
         // A fenced primary still expires keys. `Open` and `Follow` end the pause.
         act.add(&["CLIENT", "PAUSE", &pause.as_millis().to_string(), "WRITE"]);
     }
-    act.add(&["REPLICAOF", "NO", "ONE"]);
+    upstream::promote(attempt, promotion, &found, &mut act).await?;
     applications::limit(attempt, &mut act, &found);
     // Before any replica can attach: a replica outside the fence quorum must never count.
-    quorum::switch_users(&mut act, &found, admit, refuse);
-    quorum::ask_users(&mut act, refuse.iter());
+    quorum::switch_users(attempt, &mut act, &found, admit, refuse);
+    quorum::ask_users(attempt, &mut act, refuse.iter());
     ask_back(&mut act);
     let mut answers = act.answers(attempt.act(&session, act.pipeline()).await?);
-    answers.all_accepted("REPLICAOF")?;
+    upstream::confirm_promoted(attempt, &answers)?;
     answers.all_accepted("CLIENT PAUSE")?;
     applications::report(attempt, &answers);
-    let refused = quorum::refused(&answers, refuse);
+    let refused = quorum::refused(attempt, &answers, refuse);
     let mut replication = verified(&answers, expected)?;
     let previous = replication.replid2.clone();
     if !replication.backlog {
@@ -103,7 +111,7 @@ fn verified(answers: &Answers, expected: Option<&str>) -> Result<Replication, Fa
     answers.all_accepted("CONFIG SET")?;
     let replication = answers.replication()?;
     if !replication.is_primary() {
-        let what = format!("after REPLICAOF NO ONE it is {}", replication.describe());
+        let what = format!("after its promotion it is {}", replication.describe());
         return Err(Fault::passing(what, "find out who re-pointed it, such as a Sentinel"));
     }
     let in_force = answers.setting(MIN_REPLICAS)?;
@@ -133,7 +141,7 @@ fn check_history(replication: &Replication, backlog_ttl: u64, expected: Option<&
 /// history's id.
 fn continuation_mark(expected: Option<&str>) -> u64 {
     let id = expected.and_then(|id| u64::from_str_radix(id.get(..7)?, 16).ok());
-    1_000_000_000 + id.unwrap_or_default()
+    MARK_MIN + id.unwrap_or_default()
 }
 
 /// Makes the server create its backlog, and with it the id that its history keeps. The server does so when a

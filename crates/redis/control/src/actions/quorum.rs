@@ -7,7 +7,6 @@
 
 use super::settings::{Answers, Commands, MIN_REPLICAS, REPL_TIMEOUT_OPEN};
 use super::{Attempt, Fault};
-use crate::conf::replication_user;
 use crate::reply;
 use primacy_core::view::FENCED_MIN_REPLICAS;
 use primacy_core::{MemberName, Outcome};
@@ -23,7 +22,7 @@ pub(super) async fn perform(
     let mut look = Commands::default();
     look.get(MIN_REPLICAS).info("replication");
     let own = &attempt.action.member;
-    ask_users(&mut look, admit.iter().chain(refuse).chain([own]));
+    ask_users(attempt, &mut look, admit.iter().chain(refuse).chain([own]));
     let found = look.answers(attempt.act(&session, look.pipeline()).await?);
     let replication = found.replication()?;
     if !replication.is_primary() {
@@ -34,8 +33,9 @@ pub(super) async fn perform(
     if found.setting(MIN_REPLICAS)? >= FENCED_MIN_REPLICAS {
         return Err(Fault::passing("it is fenced", "nothing: the leader opens it when that is safe"));
     }
-    let missing: Vec<&MemberName> = refuse.iter().filter(|m| user(&found, m) == User::None).collect();
-    if let Some(member) = missing.first().filter(|_| user(&found, own) == User::None) {
+    let missing: Vec<&MemberName> =
+        refuse.iter().filter(|m| user(attempt, &found, m) == User::None).collect();
+    if let Some(member) = missing.first().filter(|_| user(attempt, &found, own) == User::None) {
         return Err(Fault::permanent(
             format!("{member} has no replication user of its own, so it cannot be refused"),
             "add the users that `primacy redis-conf` prints",
@@ -49,13 +49,13 @@ pub(super) async fn perform(
         attempt.close_others(&mut act);
     }
     act.notice_silence(REPL_TIMEOUT_OPEN).ping();
-    switch_users(&mut act, &found, admit, refuse);
+    switch_users(attempt, &mut act, &found, admit, refuse);
     for member in missing {
-        act.add(&["ACL", "SETUSER", &replication_user(member), "off"]);
+        act.add(&["ACL", "SETUSER", &attempt.link.replication_user(member), "off"]);
     }
     act.keep_open_with(min_replicas);
     act.get(MIN_REPLICAS);
-    ask_users(&mut act, refuse.iter());
+    ask_users(attempt, &mut act, refuse.iter());
     let answers = act.answers(attempt.act(&session, act.pipeline()).await?);
     answers.all_accepted("CONFIG SET")?;
     answers.all_accepted("ACL SETUSER")?;
@@ -64,7 +64,7 @@ pub(super) async fn perform(
         let what = format!("{MIN_REPLICAS} was set to {min_replicas} and is {in_force}");
         return Err(Fault::passing(what, "find out who else sets it"));
     }
-    let refused = refused(&answers, refuse);
+    let refused = refused(attempt, &answers, refuse);
     if refused.len() < refuse.len() {
         return Err(Fault::passing(
             "a replication user that was switched off is on",
@@ -75,33 +75,38 @@ pub(super) async fn perform(
 }
 
 /// Asks for the state of the members' replication users.
-pub(super) fn ask_users<'a>(commands: &mut Commands, members: impl Iterator<Item = &'a MemberName>) {
+pub(super) fn ask_users<'a>(
+    attempt: &Attempt<'_>,
+    commands: &mut Commands,
+    members: impl Iterator<Item = &'a MemberName>,
+) {
     for member in members {
-        commands.add(&["ACL", "GETUSER", &replication_user(member)]);
+        commands.add(&["ACL", "GETUSER", &attempt.link.replication_user(member)]);
     }
 }
 
 /// Switches the users on and off, where they exist and are not in that state yet. A refused member loses its
 /// connection.
 pub(super) fn switch_users(
+    attempt: &Attempt<'_>,
     commands: &mut Commands,
     found: &Answers,
     admit: &[MemberName],
     refuse: &[MemberName],
 ) {
-    for member in admit.iter().filter(|m| user(found, m) == User::Off) {
-        commands.add(&["ACL", "SETUSER", &replication_user(member), "on"]);
+    for member in admit.iter().filter(|m| user(attempt, found, m) == User::Off) {
+        commands.add(&["ACL", "SETUSER", &attempt.link.replication_user(member), "on"]);
     }
-    for member in refuse.iter().filter(|m| user(found, m) != User::None) {
-        let user = replication_user(member);
+    for member in refuse.iter().filter(|m| user(attempt, found, m) != User::None) {
+        let user = attempt.link.replication_user(member);
         commands.add(&["ACL", "SETUSER", &user, "off"]);
         commands.add(&["CLIENT", "KILL", "USER", &user]);
     }
 }
 
 /// The members whose user is off.
-pub(super) fn refused(answers: &Answers, refuse: &[MemberName]) -> Vec<MemberName> {
-    refuse.iter().filter(|m| user(answers, m) == User::Off).cloned().collect()
+pub(super) fn refused(attempt: &Attempt<'_>, answers: &Answers, refuse: &[MemberName]) -> Vec<MemberName> {
+    refuse.iter().filter(|m| user(attempt, answers, m) == User::Off).cloned().collect()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,8 +117,8 @@ enum User {
     None,
 }
 
-fn user(answers: &Answers, member: &MemberName) -> User {
-    let value = answers.raw(&format!("ACL GETUSER {}", replication_user(member)));
+fn user(attempt: &Attempt<'_>, answers: &Answers, member: &MemberName) -> User {
+    let value = answers.raw(&format!("ACL GETUSER {}", attempt.link.replication_user(member)));
     if reply::refusal(value).is_some() {
         return User::None;
     }

@@ -3,7 +3,8 @@
 //! The candidate's own read offset tells when it has reached the end, even if the tail ends inside a command.
 
 use super::settings::Commands;
-use super::{ActionError, ActionExecutor, Attempt, Fault};
+use super::{ActionError, ActionExecutor, Attempt, Fault, upstream};
+use crate::info::Replication;
 use crate::link::Session;
 use futures::future::BoxFuture;
 use primacy_core::{Action, Address, Position};
@@ -91,10 +92,17 @@ async fn reach(attempt: &Attempt<'_>) -> Result<MemberReach, Fault> {
 }
 
 async fn reach_over(attempt: &Attempt<'_>, session: &Session) -> Result<MemberReach, Fault> {
+    reach_of(replication(attempt, session).await?)
+}
+
+async fn replication(attempt: &Attempt<'_>, session: &Session) -> Result<Replication, Fault> {
     let mut look = Commands::default();
     look.info("replication");
     let replies = session.ask_until(look.pipeline(), attempt.deadline).await?;
-    let replication = look.answers(replies).replication()?;
+    look.answers(replies).replication()
+}
+
+fn reach_of(replication: Replication) -> Result<MemberReach, Fault> {
     if replication.is_primary() {
         let already = || Fault::passing("it is a primary already", "nothing: the leader decides anew");
         let replid = replication.replid2.ok_or_else(already)?;
@@ -116,13 +124,15 @@ async fn reach_over(attempt: &Attempt<'_>, session: &Session) -> Result<MemberRe
 async fn read(attempt: &Attempt<'_>, source: &Address, end: &Position) -> Result<(), Fault> {
     let mut point = Commands::default();
     point.shut();
-    point.speak_like(source, &attempt.link.access());
-    point.add(&["REPLICAOF", &source.host, &source.port.to_string()]);
+    upstream::read_tail(attempt, source, &mut point);
     let answers = point.answers(redirect(attempt, point.pipeline()).await?);
     answers.all_accepted("CONFIG SET")?;
     answers.all_accepted("REPLICAOF")?;
+    let mut redirects = 0;
     loop {
-        let at = reach(attempt).await?.of_replica()?;
+        let found = replication(attempt, &*attempt.session().await?).await?;
+        let role = found.role.clone();
+        let at = reach_of(found)?.of_replica()?;
         if at.replid != end.replid {
             let what = format!("it holds history {} and not {}", at.replid, end.replid);
             return Err(Fault::permanent(what, "promote another member"));
@@ -135,6 +145,7 @@ async fn read(attempt: &Attempt<'_>, source: &Address, end: &Position) -> Result
                 format!("it has read up to {} of {} in the time given", at.offset_bytes, end.offset_bytes);
             return Err(Fault::passing(what, "see the member's log for what keeps it from the tail"));
         }
+        upstream::keep_at_tail(attempt, source, &role, &mut redirects).await?;
         sleep(POLL_PAUSE).await;
     }
 }

@@ -1,6 +1,7 @@
 //! The settings and questions that the actions share.
 
 use super::{Fault, accepted};
+use crate::cluster::Mode;
 use crate::{Access, info, reply};
 use primacy_core::Address;
 use primacy_core::view::FENCED_MIN_REPLICAS;
@@ -26,6 +27,7 @@ pub(super) const REPL_TIMEOUT_STANDBY: u64 = 20;
 
 pub(super) const MIN_REPLICAS: &str = "min-replicas-to-write";
 pub(super) const MAX_LAG: &str = "min-replicas-max-lag";
+pub(super) const MASTER_USER: &str = "masteruser";
 const REPL_TIMEOUT: &str = "repl-timeout";
 const SHUTDOWN_TIMEOUT: &str = "shutdown-timeout";
 const DUAL_CHANNEL: &str = "dual-channel-replication-enabled";
@@ -126,8 +128,8 @@ impl Commands {
     }
 
     /// Sends a write that changes nothing.
-    pub(super) fn probe_write(&mut self) -> &mut Self {
-        self.add(&["DEL", PROBE_KEY])
+    pub(super) fn probe_write(&mut self, mode: Mode) -> &mut Self {
+        self.add(mode.probe_write())
     }
 
     pub(super) fn info(&mut self, section: &str) -> &mut Self {

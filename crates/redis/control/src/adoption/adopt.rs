@@ -4,10 +4,10 @@
 //! then `default` loses the rights of a replica. On a server that the nodes control already, only the users
 //! and the login change. That is how a password is changed.
 
-use super::lines::{MASTER_AUTH, MASTER_USER, MIN_REPLICAS};
+use super::lines::{MASTER_AUTH, MASTER_USER, MIN_REPLICAS, SHARD_DEFAULTS};
 use super::server::{ADMIN, LOG_IN, Survey, config_set};
-use super::{Plan, Record, Servers, Step, Work, edits, problem, set_commands, words};
-use crate::conf::replication_user;
+use super::{Plan, Record, Servers, Step, Work, edits, problem, set_commands, shard, words};
+use crate::conf::{replication_user, shard_user};
 use crate::inspect::inspect_beside_sentinel;
 use crate::sentinels::{self, ROLE_COMMANDS};
 use crate::users::{User, hash};
@@ -15,7 +15,7 @@ use crate::{InspectError, TailAccess};
 use futures::future::BoxFuture;
 use primacy_core::users::DEFAULT_USER;
 use primacy_core::view::{BootFence, MemberRole};
-use primacy_core::{Address, CollectOrdered, FencePolicy, GroupSpec};
+use primacy_core::{Address, CollectOrdered, FencePolicy, GroupSpec, MemberName};
 use std::collections::BTreeSet;
 
 /// The leader sets these when it is safe: the first stops writes, the second could end an idle link.
@@ -36,9 +36,11 @@ impl Adoption<'_> {
         self.known.is_some_and(|known| known.member(&server.member.name).is_some())
     }
 
-    fn admin_rules(&self) -> Option<Vec<String>> {
-        self.admin_password
-            .map(|password| words(["on", &format!("#{}", hash(password)), "~*", "&*", "+@all"]))
+    fn admin_rules(&self, server: &Survey) -> Option<Vec<String>> {
+        let limit = shard::has_unsafe_migration(server).then_some(shard::NO_MIGRATION);
+        self.admin_password.map(|password| {
+            words(["on", &format!("#{}", hash(password)), "~*", "&*", "+@all"].into_iter().chain(limit))
+        })
     }
 }
 
@@ -55,8 +57,9 @@ impl Servers {
                 Err(problems) => return Plan { problems, ..Plan::default() },
             };
             let mut plan = Plan::default();
-            let admin_line = adoption.admin_rules().map(|rules| format!("user {ADMIN} {}", rules.join(" ")));
             for server in &servers {
+                let admin_line =
+                    adoption.admin_rules(server).map(|rules| format!("user {ADMIN} {}", rules.join(" ")));
                 if !adoption.controls(server) {
                     plan.problems.extend(self.check_server(server, adoption).await.err());
                 }
@@ -71,8 +74,18 @@ impl Servers {
                 }
             }
             if adoption.known.is_none() {
-                plan.problems.extend(check_roles(&servers).into_iter().chain(strangers(&servers)));
-                let primary = servers.first().filter(|server| server.replication.is_primary());
+                let (mut problems, mut primary) = (
+                    shard::check_layout(&servers),
+                    servers.first().filter(|server| server.replication.is_primary()),
+                );
+                if self.spec.shard().is_some() {
+                    primary = shard::open_primary(&servers);
+                }
+                if problems.is_empty() {
+                    problems.extend(check_roles(&servers).into_iter().chain(strangers(&servers)));
+                    problems.extend(primary.iter().flat_map(|_| shard::check_data(&servers)));
+                }
+                plan.problems.extend(problems);
                 plan.primary = primary.map(|server| server.member.name.clone());
             }
             if let Err(problem) = self.add_steps(&mut plan, &servers, adoption, record).await {
@@ -90,9 +103,11 @@ impl Servers {
         };
         let group: Vec<Address> = self.spec.members.iter().map(|member| member.address.clone()).collect();
         let tails = TailAccess::any_client();
-        inspect_beside_sentinel(&member.address, &server.access, &group, &tails, self.within)
-            .await
-            .map_err(named)?;
+        let (inspection, _) =
+            inspect_beside_sentinel(&member.address, &server.access, &group, &tails, self.within)
+                .await
+                .map_err(named)?;
+        inspection.fits(&self.spec).map_err(|(reason, remedy)| problem(member, reason, remedy))?;
         if let Some(node) =
             server.clients.lines().find_map(crate::Controller::read).filter(|_| adoption.known.is_none())
         {
@@ -115,15 +130,22 @@ impl Servers {
         adoption: &Adoption<'_>,
         record: &mut Record,
     ) -> Result<(), InspectError> {
+        let source = plan.primary.clone();
+        let login = |server: &Survey| self.user_of_link(&server.member.name, source.as_ref());
         for server in servers {
             plan.steps.push(self.users(server, adoption).await?);
         }
-        plan.steps.extend(servers.iter().filter_map(|server| settings(server, adoption)));
+        if let Some(primary) = servers.first().filter(|server| server.node.is_some()) {
+            let admit = servers.iter().filter_map(login).map(|user| words(["ACL", "SETUSER", &user, "on"]));
+            plan.steps.push(Step::new(primary, None, Work::Send(admit.collect()), Work::NOTHING));
+        }
+        plan.steps
+            .extend(servers.iter().filter_map(|server| settings(server, adoption, login(server).as_deref())));
         let lacks_its_user = |server: &Survey| {
             adoption.known.is_none() && server.is_adopted() && follows_the_primary(server, servers)
         };
         for server in servers.iter().filter(|server| server.is_linked() || lacks_its_user(server)) {
-            let user = replication_user(&server.member.name);
+            let Some(user) = login(server) else { continue };
             let field = format!("user={user}");
             if !servers.iter().any(|source| source.replicas.split_whitespace().any(|found| found == field)) {
                 let what = format!("connect to the primary anew, as {user}");
@@ -136,6 +158,7 @@ impl Servers {
             for user in watching.iter().copied().filter(|user| *user != DEFAULT_USER).chain([DEFAULT_USER]) {
                 plan.steps.extend(limit(server, user, record).await?);
             }
+            shard::deny_migration(server, self.control_user(), record, plan).await?;
         }
         if adoption.known.is_none() {
             plan.steps.extend(servers.iter().rev().flat_map(undo_the_nodes));
@@ -147,7 +170,8 @@ impl Servers {
                     .to_owned(),
             );
         }
-        if let Some(server) = servers.first().filter(|_| self.operator.own_user().is_none())
+        let oldest = servers.iter().find(|server| adoption.controls(server)).or(servers.first());
+        if let Some(server) = oldest.filter(|_| self.operator.own_user().is_none())
             && adoption.admin_password.is_none()
             && server.user(ADMIN).await?.is_none()
         {
@@ -159,10 +183,18 @@ impl Servers {
         Ok(())
     }
 
+    /// The user as which a member replicates. In a shard the leader gives it, except for the first links to `primary`.
+    fn user_of_link(&self, member: &MemberName, primary: Option<&MemberName>) -> Option<String> {
+        if self.spec.shard().is_none() {
+            return Some(replication_user(member));
+        }
+        primary.filter(|primary| *primary != member).map(|primary| shard_user(member, primary))
+    }
+
     /// Sends all users, so that their rights are the present ones too.
     async fn users(&self, server: &Survey, adoption: &Adoption<'_>) -> Result<Step, InspectError> {
         let (mut work, mut undo, mut changed) = (Vec::new(), Vec::new(), Vec::new());
-        let admin = adoption.admin_rules();
+        let admin = adoption.admin_rules(server);
         for (name, rules) in server.printed.users().chain(admin.as_deref().map(|rules| (ADMIN, rules))) {
             let (present, wanted) = (server.user(name).await?, User::of_rules(rules));
             let is_foreign = present.as_ref().is_some_and(|user| user.hashes.is_disjoint(&wanted.hashes));
@@ -185,7 +217,10 @@ impl Servers {
                 |known: &GroupSpec| known.members.iter().any(|m| replication_user(&m.name) == name);
             let stays =
                 adoption.controls(server) && (present.is_some() || adoption.known.is_some_and(is_member));
-            let rules = rules.iter().map(String::as_str).filter(|rule| !(stays && *rule == "on"));
+            let rules = rules
+                .iter()
+                .map(String::as_str)
+                .filter(|rule| !(stays && *rule == "on" || present.is_some() && *rule == "off"));
             work.push(words(["ACL", "SETUSER", name, "resetpass"].into_iter().chain(rules)));
             if present.as_ref().is_none_or(|user| user.hashes != wanted.hashes) {
                 changed.push(name);
@@ -209,16 +244,20 @@ impl Servers {
     }
 }
 
-fn settings(server: &Survey, adoption: &Adoption<'_>) -> Option<Step> {
+fn settings(server: &Survey, adoption: &Adoption<'_>, user: Option<&str>) -> Option<Step> {
     let is_ours = |name: &str| {
         if adoption.controls(server) {
-            [MASTER_USER, MASTER_AUTH].contains(&name)
+            name == MASTER_AUTH
+                || name == MASTER_USER && user.is_some()
+                || SHARD_DEFAULTS.iter().any(|(of, _)| *of == name)
         } else {
             !LEFT_TO_THE_LEADER.contains(&name)
         }
     };
     let change = |(name, present): (&&'static str, &String)| {
-        Some((*name, server.printed.value(name).filter(|wanted| is_ours(name) && wanted != present)?))
+        let wanted =
+            user.filter(|_| *name == MASTER_USER).map(str::to_owned).or_else(|| server.printed.value(name));
+        Some((*name, wanted.filter(|wanted| is_ours(name) && wanted != present)?))
     };
     let changes: Vec<(&str, String)> = server.settings.iter().filter_map(change).collect();
     let names: Vec<&str> = changes.iter().map(|(name, _)| *name).collect();
@@ -231,16 +270,20 @@ fn settings(server: &Survey, adoption: &Adoption<'_>) -> Option<Step> {
 async fn limit(server: &Survey, name: &str, record: &mut Record) -> Result<Option<Step>, InspectError> {
     let Some(user) = server.user(name).await? else { return Ok(None) };
     let (rules, what): (Vec<String>, _) = if name == DEFAULT_USER {
-        // A rule that gives a right back is only for a user that had all.
-        let rules =
-            server.printed.denied(&server.server).filter(|r| r.starts_with('-') || user.commands == "+@all");
+        // A rule that gives a right back is only for a user that had it.
+        let had = |rule: &str| {
+            user.commands == "+@all" || rule.starts_with("+cluster|") && user.may_run(&rule[1..], &["@slow"])
+        };
+        let rules = server.printed.denied(&server.server).filter(|rule| rule.starts_with('-') || had(rule));
         (words(rules), "take from the user default the commands that undo a fence".to_owned())
     } else {
         let what = format!("take from Sentinel's user {name} the commands that change a role");
         (ROLE_COMMANDS.map(|command| format!("-{command}")).to_vec(), what)
     };
-    let mut feared =
-        ROLE_COMMANDS.into_iter().chain(["psync", "config|set"].into_iter().filter(|_| name == DEFAULT_USER));
+    let of_shard = server.node.as_ref().map(|_| "cluster|failover");
+    let mut feared = ROLE_COMMANDS
+        .into_iter()
+        .chain(["psync", "config|set"].into_iter().chain(of_shard).filter(|_| name == DEFAULT_USER));
     if !feared.any(|command| user.may(command)) {
         return Ok(None);
     }

@@ -149,7 +149,9 @@ pub(super) fn to_adopt(
     if let Some((at, own)) = &own {
         let overrides = |line: &&Line| {
             let name = line.directive.as_str();
-            DECISIVE.contains(&name) && lines::value_in(line, name) != server.printed.value(name)
+            (DECISIVE.contains(&name)
+                || server.node.is_some() && lines::SHARD_DEFAULTS.iter().any(|(of, _)| *of == name))
+                && lines::value_in(line, name) != server.printed.value(name)
         };
         edits.remove(files.lines[*at..].iter().filter(is_outside).filter(overrides));
         edits.remove(files.lines.iter().filter(is_outside).filter(is_printed));
@@ -211,8 +213,13 @@ pub(super) fn to_release(
     let files = match &server.files {
         Ok(files) => files,
         Err(BootFence::Unproven { why }) => {
+            let further = if server.node.is_some() {
+                "but keep cluster-enabled"
+            } else {
+                "and every earlier replicaof"
+            };
             let remark = format!(
-                "{why}; remove the lines of `primacy redis-conf` or their include, and every earlier {REPLICA_OF}; \
+                "{why}; remove the lines of `primacy redis-conf` or their include, {further}; \
                  `primacy release {} --dry-run` as root on its host lists the exact lines",
                 spec.name
             );
@@ -231,9 +238,12 @@ pub(super) fn to_release(
         .settings
         .iter()
         .map(|(name, value)| (*name, value.as_str(), lines::default_of(name, &server.server)));
-    for (name, value, default) in
-        wanted.chain([(REPLICA_OF, source.as_deref().unwrap_or("no one"), "no one")])
-    {
+    let role = if server.node.is_some() {
+        ("cluster-enabled", "yes", "no")
+    } else {
+        (REPLICA_OF, source.as_deref().unwrap_or("no one"), "no one")
+    };
+    for (name, value, default) in wanted.chain([role]) {
         let given = files
             .lines
             .iter()

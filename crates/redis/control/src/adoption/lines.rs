@@ -11,6 +11,7 @@ pub(super) const REPLICA_OF: &str = "replicaof";
 pub(super) const TLS_REPLICATION: &str = "tls-replication";
 const BACKLOG_SIZE: &str = "repl-backlog-size";
 const BUFFER_LIMIT: &str = "client-output-buffer-limit";
+const LINK_LIMIT: &str = "cluster-link-sendbuf-limit";
 const DISKLESS_SYNC: &str = "repl-diskless-sync";
 
 /// Each setting that Primacy changes or once printed, with its default in Redis 7.
@@ -36,13 +37,26 @@ pub(super) const SETTINGS: [(&str, &str); 19] = [
     (MASTER_AUTH, ""),
 ];
 
+/// The further ones of a shard.
+pub(super) const SHARD_DEFAULTS: [(&str, &str); 5] = [
+    ("cluster-replica-no-failover", "no"),
+    ("cluster-allow-replica-migration", "yes"),
+    ("cluster-require-full-coverage", "yes"),
+    ("cluster-node-timeout", "15000"),
+    (LINK_LIMIT, "0"),
+];
+
 /// The value of a setting on a server whose files do not name it.
 pub(super) fn default_of(name: &str, server: &info::Server) -> &'static str {
     let is_valkey = server.version != server.redis_version;
     match name {
         DISKLESS_SYNC if major(server) < 7 => "no",
         BACKLOG_SIZE if is_valkey && major(server) >= 8 => "10485760",
-        _ => SETTINGS.iter().find(|(known, _)| *known == name).map_or("", |(_, value)| value),
+        _ => SETTINGS
+            .iter()
+            .chain(&SHARD_DEFAULTS)
+            .find(|(known, _)| *known == name)
+            .map_or("", |(_, value)| value),
     }
 }
 
@@ -54,7 +68,7 @@ pub(super) fn major(server: &info::Server) -> u32 {
 pub(super) fn normal(name: &str, value: &str) -> Option<String> {
     match name {
         MASTER_USER | MASTER_AUTH | "replica-announce-ip" => Some(value.to_owned()),
-        BACKLOG_SIZE => Some(bytes(value)),
+        BACKLOG_SIZE | LINK_LIMIT => Some(bytes(value)),
         BUFFER_LIMIT => {
             let value = value.to_lowercase();
             let words: Vec<&str> = value.split(' ').collect();

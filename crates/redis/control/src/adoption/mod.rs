@@ -8,14 +8,17 @@
 //! This module changes no file, and must not know the cluster. The caller creates or removes the group.
 
 mod adopt;
+mod discover;
 mod edits;
 mod lines;
 mod record;
 mod release;
 mod renew;
 mod server;
+mod shard;
 
 pub use adopt::Adoption;
+pub use discover::{Discovery, NewShards};
 pub use edits::{FileCheck, FileState};
 pub(crate) use lines::bytes;
 pub use record::Record;

@@ -30,6 +30,12 @@ impl Record {
         text
     }
 
+    /// Removes all that is known of a server.
+    pub fn forget(&mut self, server: &Address) {
+        let server = server.authority();
+        self.0.retain(|(of, _), _| *of != server);
+    }
+
     pub(super) fn setting(&self, server: &Address, name: &str) -> Option<&str> {
         self.0.get(&(server.authority(), name.to_owned())).map(String::as_str)
     }
@@ -43,8 +49,8 @@ impl Record {
 
     /// Replaces all that is known of a server.
     pub(super) fn begin(&mut self, server: &Address, settings: &BTreeMap<&str, String>) {
+        self.forget(server);
         let server = server.authority();
-        self.0.retain(|(of, _), _| *of != server);
         self.0.extend(
             settings.iter().map(|(name, value)| ((server.clone(), (*name).to_owned()), value.clone())),
         );

@@ -6,7 +6,7 @@
 
 use super::lines::{self, MASTER_AUTH, MASTER_USER, MIN_REPLICAS, TLS_REPLICATION};
 use super::server::{NAME, Survey, config_set};
-use super::{Plan, Record, Servers, Step, Work, edits, problem, set_commands, words};
+use super::{Plan, Record, Servers, Step, Work, edits, problem, set_commands, shard, words};
 use crate::boot::files::{Files, Line};
 use crate::conf::REPLICATION_USER_PREFIX;
 use crate::link::{self, DialError};
@@ -39,7 +39,7 @@ pub(super) struct ReleasedServer {
     pub(super) settings: BTreeMap<&'static str, String>,
     /// The commands of the users that its files define, and of those that get some back.
     pub(super) commands: BTreeMap<String, String>,
-    /// `HOST PORT` of its primary; none for the primary.
+    /// `HOST PORT` of its primary; none for the primary, and in a shard.
     pub(super) source: Option<String>,
 }
 
@@ -57,6 +57,7 @@ impl ReleasedServer {
             MemberRole::Replica { host, port, .. } => Some(format!("{host} {port}")),
             MemberRole::Primary { .. } | MemberRole::Endpoint | MemberRole::Cluster(_) => None,
         };
+        let source = source.filter(|_| server.node.is_none());
         Ok(ReleasedServer { settings: server.settings.clone(), commands, source })
     }
 }
@@ -67,23 +68,25 @@ impl Servers {
         Box::pin(async move {
             let planned = async {
                 let servers = self.survey().await?;
-                self.release(&servers, primary(&servers)?, record).await.map_err(|problem| vec![problem])
+                if !shard::is_dissolved(&servers) {
+                    check_primary(&servers)?;
+                }
+                self.release(&servers, record).await.map_err(|problem| vec![problem])
             };
             planned.await.unwrap_or_else(|problems| Plan { problems, ..Plan::default() })
         })
     }
 
-    async fn release(
-        &self,
-        servers: &[Survey],
-        primary: &Survey,
-        record: &Record,
-    ) -> Result<Plan, InspectError> {
-        let mut plan = Plan { primary: Some(primary.member.name.clone()), ..Plan::default() };
+    async fn release(&self, servers: &[Survey], record: &Record) -> Result<Plan, InspectError> {
+        let first = &servers[0];
+        let mut plan = Plan {
+            primary: first.replication.is_primary().then(|| first.member.name.clone()),
+            ..Plan::default()
+        };
         let (mut settings, mut reconnects) = (Vec::new(), Vec::new());
         // The replicas first: they must wait longer for the primary before it pings them less often.
         for server in servers.iter().rev() {
-            let mut after = ReleasedServer::as_now(server, primary).await?;
+            let mut after = ReleasedServer::as_now(server, first).await?;
             let has_users = server.user(self.control_user()).await?.is_some();
             let is_changed = server.is_adopted() || fenced_at_run_time(server);
             if is_changed {
@@ -100,6 +103,8 @@ impl Servers {
                 if let Some(source) = &after.source {
                     let follow = Work::Send(vec![words(["REPLICAOF"].into_iter().chain(source.split(' ')))]);
                     reconnects.push(Step::new(server, None, follow, Work::NOTHING));
+                }
+                if plan.primary.is_some() && !server.replication.is_primary() {
                     let what = "connect to the primary anew, with that login".to_owned();
                     reconnects.push(Step::new(server, Some(what), Work::Reconnect, Work::NOTHING));
                 }
@@ -175,8 +180,8 @@ impl Servers {
     }
 }
 
-/// The one primary. `servers` has the primaries first.
-fn primary(servers: &[Survey]) -> Result<&Survey, Vec<InspectError>> {
+/// Checks that there is one primary, with the data. `servers` has the primaries first.
+fn check_primary(servers: &[Survey]) -> Result<(), Vec<InspectError>> {
     let is_wrong = |(at, server): &(usize, &Survey)| server.replication.is_primary() != (*at == 0);
     let problems = servers.iter().enumerate().filter(is_wrong).map(|(_, server)| {
         let reason =
@@ -187,8 +192,8 @@ fn primary(servers: &[Survey]) -> Result<&Survey, Vec<InspectError>> {
             "wait until `primacy status` shows that; if the group is gone, `primacy adopt` brings it back",
         )
     });
-    let problems: Vec<InspectError> = problems.collect();
-    servers.first().filter(|_| problems.is_empty()).ok_or(problems)
+    let problems: Vec<InspectError> = problems.chain(shard::check_data(servers)).collect();
+    if problems.is_empty() { Ok(()) } else { Err(problems) }
 }
 
 /// Whether a leader has acted on a server that never got the lines of `redis_conf`.

@@ -1,7 +1,7 @@
 //! The plan that gives the servers of a serving group the users and passwords of `redis_conf`.
 //!
 //! The order keeps replication going: all servers get the users, the primary first, and then their own login. The
-//! plan switches no replication user on, because that is part of the fence. The other lines of `redis_conf` would
+//! plan switches no replication user on or off, because that is part of the fence. The other lines of `redis_conf` would
 //! fence the server, or are the leader's to set.
 
 use super::lines::{ConfLines, MASTER_AUTH};
@@ -97,7 +97,8 @@ async fn users(server: &Survey, renewal: &Renewal<'_>) -> Result<Vec<Step>, Insp
             // It is sent all the same, because not every right can be told from a server's description.
             Some(_) => None,
         };
-        let rules = rules.iter().map(String::as_str).filter(|rule| !(is_of_fence && *rule == "on"));
+        let rules =
+            rules.iter().map(String::as_str).filter(|rule| !(is_of_fence && ["on", "off"].contains(rule)));
         let work = Work::Send(vec![words(["ACL", "SETUSER", name, "resetpass"].into_iter().chain(rules))]);
         steps.push(Step::new(
             server,

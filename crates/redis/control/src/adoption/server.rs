@@ -1,9 +1,10 @@
 //! Reads one server, and sends it commands. Each step logs in anew, because a step can take away the rights or
 //! the connection of the one before.
 
-use super::lines::{self, ConfLines, MASTER_USER, MIN_REPLICAS, SETTINGS};
+use super::lines::{self, ConfLines, MASTER_USER, MIN_REPLICAS, SETTINGS, SHARD_DEFAULTS};
 use super::{Servers, Words, Work, problem, words};
 use crate::boot::{self, faults::is_nowhere, files::Files};
+use crate::cluster::{ClusterNode, Topology};
 use crate::conf::REPLICATION_USER_PREFIX;
 use crate::link::{self, DialError, Session};
 use crate::reply::{self, RENAMED};
@@ -24,6 +25,9 @@ pub(super) const NAME: &str = "primacy-adoption";
 pub(super) const ADMIN: &str = "admin";
 /// A replica tries to connect once a second.
 const RECONNECT_WITHIN: Duration = Duration::from_secs(10);
+/// The process of a server is recognised by its uptime, which must not be older than this.
+const UPTIME_FRESH: Duration = Duration::from_millis(300);
+const READS_MAX: u32 = 5;
 const POLL_PAUSE: Duration = Duration::from_millis(10);
 pub(super) const LOG_IN: &str = "name a user with all rights by --user and --password-file; without them the user is \
      default, and REDISCLI_AUTH has its password";
@@ -36,6 +40,8 @@ pub(super) struct Survey {
     pub(super) access: Access,
     pub(super) server: info::Server,
     pub(super) replication: info::Replication,
+    /// Its own line of `CLUSTER NODES`, if the group is a shard.
+    pub(super) node: Option<ClusterNode>,
     /// Those of [`SETTINGS`] that it has.
     pub(super) settings: BTreeMap<&'static str, String>,
     pub(super) requirepass: String,
@@ -68,6 +74,18 @@ impl Survey {
     /// Whether it has restarted with the lines of Primacy, and has followed no server since.
     pub(super) fn waits_for_primacy(&self) -> bool {
         matches!(&self.replication.role, MemberRole::Replica { host, port, .. } if is_nowhere(host, &port.to_string()))
+    }
+
+    pub(super) async fn user_names(&self) -> Result<Vec<String>, InspectError> {
+        let answers = send(&self.session, &[words(["ACL", "USERS"])], self.within).await;
+        let answers = answers.map_err(|why| problem(&self.member, why, LOG_IN))?;
+        Ok(answers
+            .iter()
+            .filter_map(reply::items)
+            .flatten()
+            .filter_map(reply::text)
+            .map(str::to_owned)
+            .collect())
     }
 
     /// A user of the server, if it exists.
@@ -111,8 +129,12 @@ impl Servers {
         all.sort_by_key(|survey| !survey.replication.is_primary());
         // The nodes give a standby the IP address of a primary that has a name. No file may keep that address.
         if let [primary, standbys @ ..] = &mut all[..] {
-            for Survey { replication, .. } in standbys {
-                if replication.replid == primary.replication.replid
+            for Survey { replication, node, .. } in standbys {
+                let is_of_shard = node
+                    .as_ref()
+                    .zip(primary.node.as_ref())
+                    .is_some_and(|(own, of)| own.primary.as_ref() == Some(&of.id));
+                if (is_of_shard || replication.replid == primary.replication.replid)
                     && crate::inspect::may_be_ip_of(&replication.role, &primary.member.address)
                     && let MemberRole::Replica { host, .. } = &mut replication.role
                 {
@@ -150,7 +172,9 @@ impl Servers {
         let mut questions = vec![words(["INFO", "server"]), words(["CONFIG", "GET", "requirepass"])];
         questions.extend(["normal", "replica"].map(|kind| words(["CLIENT", "LIST", "TYPE", kind])));
         questions.extend([words(["INFO", "keyspace"]), words(["ACL", "GETUSER", DEFAULT_USER])]);
-        questions.extend(SETTINGS.map(|(name, _)| words(["CONFIG", "GET", name])));
+        let is_shard = self.spec.shard().is_some();
+        let names = [&SETTINGS[..], if is_shard { &SHARD_DEFAULTS[..] } else { &[] }].concat();
+        questions.extend(names.iter().copied().map(|(name, _)| words(["CONFIG", "GET", name])));
         let failed = |why: String| {
             let remedy = if why.contains("unknown command") { RENAMED } else { LOG_IN };
             problem(member, why, remedy)
@@ -161,22 +185,46 @@ impl Servers {
         let [server, requirepass, clients, replicas] =
             [0, 1, 2, 3].map(|at| text(at).unwrap_or_default().to_owned());
         let server = info::Server::parse(&server);
+        let table = if is_shard { Some(topology(&session, self.within).await) } else { None };
+        let table = table.transpose().map_err(|why| {
+            problem(member, why, "a shard needs servers in cluster mode, and a user with all rights")
+        })?;
         Ok(Survey {
+            node: table.map(|table| table.myself),
             member: member.clone(),
             printed: ConfLines::new(printed),
             access: access.clone(),
             replication: self.replication(&session).await.map_err(failed)?,
-            settings: (6..).zip(SETTINGS).filter_map(setting).collect(),
+            settings: (6..).zip(names).filter_map(setting).collect(),
             requirepass,
             default: answers.get(5).and_then(User::of_reply),
             has_keys: text(4).is_some_and(|keyspace| keyspace.contains("keys=")),
             clients,
             replicas,
-            files: boot::load(&server, &member.address).await.map(|(files, _)| files),
+            files: self.files(&session, member).await.map_err(failed)?,
             server,
             session,
             within: self.within,
         })
+    }
+
+    /// Asks again after a stall, which makes a server on this host look like one in another container.
+    async fn files(
+        &self,
+        session: &Session,
+        member: &MemberSpec,
+    ) -> Result<Result<Files, BootFence>, String> {
+        let mut reads = 1;
+        loop {
+            let fresh_until = now().after(UPTIME_FRESH);
+            let answers = send(session, &[words(["INFO", "server"])], self.within).await?;
+            let server = info::Server::parse(answers.first().and_then(reply::text).unwrap_or_default());
+            let files = boot::load(&server, &member.address).await.map(|(files, _)| files);
+            if files.is_ok() || now() < fresh_until || reads == READS_MAX {
+                return Ok(files);
+            }
+            reads += 1;
+        }
     }
 
     /// Logs in as the operator, or else as the nodes do. The error is that of the operator.
@@ -273,6 +321,15 @@ impl Servers {
             Err(why) => Err(why),
         }
     }
+}
+
+pub(super) async fn topology(session: &Session, within: Duration) -> Result<Topology, String> {
+    let answers = send(session, &[words(["CLUSTER", "NODES"])], within).await?;
+    answers
+        .first()
+        .and_then(reply::text)
+        .and_then(Topology::parse)
+        .ok_or_else(|| "CLUSTER NODES has no line of this server".to_owned())
 }
 
 /// Whether `primacy redis-conf` prints that user, or the leader creates it.

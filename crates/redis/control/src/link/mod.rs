@@ -15,6 +15,7 @@ mod redials;
 pub(crate) mod replies;
 mod requests;
 mod session;
+mod shard;
 
 pub(crate) use dial::{DialError, accept_greeting, greeting};
 pub(crate) use record::Ending;
@@ -23,12 +24,13 @@ pub(crate) use record::Recording;
 pub(crate) use requests::{Answer, PackedCommands};
 pub(crate) use session::{AskError, Quiet, Resync, Session};
 
+use crate::cluster::Shards;
 use crate::{Access, Ticks};
 use futures::future::BoxFuture;
 use naming::Naming;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_core::address_book::AddressBook;
-use primacy_core::{Address, GroupName, MemberName};
+use primacy_core::{Address, GroupName, GroupSpec, MemberName};
 use primacy_runtime::{Inbox, Stream};
 use redials::Redials;
 use std::collections::BTreeMap;
@@ -91,11 +93,21 @@ pub(crate) async fn log_in(
     Err(refusal)
 }
 
+/// Opens a connection whose end tells nothing about the server. Nothing has been sent on it.
+pub(crate) async fn open_unwatched(
+    address: &Address,
+    access: &Access,
+    within: Duration,
+) -> Result<Box<dyn Stream>, DialError> {
+    dial::open_stream(address, access, &Arc::new(Ending::of_reader()), within).await
+}
+
 /// The control connection to one member.
 #[derive(Debug)]
 pub struct Link {
     address: Address,
     naming: Naming,
+    shards: Arc<Mutex<Shards>>,
     access: Mutex<Arc<Access>>,
     store_id: StoreId,
     pub(crate) redials: Arc<Redials>,
@@ -113,6 +125,7 @@ impl Link {
         Link {
             address,
             naming,
+            shards: links.shards.clone(),
             access: Mutex::new(Arc::new(access)),
             store_id: links.store_id.clone(),
             redials: links.redials.clone(),
@@ -256,6 +269,7 @@ pub struct Links {
     ticks: Ticks,
     registry: Arc<Mutex<Registry>>,
     book: Arc<Mutex<AddressBook>>,
+    shards: Arc<Mutex<Shards>>,
 }
 
 impl Links {
@@ -269,7 +283,14 @@ impl Links {
             ticks: Ticks::default(),
             registry: Arc::default(),
             book: Arc::default(),
+            shards: Arc::default(),
         }
+    }
+
+    /// Takes the present spec of a group; none if it was removed. The members of an unknown group count as plain servers.
+    pub fn set_group(&self, name: &GroupName, spec: Option<&GroupSpec>) {
+        self.address_book().set_group(name, spec);
+        self.shards().set_group(name, spec);
     }
 
     /// Where the nodes reach the members that have names. Take no other lock while the guard lives.

@@ -42,10 +42,11 @@ impl Link {
 
     /// Replaces the IP address in the role that this member reports by the host in groups.toml.
     pub(crate) fn name_source(&self, role: &mut MemberRole) {
-        let book = self.naming.book.lock();
-        let source = book.source_of(&self.naming.group, &self.naming.member, role);
-        if let (Some(source), MemberRole::Replica { host, .. }) = (source, role) {
-            host.clone_from(&source.host);
+        let Naming { book, group, member, .. } = &self.naming;
+        let in_shard = self.shards.lock().source_of(group, member, role).map(|source| source.address.clone());
+        let source = in_shard.or_else(|| book.lock().source_of(group, member, role).cloned());
+        if let (Some(source), MemberRole::Replica { host, port, .. }) = (source, role) {
+            (*host, *port) = (source.host, source.port);
         }
     }
 

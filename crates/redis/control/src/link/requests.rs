@@ -33,6 +33,14 @@ impl PackedCommands {
     pub(crate) fn with_one_reply(pipeline: &redis::Pipeline) -> PackedCommands {
         PackedCommands { commands: 1, ..pipeline.into() }
     }
+
+    /// These commands and then `more`, as one request.
+    pub(crate) fn followed_by(&self, more: &PackedCommands) -> PackedCommands {
+        PackedCommands {
+            bytes: [&self.bytes[..], &more.bytes[..]].concat().into(),
+            commands: self.commands + more.commands,
+        }
+    }
 }
 
 impl From<&redis::Pipeline> for PackedCommands {

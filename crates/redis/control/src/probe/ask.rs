@@ -175,7 +175,7 @@ pub(super) fn status(
     })
 }
 
-fn not_redis(why: &str) -> Unusable {
+pub(super) fn not_redis(why: &str) -> Unusable {
     Unusable {
         failure: Some(ConnectFailure::Protocol),
         access: None,
@@ -183,7 +183,7 @@ fn not_redis(why: &str) -> Unusable {
     }
 }
 
-fn refused_us(refused: &reply::Refusal) -> Unusable {
+pub(super) fn refused_us(refused: &reply::Refusal) -> Unusable {
     let denied = |access| Unusable {
         failure: Some(ConnectFailure::Protocol),
         access: Some(access),

@@ -10,11 +10,13 @@
 mod accept_queue;
 mod acks;
 mod ask;
+mod bus_links;
 mod busy;
 mod condition;
 mod exit;
 mod paused;
 mod rate;
+mod shard;
 mod waits;
 mod watcher;
 

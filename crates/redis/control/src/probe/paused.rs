@@ -4,7 +4,6 @@
 //! blocked, try a write that changes nothing. It has a connection of its own, so that no probe waits behind it.
 
 use crate::Link;
-use crate::actions::PROBE_KEY;
 use crate::link::{PackedCommands, log_in};
 use primacy_core::view::{Condition, MemberStatus};
 use primacy_runtime::{Task, sleep, spawn, timeout};
@@ -40,7 +39,8 @@ impl PauseCheck {
 }
 
 async fn try_writes(link: Arc<Link>, waits: Arc<AtomicBool>) {
-    let write = PackedCommands::from(&*redis::pipe().cmd("DEL").arg(PROBE_KEY));
+    let words = link.mode().probe_write();
+    let write = PackedCommands::from(&*redis::pipe().cmd(words[0]).arg(&words[1..]));
     let mut session = None;
     loop {
         if session.is_none() {

@@ -309,6 +309,9 @@ impl Watcher {
         self.wait_asked_now();
         self.shorten_pause(now());
         let is_urgent = self.orders.is_urgent.swap(false, Ordering::Relaxed);
+        if is_urgent {
+            self.questions.request_table();
+        }
         let due = self.questions.asked_at().after(self.schedule.interval());
         if !is_urgent && now() < due {
             self.schedule.bring_forward(due);
@@ -320,12 +323,12 @@ impl Watcher {
     }
 
     fn scope(&self, at: Moment) -> Scope {
-        self.questions.scope(at, self.schedule.full_every(at))
+        self.questions.scope(at, self.schedule.full_every(at, self.link.mode()))
     }
 
     fn ask(&mut self, at: Moment, scope: Scope) {
         if let Some(session) = &self.session {
-            self.questions.ask(session, scope, at);
+            self.questions.ask(session, self.link.mode(), scope, at);
         }
     }
 
@@ -360,9 +363,10 @@ impl Watcher {
     }
 
     fn on_replies(&mut self, replies: &[Value], asked_at: Moment, at: Moment) {
-        match self.questions.status(replies, at) {
+        match self.questions.status(&self.link, replies, at) {
+            Ok(None) => self.questions.request_another(),
             // The status is dated by the question: the network may have delayed the answer.
-            Ok(mut status) => {
+            Ok(Some(mut status)) => {
                 status.condition.follows_name = self.link.follows_name(&status.role);
                 self.link.name_source(&mut status.role);
                 let status = self.completed(status);

@@ -5,6 +5,7 @@
 
 use super::cursor::Cursor;
 use super::tail::{Read, Tail};
+use crate::EMPTY_WRITE;
 use bytes::Bytes;
 use std::io::{self, Write};
 use std::ops::Range;
@@ -98,12 +99,17 @@ fn writes(tail: &Tail, mut cursor: Cursor, range: Range<u64>) -> Vec<(Option<u32
 fn kind(cursor: &Cursor) -> CommandKind {
     let is_mark =
         || cursor.word(2).starts_with(b"primacy") || cursor.word(3).starts_with(b"#!lua name=primacy");
+    // Any dump that has a function is longer.
+    let is_empty_write = || {
+        cursor.word(1) == EMPTY_WRITE[1]
+            && cursor.command_bytes == primacy_resp::command(&EMPTY_WRITE).len() as u64
+    };
     match &cursor.word(0).to_ascii_uppercase()[..] {
         b"MULTI" => CommandKind::Multi,
         b"EXEC" => CommandKind::Exec,
         b"SELECT" | b"PING" | b"REPLCONF" | b"PUBLISH" | b"SPUBLISH" => CommandKind::Other,
-        b"FUNCTION" if is_mark() => CommandKind::Other,
-        b"HINCRBY" if cursor.word(1) == b"primacy:canary" => CommandKind::Other,
+        b"FUNCTION" if is_mark() || is_empty_write() => CommandKind::Other,
+        b"HINCRBY" if cursor.word(1).starts_with(b"primacy:canary") => CommandKind::Other,
         _ => CommandKind::Write,
     }
 }

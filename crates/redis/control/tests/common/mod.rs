@@ -75,6 +75,7 @@ pub(crate) fn promote(expected: Option<String>) -> ActionKind {
         refuse: vec![],
         witness: None,
         pause: None,
+        slots: None,
     })
 }
 

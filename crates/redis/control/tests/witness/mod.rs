@@ -4,6 +4,6 @@
 mod copy;
 mod history;
 pub(crate) mod parts;
-mod rescue;
-mod tls;
+pub(crate) mod rescue;
+pub(crate) mod tls;
 mod write_access;

@@ -10,7 +10,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::path::Path;
 use std::sync::Arc;
 
-struct Party {
+pub(crate) struct Party {
     authority: CertificateDer<'static>,
     authority_pem: String,
     certificate: CertificateDer<'static>,
@@ -18,7 +18,7 @@ struct Party {
     key: KeyPair,
 }
 
-fn party() -> Party {
+pub(crate) fn party() -> Party {
     let authority_key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(Vec::new()).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -40,7 +40,7 @@ fn party() -> Party {
 }
 
 impl Party {
-    fn lines(&self, dir: &Path, port: u16) -> Vec<String> {
+    pub(crate) fn lines(&self, dir: &Path, port: u16) -> Vec<String> {
         let write = |name: &str, text: &str| {
             let path = dir.join(name);
             std::fs::write(&path, text).unwrap();
@@ -56,16 +56,22 @@ impl Party {
         ]
     }
 
-    fn client(&self) -> Arc<rustls::ClientConfig> {
+    pub(crate) fn client(&self) -> Arc<rustls::ClientConfig> {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(self.authority.clone()).unwrap();
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = rustls::ClientConfig::builder_with_provider(provider);
         let config = config.with_safe_default_protocol_versions().unwrap();
-        Arc::new(config.with_root_certificates(roots).with_no_client_auth())
+        let key = PrivateKeyDer::try_from(self.key.serialize_der()).unwrap();
+        Arc::new(
+            config
+                .with_root_certificates(roots)
+                .with_client_auth_cert(vec![self.certificate.clone()], key)
+                .unwrap(),
+        )
     }
 
-    fn server(&self) -> Arc<rustls::ServerConfig> {
+    pub(crate) fn server(&self) -> Arc<rustls::ServerConfig> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = rustls::ServerConfig::builder_with_provider(provider);
         let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();

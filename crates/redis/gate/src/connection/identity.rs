@@ -7,6 +7,8 @@ use crate::request::Request;
 use crate::rights::{Right, Rights};
 use crate::shared::{Job, Shared};
 use primacy_core::Moment;
+use primacy_resp::Protocol;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +18,8 @@ const SLOW: Duration = Duration::from_millis(8);
 pub(super) struct Identity {
     /// Among the connections of its gate.
     pub(super) id: u64,
+    /// The address at which it has reached the gate.
+    pub(super) via: SocketAddr,
     /// The answer to its first `CLIENT ID`. It keeps that id when it moves.
     pub(super) shown_id: Option<u64>,
     pub(super) rights: Arc<Rights>,
@@ -23,8 +27,8 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    pub(super) fn new(id: u64, shared: &Shared) -> Identity {
-        Identity { id, shown_id: None, rights: shared.rights_of(b"default"), interest: Interest::Usual }
+    pub(super) fn new(id: u64, via: SocketAddr, shared: &Shared) -> Identity {
+        Identity { id, via, shown_id: None, rights: shared.rights_of(b"default"), interest: Interest::Usual }
     }
 
     pub(super) fn end(&self, shared: &Shared, at: Moment) {
@@ -75,6 +79,8 @@ impl Connection {
 
     pub(super) fn translator(&self, member: Member) -> Translator<'_> {
         let primary = self.primary.as_ref().filter(|_| member == Member::Primary);
-        Translator { epoch: primary.map(|primary| primary.epoch), aliases: &self.shared.aliases }
+        let protocol = if self.session.seen.is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
+        let shard = self.shared.shard.as_ref().map(|shard| (shard, (self.identity.via, protocol)));
+        Translator { epoch: primary.map(|primary| primary.epoch), aliases: &self.shared.aliases, shard }
     }
 }

@@ -21,9 +21,11 @@ mod recover;
 mod release;
 mod replies;
 mod send;
+mod shard;
 mod share;
 mod stop;
 mod subscriber;
+mod wait;
 
 use crate::primary::Primary;
 use crate::request::Request;
@@ -155,7 +157,7 @@ impl Connection {
     pub(crate) fn new(
         shared: Arc<Shared>,
         id: u64,
-        from: SocketAddr,
+        [from, via]: [SocketAddr; 2],
         waker: Waker,
         now: Moment,
     ) -> Connection {
@@ -170,7 +172,7 @@ impl Connection {
                 waker,
             },
             view: shared.view(),
-            identity: Identity::new(id, &shared),
+            identity: Identity::new(id, via, &shared),
             shared,
             life: Life::Open,
             mode: Mode::Paired,

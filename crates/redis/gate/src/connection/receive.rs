@@ -66,6 +66,7 @@ impl Connection {
     fn take_frames(&mut self, mut read: &[u8], from: Member) -> Result<(), Failure> {
         while !read.is_empty() && self.life == Life::Open {
             if self.mode != Mode::Paired && self.sent.is_empty() && !self.replies.is_inside_reply() {
+                self.check_raw(read)?;
                 self.take_raw(read);
                 break;
             }
@@ -73,7 +74,7 @@ impl Connection {
             let taken;
             (taken, read) = read.split_at(end.unwrap_or(read.len()));
             self.replies.append(taken);
-            if end.is_some() {
+            if end.is_some() && !self.take_unsubscription()? {
                 self.count_frames();
                 self.replies.frame.frames_left -= 1;
                 if self.replies.frame.frames_left == 0
@@ -116,13 +117,14 @@ impl Connection {
             }
             Origin::LastEntry => self.take_last_entry(),
             Origin::LastMessage => self.note_last_message(),
+            Origin::EmptyWrite => self.take_empty_write(request),
             Origin::Identify => {
                 let present =
                     reply::integer(self.replies.collected()).map(|id| self.translator(from).present_id(id));
                 self.identity.shown_id.inspect(|shown| self.shared.aliases.lock().set(*shown, present));
             }
             Origin::Restore | Origin::Silent => {
-                if let Some(refusal) = reply::refusal(self.replies.collected()) {
+                if let Some(refusal) = self.refusal() {
                     self.replies.replace_collected(&[]);
                     self.replies.hold(Some(request), Outcome::Failed, Hold::Refused(refusal), self.turn.now);
                 } else if request.origin == Origin::Restore && self.replies.collected().starts_with(b"-") {
@@ -197,7 +199,7 @@ impl Connection {
         let is_in_transaction = self.session.seen.is_in_transaction();
         let is_of_server = !class.is_opaque || is_in_transaction || Defect::ReadsScriptErrors.is_on();
         if outcome == Outcome::Failed && is_of_server {
-            match reply::refusal(reply) {
+            match self.refusal() {
                 Some(refusal) if self.hides(refusal, request) => return Hold::Refused(refusal),
                 Some(_) => return Hold::None,
                 None if is_in_transaction || reply::is_early_error(reply) => return Hold::None,
@@ -217,17 +219,23 @@ impl Connection {
 
     /// Whether the client should not see this refusal of the primary. One that has become a replica, as after a restart,
     /// never takes a write again before a switch.
-    fn hides(&self, refusal: Refusal, request: &Request) -> bool {
+    pub(super) fn hides(&self, refusal: Refusal, request: &Request) -> bool {
         let may_be_replaced = refusal == Refusal::Demoted
             || self.primary.as_ref().is_some_and(|primary| primary.may_be_replaced(self.turn.now));
         refusal == Refusal::Redirect
             || (may_be_replaced && self.mode == Mode::Paired && request.part == Part::Whole)
     }
 
-    /// None if a cursor or an id would pass as the server has it.
+    /// None if a cursor, an id or an address would pass as the server has it.
     fn translate_reply(&mut self, request: &Request, outcome: Outcome, from: Member) -> Option<()> {
+        if outcome == Outcome::Failed {
+            self.translate_redirect()?;
+        }
         let (reply, queued) = (self.replies.collected(), self.session.seen.queued_handles());
         let shown = match (request.class.handle, request.class.verb, outcome) {
+            (Some(handle @ Handle::Cluster(_)), _, Outcome::Done) if self.shared.shard.is_some() => {
+                Some(self.translator(from).reply(handle, &request.bytes, reply)?)
+            }
             (Some(handle), ..) => self.translator(from).reply(handle, &request.bytes, reply),
             (None, Some(Verb::Exec), Outcome::Done) if !queued.is_empty() => {
                 Some(self.translator(from).transaction(queued, reply)?)
@@ -258,6 +266,7 @@ impl Connection {
 
     /// After the last such answer, writes the ids into the `XREAD` that follows, for the case that it is sent again.
     fn take_last_entry(&mut self) {
+        let is_refused = self.refusal().is_some();
         let Some(open) = self.links.open_mut() else { return };
         open.last_entries.push(blocking::last_entry(self.replies.collected()));
         let Some(read) = self.sent.front_mut().filter(|next| next.is_of_client()) else { return };
@@ -265,7 +274,7 @@ impl Connection {
         {
             self.client.request_bytes = self.client.request_bytes + bytes.len() - read.bytes.len();
             read.bytes = bytes.into();
-        } else if reply::refusal(self.replies.collected()).is_none() {
+        } else if !is_refused {
             read.part = Part::Final;
         }
     }

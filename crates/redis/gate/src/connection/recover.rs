@@ -3,6 +3,15 @@
 //! A request was not sent, was answered, or has an unknown outcome. The gate sends again only a read, or a command that
 //! the server itself refused while no later one has run. An unknown outcome closes the connection. The one exception is a
 //! command that was blocked (ADR 0066).
+//!
+//! A switch also closes a connection of which the gate could not keep enough:
+//!
+//! - A request above 8 MiB or a reply above 4 MiB does not end in time, or an open transaction is above 8 MiB. While
+//!   all connections together keep 256 MiB, each may keep 64 KiB, and a request half of that. A request above 1 MiB
+//!   counts as long once it has stalled for 5 s.
+//! - More than 64 MiB wait for a slow client, or as much of its requests has waited for a second.
+//! - The gate only passes its bytes on. That begins with `MONITOR`, `CLIENT REPLY`, `SCRIPT DEBUG`, `SYNC`, an inline
+//!   command with quotes, a login or a subscription inside `MULTI`, or 16 MiB from a client that reads no reply.
 
 use super::held::{Held, Hold};
 use super::links::{SideLink, Upstream};
@@ -101,6 +110,9 @@ impl Connection {
     }
 
     fn ask_primary_instead(&mut self) {
+        if let Some(link) = self.links.to(Member::Standby) {
+            link.is_read_only = false;
+        }
         let count = self.replies.held.len() + self.sent.len();
         self.take_back(|_| true);
         self.client.waiting.iter_mut().take(count).for_each(|request| request.needs_primary = true);
@@ -109,8 +121,8 @@ impl Connection {
     /// Notes that the open link to the primary has ended.
     pub(super) fn lose_primary(&mut self) {
         let is_whole = self.is_at_standby() || self.replies.abandon_frame();
-        if (self.client.has_left() && !(is_whole && self.awaits_only_release())) || self.session.seen.has_quit
-        {
+        let is_expected = self.awaits_only_release() || self.subscriber.is_drained();
+        if (self.client.has_left() && !(is_whole && is_expected)) || self.session.seen.has_quit {
             self.close(Life::Closing);
         } else if !(is_whole && self.can_move() && self.can_repeat_sent(Blocked::NotRun)) {
             self.cut(Life::Closing);
@@ -176,7 +188,7 @@ impl Connection {
             |held: &Held| held.request.as_ref().is_some_and(|request| request.class.is_followed());
         let needs_link = !is_read
             || told.transaction.is_some()
-            || told.is_caching
+            || told.has_prefix
             || self.replies.held.iter().any(changes_session);
         // A subscriber would miss messages between two links.
         let can_change_link = self.can_move()

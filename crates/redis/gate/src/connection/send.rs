@@ -1,7 +1,7 @@
 //! Chooses the member for each waiting request, and sends it.
 
-use super::links::{LastSent, Writes};
-use super::{Connection, Life, Member, Mode, share};
+use super::links::LastSent;
+use super::{Connection, Life, Member, Mode};
 use crate::blocking;
 use crate::commands::{Class, Kind, Verb};
 use crate::defect::Defect;
@@ -13,7 +13,6 @@ use crate::session::Watch;
 use crate::shared::ReadReason;
 use bytes::Bytes;
 use primacy_relay::add;
-use primacy_resp::command;
 use std::sync::atomic::Ordering;
 use std::task::{Poll, ready};
 use std::time::Duration;
@@ -25,8 +24,8 @@ const DISCARD: &[u8] = b"*1\r\n$7\r\nDISCARD\r\n";
 const PROBED_PIPELINE_LEAST: usize = 4;
 /// Bytes that the gate does not follow may hold a write in so many.
 const WRITE_BYTES_LEAST: usize = "INCR a\n".len();
-/// How often a request looks whether the client that it names has reached the new primary.
-const MOVED_PAUSE: Duration = Duration::from_millis(2);
+/// How often a request looks whether the gate has found the client or the shards that it asks for.
+pub(super) const MOVED_PAUSE: Duration = Duration::from_millis(2);
 
 /// How the gate learns where the requests of one turn have run.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -77,6 +76,9 @@ impl Connection {
             let is_early = (next.origin == Origin::Identify && self.session.outlook.is_subscribed)
                 || matches!(next.class.verb, Some(Verb::Subscribe(_) | Verb::Tracking));
             if !(is_early || self.has_primary()) || self.is_at_standby() || !self.is_link_free() {
+                return;
+            }
+            if matches!(next.class.verb, Some(Verb::Multi | Verb::Prefix)) && !self.count_writes() {
                 return;
             }
             if let Some(next) = self.links.open_mut().and_then(|open| open.restoration.pop_front()) {
@@ -142,6 +144,9 @@ impl Connection {
                 reads[reason as usize] += 1;
             }
             if is_for_standby {
+                if class.kind == Kind::Read {
+                    self.prepare_standby();
+                }
                 self.enqueue(Member::Standby, None, request);
             } else {
                 self.send_to_primary(request, probe);
@@ -171,13 +176,16 @@ impl Connection {
         {
             return self.turn.has_come(self.turn.now.after(MOVED_PAUSE));
         }
+        // A server that has restarted gives out the ids of its predecessor again.
         if class.verb == Some(Verb::ClientId)
-            && let (Some(primary), Some(open)) = (&self.primary, self.links.open())
-            && primary.durability.holds_replies()
-            && !primary.durability.has_passed(Wait::Answered(open.proven_by))
+            && self.primary.as_ref().is_some_and(|primary| primary.durability.holds_replies())
+            && !self.is_link_proven()
         {
-            // A server that has restarted gives out the ids of its predecessor again.
-            primary.durability.wake_at(Wait::Answered(open.proven_by), self.identity.id, &self.turn.waker);
+            return false;
+        }
+        if class.kind == Kind::Script
+            && self.primary.as_ref().is_some_and(|primary| primary.delays_scripts.load(Ordering::SeqCst))
+        {
             return false;
         }
         if class.kind.runs_at_replica()
@@ -190,7 +198,19 @@ impl Connection {
             primary.durability.wake_at(answer, self.identity.id, &self.turn.waker);
             return false;
         }
-        !class.kind.has_effect() || self.is_behind_departed()
+        self.suits_shard(class)
+            && (!class.kind.has_effect() || self.is_behind_departed())
+            && self.prepare_wait(class)
+    }
+
+    /// Whether the link is known to lead to the promoted process. Otherwise there is a turn when it is.
+    pub(super) fn is_link_proven(&self) -> bool {
+        let (Some(primary), Some(open)) = (&self.primary, self.links.open()) else { return false };
+        let is_proven = primary.durability.has_passed(Wait::Answered(open.proven_by));
+        if !is_proven {
+            primary.durability.wake_at(Wait::Answered(open.proven_by), self.identity.id, &self.turn.waker);
+        }
+        is_proven
     }
 
     /// Whether the standby answers the next request. `before_write` caches how many requests wait before the last one
@@ -201,7 +221,7 @@ impl Connection {
         if self.session.outlook.needs_primary() {
             return Poll::Ready(Err(ReadReason::Session));
         }
-        if self.client.waiting.front().is_some_and(|next| next.needs_primary) {
+        if self.client.waiting.front().is_some_and(|next| next.needs_primary) || !self.may_read_standby() {
             return Poll::Ready(Err(ReadReason::StandbyFailed));
         }
         standby.check(self.turn.now)?;
@@ -263,9 +283,6 @@ impl Connection {
         if ends_probes || class.blocks || class.is_login() || class.verb == Some(Verb::Quit) {
             self.send_probe(probe);
         }
-        if self.may_ask_for_replicas(class) && !self.count_writes(&request) {
-            return self.cut(Life::Closing);
-        }
         if class.blocks {
             self.prepare_blocking(&mut request);
         }
@@ -321,38 +338,6 @@ impl Connection {
         }
     }
 
-    /// Whether this is `WAIT`, or the last request before one that the gate could not prepare.
-    fn may_ask_for_replicas(&self, class: Class) -> bool {
-        let is_wait = |class: Class| class.verb == Some(Verb::Wait);
-        let lacks_writes = || self.links.open().is_some_and(|open| open.writes != Writes::Counted);
-        let queued =
-            || self.client.waiting.iter().map(|next| next.class).take_while(|it| it.verb != Some(Verb::Exec));
-        is_wait(class)
-            || (class.kind == Kind::Raw && lacks_writes())
-            || (class.verb == Some(Verb::Multi) && lacks_writes() && queued().any(is_wait))
-    }
-
-    /// Makes `WAIT` count the writes that took another link. Returns false if this request may miss shared ones.
-    fn count_writes(&mut self, request: &Request) -> bool {
-        self.sharer.pause_until(self.turn.now.after(share::PAUSE));
-        let allows_own = self.session.outlook.allows_probe() && !self.links.is_inside_request();
-        let Some(open) = self.links.open_mut().filter(|open| open.writes != Writes::Counted) else {
-            return true;
-        };
-        let has_shared = open.writes == Writes::Shared;
-        if !allows_own {
-            return !(has_shared && may_hold_wait(&request.bytes));
-        }
-        open.writes = Writes::Counted;
-        // `WAIT` counts from the last command; from Redis 7.2 on, from the last one that was replicated.
-        self.send_own(Request::own(command(&["PING"]), Origin::Silent));
-        if has_shared || self.may_add(Right::Publish) {
-            let origin = if has_shared { Origin::Restore } else { Origin::Silent };
-            self.send_own(Request::own(command(&["SPUBLISH", "primacy:wait", ""]), origin));
-        }
-        true
-    }
-
     /// Sends the probe that sent requests wait for, if any do.
     fn send_probe(&mut self, probe: Probe) {
         if let Some(open) = self.links.open_mut().filter(|open| open.last_sent == LastSent::Unprobed) {
@@ -366,7 +351,7 @@ impl Connection {
         self.enqueue(Member::Primary, None, request);
     }
 
-    fn enqueue(&mut self, to: Member, instead: Option<Vec<u8>>, mut request: Request) {
+    pub(super) fn enqueue(&mut self, to: Member, instead: Option<Vec<u8>>, mut request: Request) {
         let instead = instead.or_else(|| {
             request.class.handle.and_then(|handle| self.translator(to).request(handle, &request.bytes))
         });
@@ -390,9 +375,4 @@ impl Connection {
             self.sent.push_back(request);
         }
     }
-}
-
-/// Whether these bytes have the name of `WAIT`, or end with its beginning.
-fn may_hold_wait(bytes: &[u8]) -> bool {
-    (0..bytes.len()).any(|at| bytes[at..].iter().zip(b"wait").all(|(byte, of)| byte.eq_ignore_ascii_case(of)))
 }

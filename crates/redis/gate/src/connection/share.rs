@@ -6,6 +6,7 @@
 use super::held::{Cover, Hold, ProbedOffset};
 use super::links::{LastSent, Writes};
 use super::release::judge;
+use super::shard::shared_settings;
 use super::{Connection, Life, Member};
 use crate::clients::ClientLink;
 use crate::commands::Kind;
@@ -13,7 +14,6 @@ use crate::defect::Defect;
 use crate::link::Admission;
 use crate::reply::{Outcome, ProbeAnswer};
 use crate::request::Request;
-use crate::rights::Right;
 use crate::route::Sharing;
 use crate::shared::QUOTA_BYTES;
 use crate::sharing::{BatchEnd, BatchReplies, Offer, Share, Target};
@@ -25,7 +25,7 @@ use std::time::Duration;
 /// A longer pipeline fills its own system calls. No server refuses the length of such a request.
 const REQUESTS_MAX: usize = 128;
 const REQUEST_BYTES_MAX: usize = 128 << 10;
-/// How long a client does not share after long replies, or after `WAIT`.
+/// How long a client does not share after long replies, and shares no writes after what may have been `WAIT`.
 pub(super) const PAUSE: Duration = Duration::from_secs(10);
 /// The same for one that sends before it has its replies, which costs it a round trip behind a share.
 const PAUSE_ROUND_TRIPS: u32 = 200;
@@ -37,6 +37,7 @@ pub(super) struct Sharer {
     /// It has all requests in `sent`.
     pub(super) share: Option<Share>,
     resumes_at: Moment,
+    pub(super) writes_resume_at: Moment,
     /// Since the client last had nothing under way.
     reply_bytes: usize,
     /// Those of the last links for reads and for writes.
@@ -101,7 +102,9 @@ impl Connection {
             && self.sent.iter().all(|request| request.class.is_plain && request.class.kind == kind);
         let makes_up_for_wait = || {
             let are_known = self.identity.rights.are_known();
-            self.may_add(Right::Publish) && are_known
+            self.may_add(self.right_to_replicate())
+                && are_known
+                && self.turn.now >= self.sharer.writes_resume_at
         };
         if !is_plain || (kind.has_effect() && !makes_up_for_wait()) {
             return;
@@ -138,7 +141,12 @@ impl Connection {
                 Member::Standby => Target::Standby(self.view.standby.clone()?),
             };
             let thread = self.shared.threads.of_connection(self.identity.id);
-            *link = Some(self.shared.links.find(target, thread, kind, seen.settings.of_shared_link()));
+            *link = Some(self.shared.links.find(
+                target,
+                thread,
+                kind,
+                shared_settings(&self.shared, self.sent_to, &seen.settings),
+            ));
         }
         let (requests, admitted_at, waker) = (self.sent.len(), admission.at, &self.turn.waker);
         let offer = Offer { bytes: &own.unsent, requests, is_probed, admitted_at, waker };

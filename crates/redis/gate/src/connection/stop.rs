@@ -39,7 +39,10 @@ impl Connection {
         let must_end = |request: &Request| {
             (request.has_effect() && !request.class.blocks)
                 || request.class.verb == Some(Verb::ScriptLoad)
-                || matches!(request.origin, Origin::LastEntry | Origin::Restore | Origin::Silent)
+                || matches!(
+                    request.origin,
+                    Origin::LastEntry | Origin::Restore | Origin::EmptyWrite | Origin::Silent
+                )
         };
         // These could not be sent again, nor could a read before them.
         let cannot_move = |request: &Request| request.class.changes_pushes() || self.client.has_left();

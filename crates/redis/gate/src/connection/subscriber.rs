@@ -2,6 +2,8 @@
 //!
 //! It reads the old primary to its end, and subscribes at the new one. A barrier must then find that the new primary has
 //! taken no write and no message yet. The leader keeps it so until the gates report that their subscribers have moved.
+//!
+//! The leader waits 500 ms and six round trips. A subscriber that is also in a blocked command cannot move in time.
 
 use super::{Connection, Life, Mode};
 use crate::commands::Verb;
@@ -49,6 +51,11 @@ impl Subscriber {
     /// Whether the messages that it gets now may lie behind a gap.
     pub(super) fn is_moving(&self) -> bool {
         matches!(self.step(), Some(Step::Subscribing { .. } | Step::Proving { .. }))
+    }
+
+    /// Whether it has read the old primary to its end.
+    pub(super) fn is_drained(&self) -> bool {
+        self.step() == Some(Step::Drained)
     }
 
     pub(super) fn note_message(&mut self, at: Moment) {
@@ -105,7 +112,7 @@ impl Connection {
             return false;
         };
         self.subscriber.go_to(Step::Subscribing { until: self.turn.now.after(MOVES_WITHIN) });
-        is_paused(message_at) && is_successor
+        is_paused(message_at) && is_successor && !self.hears_other_shards()
     }
 
     pub(super) fn follow_subscriber(&mut self) {

@@ -4,6 +4,21 @@
 //! what it has sent in one go into the next [`Batch`] of a [`SharedLink`]. The link's [`Multiplexer`] sends the batch with one
 //! write and one probe, and collects its replies. Each client takes its [`Share`] of them, and judges them like any others.
 //!
+//! A client uses its own link for a pipeline that mixes reads and writes, or has more than 128 commands or 128 KiB.
+//! It also does while it sends before it has its replies, and for 10 s after replies above 64 KiB.
+//! Its writes share only if the gate may send `SPUBLISH primacy:wait` before a `WAIT`, which would otherwise miss
+//! them. A script, or a transaction whose end has not arrived, counts as a `WAIT`. No write shares for 10 s after one.
+//!
+//! What an operator sees:
+//!
+//! - Each set of clients has a link for reads and one for writes on each thread, and a gate has 64 at most. A link
+//!   ends after half a second without a request. `blocked_clients` counts it once.
+//! - `CLIENT KILL` ends a client once the gate sees its own link close. A command that is under way may still run.
+//! - A shared link that is lost, or has no reply for 6 s, closes only the clients with a write under way.
+//! - A client whose password is withdrawn stays logged in, and `ACL LOG` may show a refused login of its shared link.
+//! - Some reads run twice. The gate drops the replies of a batch above 1 MiB and 64 KiB for each client, and each
+//!   client reads again on its own link.
+//!
 //! This module must not know when a reply may pass. It never waits for a client.
 
 mod batch;

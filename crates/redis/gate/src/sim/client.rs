@@ -7,6 +7,7 @@ use super::history::{Action, Answer, Dialogue, History, Scan, number};
 use super::invariants::ensure;
 use super::network::{NEAR, Path, Socket, WINDOW_BYTES};
 use super::node::Node;
+use crate::reply::find;
 use primacy_core::Moment;
 use primacy_resp::{Decoder, Limits, Protocol, Value, command};
 use std::collections::VecDeque;
@@ -133,7 +134,7 @@ impl Client {
             if self.is_closed && !self.expects_end(history) {
                 self.note_trouble("the end of its connection");
             }
-            while !rest.is_empty() {
+            while !rest.is_empty() && !self.is_closed {
                 let value = self.decoder.value(&mut rest);
                 ensure!(RepliesBelong, value.is_ok(), "d{} gets {value:?}", self.dialogue);
                 let Some(value) = value.unwrap() else { break };
@@ -170,6 +171,13 @@ impl Client {
             );
             return dialogue.messages.extend(number(run));
         }
+        if matches!(value, Value::Array(items) | Value::Push(items) if items.first() == Some(&Value::text("sunsubscribe")))
+        {
+            self.is_closed = true;
+            return self.note_trouble("the end of its subscription");
+        }
+        let names_server = matches!(value, Value::Error(error) if find(error, b"127.0.0.1").is_some());
+        ensure!(ServersStayHidden, !names_server, "d{} is sent to a server", self.dialogue);
         let expected = self.expected.pop_front();
         let belongs = match (&expected, value) {
             (Some(Expected::Exactly(reply)), _) => reply == value,
@@ -220,6 +228,7 @@ impl Client {
             (action, Value::Nil | Value::NilArray) => {
                 return action.blocks() || operation.watch.is_some();
             }
+            (_, Value::Error(error)) if error.starts_with(b"MOVED") => return self.take_refusal(error),
             // A blocked subscriber cannot move.
             (Action::ReadStream, Value::Error(error))
                 if history.dialogues[self.dialogue].subscribed_at.is_some() =>
@@ -246,7 +255,9 @@ impl Client {
     fn take_refusal(&self, error: &[u8]) -> bool {
         let error = String::from_utf8_lossy(error);
         self.note_trouble(&error);
-        ["NOREPLICAS", "READONLY", "EXECABORT", "UNBLOCKED"].iter().any(|code| error.starts_with(code))
+        ["NOREPLICAS", "READONLY", "EXECABORT", "UNBLOCKED", "MOVED 1 gate:11"]
+            .iter()
+            .any(|code| error.starts_with(code))
     }
 
     fn note_trouble(&self, what: &str) {

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 const READONLY: &str = "READONLY You can't write against a read only replica.";
 const NOREPLICAS: &str = "NOREPLICAS Not enough good replicas to write.";
+const MOVED: &str = "MOVED 1 127.0.0.1:1";
 
 #[derive(Clone)]
 pub(super) struct Command {
@@ -35,6 +36,10 @@ impl Command {
 
     pub(super) fn is_read(&self) -> bool {
         matches!(self.operation, Some((_, Action::Get)))
+    }
+
+    pub(super) fn is_asking(&self) -> bool {
+        self.words[0] == b"ASKING"
     }
 
     fn number(&self, at: usize) -> Option<usize> {
@@ -75,14 +80,21 @@ impl Member {
         let error = match name {
             b"GET" if command.words.len() == 1 => Some("ERR wrong number of arguments for 'get' command"),
             b"ROLE" if state.login.user == LIMITED_USER => Some("NOPERM this user may not run 'role'"),
-            b"PING" | b"SUBSCRIBE" => None,
+            b"PING" | b"SUBSCRIBE" | b"SSUBSCRIBE" => None,
             _ if state.is_subscribed && !state.login.is_resp3 => Some("ERR not allowed in this context"),
+            b"FUNCTION" => self.refusal(),
+            // A server that has restarted still claims its slots.
+            _ if self.is_shard && self.role == Role::Replica && self.epoch > 0 => {
+                let has_key = name == b"XREVRANGE" || has(Action::has_key);
+                (has(Action::is_write) || (has_key && !state.is_read_only)).then_some(MOVED)
+            }
             _ => self.refusal().filter(|_| has(Action::is_write)),
         };
         if let Some(error) = error {
             if name == b"EXEC" {
                 (state.queued, state.watched_from) = (None, None);
-                return Some(Value::error(&format!("EXECABORT Transaction discarded because of: {error}")));
+                let before = if error == MOVED { "" } else { "EXECABORT Transaction discarded because of: " };
+                return Some(Value::error(&format!("{before}{error}")));
             }
             state.is_aborted = true;
             return Some(Value::error(error));
@@ -131,6 +143,18 @@ impl Member {
         let is_same = (asked.login, asked.is_queued) == (state.login, state.queued.is_some());
         ensure!(SessionIsKept, is_same, "#{id} runs with {:?}: {asked:?}", state.login);
         state.dialogue = Some(asked.dialogue);
+        if action == Action::Wait || action.is_script() {
+            let behind = self.log.iter().skip(state.awaited_position).map(|run| &history.runs[*run]);
+            let missed = behind
+                .filter(|run| run.is_shared)
+                .map(|run| run.operation)
+                .find(|write| *write < id && history.operations[*write].dialogue == asked.dialogue);
+            ensure!(
+                WaitCountsWrites,
+                missed.is_none() || self.role != Role::Primary,
+                "#{id} misses {missed:?}"
+            );
+        }
         let count = |action| history.entries(&self.log, action).count();
         match (action, self.refusal()) {
             (Action::Pop, _) if count(Action::Push) == count(Action::Pop) => {
@@ -173,19 +197,7 @@ impl Member {
                 }
                 Some(Value::text(self.record(command, history).to_string()))
             }
-            (Action::Wait, _) => {
-                let behind = self.log.iter().skip(state.awaited_position).map(|run| &history.runs[*run]);
-                let missed = behind
-                    .filter(|run| run.is_shared)
-                    .map(|run| run.operation)
-                    .find(|write| *write < id && history.operations[*write].dialogue == asked.dialogue);
-                ensure!(
-                    WaitCountsWrites,
-                    missed.is_none() || self.role != Role::Primary,
-                    "#{id} misses {missed:?}"
-                );
-                Some(Value::text(self.record(command, history).to_string()))
-            }
+            (Action::Wait, _) => Some(Value::text(self.record(command, history).to_string())),
             (Action::Watch, _) => {
                 state.watched_from.get_or_insert(self.log.len());
                 Some(Value::text(self.record(command, history).to_string()))
@@ -216,6 +228,7 @@ impl Member {
             last_entry,
             reads_behind: None,
             is_shared: command.is_shared,
+            is_after_restart: self.epoch == 0,
             sent_at,
         });
         trace!("run {run}: #{operation} {action:?} in epoch {epoch:?} at position {position}");
@@ -240,7 +253,11 @@ impl Member {
             b"SELECT" => state.login.database = command.number(1).unwrap(),
             b"MULTI" => (state.queued, state.is_aborted) = (Some(Vec::new()), false),
             b"CLIENT" => return id,
-            b"SPUBLISH" => state.awaited_position = self.log.len(),
+            b"SPUBLISH" if self.is_shard => return Value::Number(0),
+            b"SPUBLISH" | b"FUNCTION" => state.awaited_position = self.log.len(),
+            b"READONLY" => state.is_read_only = true,
+            b"GET" if !state.is_asking => return Value::error("MOVED 2 127.0.0.1:3"),
+            b"ASKING" | b"GET" => {}
             b"HELLO" => {
                 state.is_shared |= command.words.len() > 2;
                 state.login.is_resp3 = command.number(1).map_or(state.login.is_resp3, |version| version == 3);
@@ -254,7 +271,7 @@ impl Member {
             b"ROLE" => return Value::texts(["slave", "host", "port", "connected", "offset"]),
             b"PING" if state.is_subscribed && !state.login.is_resp3 => return Value::texts(["pong", ""]),
             b"PING" => return Value::Status(b"PONG".into()),
-            b"SUBSCRIBE" => {
+            b"SUBSCRIBE" | b"SSUBSCRIBE" => {
                 state.is_subscribed = true;
                 return Value::Push(vec![Value::text("subscribe"), Value::text("news"), Value::Number(1)]);
             }

@@ -59,7 +59,7 @@ impl Drop for MemberSocket {
 
 pub(super) async fn serve(node: Rc<Node>, dialogue: usize, client: Socket) {
     let waker = Arc::new(Task::current()).into();
-    let connection = Connection::new(node.shared.clone(), dialogue as u64, ADDRESS, waker, now());
+    let connection = Connection::new(node.shared.clone(), dialogue as u64, [ADDRESS; 2], waker, now());
     let mut driver = Driver { dialogue, node, connection, client, members: Vec::new() };
     until(|| {
         let next = (0..TURNS_MAX).map(|_| driver.turn()).find(|next| *next != Next::Turn);

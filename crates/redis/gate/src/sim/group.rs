@@ -47,6 +47,8 @@ pub(super) enum Setup {
     Unshared,
     /// Gates that share links at any load, and more clients, most of which send plain commands.
     Shared,
+    /// The same before a shard of a cluster. Its messages are in the log all the same.
+    Shard,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +92,7 @@ impl Group {
     pub(super) fn start(setup: Setup) -> Rc<Group> {
         let scenario =
             pick(&[Scenario::Switchovers, Scenario::Faults, Scenario::Faults, Scenario::FullMemory]);
-        let pads = scenario == Scenario::FullMemory;
+        let (pads, is_shard) = (scenario == Scenario::FullMemory, setup == Setup::Shard);
         let group = Rc::new(Group {
             scenario,
             setup,
@@ -107,7 +109,8 @@ impl Group {
             written: Signal::default(),
             copied: Signal::default(),
             imminent: Signal::default(),
-            members: [0, 3].map(|first_key| RefCell::new(Member { first_key, pads, ..Member::default() })),
+            members: [0, 3]
+                .map(|first_key| RefCell::new(Member { first_key, pads, is_shard, ..Member::default() })),
         });
         trace!(
             "group: {scenario:?}, {setup:?}, holds replies: {}, delay: {:?}",

@@ -61,6 +61,10 @@ impl Action {
         matches!(self, Action::Set | Action::Push | Action::Pop | Action::Append)
     }
 
+    pub(super) fn has_key(self) -> bool {
+        !matches!(self, Action::Publish | Action::Wait | Action::Scan(_) | Action::Unblock { .. })
+    }
+
     pub(super) fn blocks(self) -> bool {
         matches!(self, Action::Pop | Action::ReadStream | Action::Wait)
     }
@@ -134,6 +138,8 @@ pub(super) struct Run {
     pub(super) reads_behind: Option<usize>,
     /// Whether it came on a shared link.
     pub(super) is_shared: bool,
+    /// Whether the server had lost its data.
+    pub(super) is_after_restart: bool,
     /// When the gate wrote its last byte.
     pub(super) sent_at: Moment,
 }

@@ -1,6 +1,6 @@
 //! The promises of a gate. Those that need the whole history are checked here, against the log of the last primary.
 
-use super::group::{Ending, Group, Scenario};
+use super::group::{Ending, Group, Scenario, Setup};
 use super::history::{Action, Answer, Dialogue, History, Operation, Run};
 use crate::route::MissedMessages;
 use primacy_core::Moment;
@@ -24,7 +24,7 @@ pub(super) enum Invariant {
     ReadsAreFresh,
     /// A paused write delays no read of another client.
     PauseSparesReads,
-    /// `WAIT` counts the writes of its client that took a shared link.
+    /// `WAIT`, which any script may run, counts the writes of its client that took a shared link.
     WaitCountsWrites,
     /// A subscriber gets each message once and in order, for as long as its connection is open.
     NoGapOrRepeat,
@@ -32,6 +32,8 @@ pub(super) enum Invariant {
     StreamsKeepTheirPlace,
     ScansAreComplete,
     IdsNameOneClient,
+    /// A redirect leads to the gate.
+    ServersStayHidden,
     /// An undisturbed switchover shows no error, and closes no connection but that of a blocked subscriber.
     SwitchoverIsUnseen,
     NothingHangs,
@@ -148,6 +150,8 @@ impl Checker<'_> {
             return;
         }
         let (id, of, asked_at) = (read.run.operation, read.operation.dialogue, read.operation.asked_at);
+        let is_empty = read.run.is_after_restart && self.group.setup == Setup::Shard;
+        ensure!(ReadsAreFresh, !is_empty, "#{id} of d{of} ran at a server that has lost its data");
         // Without leases, a gate that has not heard of a switch reads from the old primary.
         if !self.group.holds_replies && self.has_abrupt_switch() {
             return;

@@ -75,7 +75,7 @@ impl Leader<'_> {
             // Some outlast the patience of a gate.
             inject(pick(&STALLS), if one_in(30) { ms(16_000) } else { up_to(ms(4_000)) }).await;
         }
-        if self.group.setup == Setup::Shared && one_in(2) {
+        if self.group.setup != Setup::Unshared && one_in(2) {
             inject(pick(&[Fault::PausedWrites, Fault::Evictions]), up_to(ms(9_000))).await;
         }
         match below(8) {
@@ -191,6 +191,11 @@ impl Leader<'_> {
     async fn promote(&self, site: usize) {
         self.step_at(site, "promotes").await;
         self.fence(site);
+        let old = self.group.term();
+        if self.group.setup == Setup::Shard && old.ending.get() != Some(Ending::Failover) {
+            // Gossip demotes the old primary before a gate hears of the promotion.
+            self.group.member(old.site).demote();
+        }
         self.group.promote(site);
         self.decide(Phase::Opening);
     }

@@ -33,6 +33,7 @@ pub(super) struct Member {
     pub(super) first_key: usize,
     /// Whether some replies and messages are long.
     pub(super) pads: bool,
+    pub(super) is_shard: bool,
     pub(super) peers: BTreeMap<usize, Box<Peer>>,
     pub(super) last_id: usize,
 }
@@ -64,6 +65,8 @@ pub(super) struct PeerState {
     pub(super) is_shared: bool,
     /// The length of the log that `WAIT` would wait for.
     pub(super) awaited_position: usize,
+    pub(super) is_read_only: bool,
+    pub(super) is_asking: bool,
     pub(super) is_subscribed: bool,
     pub(super) watched_from: Option<usize>,
     pub(super) queued: Option<Vec<Command>>,
@@ -124,7 +127,11 @@ impl Member {
 
     /// `REPLICAOF` answers and closes blocked clients. Commands that the pause has delayed run afterwards.
     pub(super) fn demote(&mut self) {
-        self.role = Role::Replica;
+        let had_slots = std::mem::take(&mut self.role) == Role::Primary && self.is_shard;
+        for peer in self.peers.values_mut().filter(|peer| had_slots && peer.state.is_subscribed) {
+            peer.state.is_subscribed = false;
+            peer.send(&Value::Push(vec![Value::text("sunsubscribe"), Value::text("news"), Value::Number(0)]));
+        }
         for (_, mut peer) in self.peers.extract_if(.., |_, peer| peer.state.blocked_until.is_some()) {
             peer.send(&Value::error(
                 "UNBLOCKED force unblock from blocking operation, instance state changed",
@@ -142,8 +149,13 @@ impl Member {
     }
 
     pub(super) fn restart(&mut self) {
-        *self =
-            Member { process: self.process + 1, first_key: below(8), pads: self.pads, ..Member::default() };
+        *self = Member {
+            process: self.process + 1,
+            first_key: below(8),
+            pads: self.pads,
+            is_shard: self.is_shard,
+            ..Member::default()
+        };
     }
 
     /// Takes the stream of a primary, or a full copy if its own history is another one.
@@ -206,6 +218,7 @@ impl Member {
                     break;
                 };
                 (peer.state.blocked_until, peer.state.stream_read) = (None, None);
+                peer.state.is_asking = command.is_asking();
                 peer.send(&reply);
             }
             if peer.state.is_shared && now() < self.evicts_until && !peer.output.is_empty() && one_in(2) {

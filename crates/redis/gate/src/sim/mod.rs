@@ -7,7 +7,7 @@
 //! `PRIMACY_TEST_GATE_SEEDS=100000` runs more seeds. `PRIMACY_TEST_SEED=7` runs one, and prints its trace.
 //!
 //! Not modelled: TLS, threads, the cache of scripts, client-side caching, expiry, `MONITOR`, `UNSUBSCRIBE`,
-//! redirects, a third member, and a gate that drains or restarts.
+//! `REDIRECT`, the cluster bus, a third member, and a gate that drains or restarts.
 
 #![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout)]
 
@@ -43,7 +43,7 @@ fn simulate(seed: u64, setup: Setup, defect: Option<Defect>) -> Result<u64, Viol
         let group = Group::start(setup);
         let nodes: Rc<[_]> = (0..2 + below(2)).map(|site| Node::start(&group, site)).collect();
         sleep(ms(50)).await;
-        for id in 0..below(3) + if setup == Setup::Shared { 6 } else { 3 } {
+        for id in 0..below(3) + if setup == Setup::Unshared { 3 } else { 6 } {
             spawn(workload::run(id, group.clone(), nodes.clone()));
         }
         leader::run(&group, &nodes).await;
@@ -75,6 +75,11 @@ fn shared_links_keep_the_invariants() {
     check_chosen_seeds(Setup::Shared);
 }
 
+#[test]
+fn a_shard_keeps_the_invariants() {
+    check_chosen_seeds(Setup::Shard);
+}
+
 fn check_chosen_seeds(setup: Setup) {
     let single = variable("PRIMACY_TEST_SEED");
     executor::IS_TRACING.set(single.is_some());
@@ -95,6 +100,7 @@ fn rare_seeds_hold_the_invariants() {
         Setup::Unshared,
     );
     check([1_568].into_iter(), Setup::Shared);
+    check([725, 866].into_iter(), Setup::Shard);
 }
 
 fn check(seeds: impl Iterator<Item = u64>, setup: Setup) {
@@ -133,7 +139,20 @@ fn each_defect_of_shared_links_is_found() {
             (Defect::HoldsNoSharedReply, Invariant::AcknowledgedTookEffect),
             (Defect::RepeatsSharedWrites, Invariant::AtMostOnce),
             (Defect::WaitMissesSharedWrites, Invariant::WaitCountsWrites),
+            (Defect::ScriptMissesSharedWrites, Invariant::WaitCountsWrites),
             (Defect::OvertakesSharedWrites, Invariant::NoLateWrite),
+        ],
+    );
+}
+
+#[test]
+fn each_defect_of_a_shard_is_found() {
+    find(
+        Setup::Shard,
+        &[
+            (Defect::ShowsServers, Invariant::ServersStayHidden),
+            (Defect::DropsSubscriptions, Invariant::SwitchoverIsUnseen),
+            (Defect::ReadsAfterRestart, Invariant::ReadsAreFresh),
         ],
     );
 }

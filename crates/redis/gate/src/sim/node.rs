@@ -7,6 +7,7 @@ use super::invariants::ensure;
 use super::network::{NEAR, Path};
 use super::upstream::{Tracker, Upstream};
 use super::{commands, driver};
+use crate::cluster::{ClusterGateOptions, Directory, Shard};
 use crate::route::{GateTls, LocalReads, MissedMessages, RedisGateOptions, Route, Sharing, Stage};
 use crate::shared::{Job, Shared};
 use crate::threads::Threads;
@@ -54,8 +55,8 @@ pub(super) enum Report {
 
 impl Node {
     pub(super) fn start(group: &Rc<Group>, site: usize) -> Rc<Node> {
-        let shares = group.setup == Setup::Shared;
-        let threads = Threads { first: 0, count: 1 + usize::from(shares && one_in(3)) };
+        let shares = group.setup != Setup::Unshared;
+        let threads = Threads { first: 0, all: 1 + usize::from(shares && one_in(3)) };
         let options = RedisGateOptions {
             name: site.to_string(),
             connections_max: 100,
@@ -65,27 +66,31 @@ impl Node {
             on_missed_messages: pick(&[MissedMessages::Close, MissedMessages::Close, MissedMessages::Ignore]),
             standby_commands: Vec::new(),
             sharing: if shares { Sharing::Always } else { Sharing::Never },
+            threads: threads.all,
         };
         trace!("node {site}: {:?}, {:?}", options.local_reads, options.on_missed_messages);
         let ((sender, jobs), links) = (unbounded_channel(), Links::new(|_| Access::default()));
+        let server = |port: u16| {
+            let (name, address) = (format!("m{port}"), format!("127.0.0.1:{port}"));
+            Server::new(&links, &"shop".parse().unwrap(), &name.parse().unwrap(), &address.parse().unwrap())
+        };
+        let shard = (group.setup == Setup::Shard).then(|| {
+            let (name, announce) = ("shop".to_owned(), Some("gate".to_owned()));
+            let directory = Arc::new(Directory::new(ClusterGateOptions { name, first_port: 11, announce }));
+            directory.set_shards([(1, vec![server(1), server(2)]), (2, vec![server(3)])].into());
+            Shard { number: 1, directory }
+        });
         let node = Rc::new(Node {
             site,
             group: group.clone(),
-            shared: Arc::new(Shared::new(options, GateTls::default(), sender, threads, now())),
+            shared: Arc::new(Shared::new(options, shard, GateTls::default(), sender, threads, now())),
             paths: [0, 1].map(|to| Path::new(if to == site { NEAR } else { group.delay })),
             silent_until: Cell::default(),
             leased_until: Cell::default(),
             report: Cell::new(Report::None),
             has_news: Cell::new(true),
             unleased_until: Cell::default(),
-            servers: [("a", "127.0.0.1:1"), ("b", "127.0.0.1:2")].map(|(name, address)| {
-                Server::new(
-                    &links,
-                    &"shop".parse().unwrap(),
-                    &name.parse().unwrap(),
-                    &address.parse().unwrap(),
-                )
-            }),
+            servers: [server(1), server(2)],
             upstream: RefCell::default(),
             jobs: RefCell::new(jobs),
             standby_wanted: Signal::default(),
@@ -135,7 +140,13 @@ impl Node {
                     sleep(up_to(ms(30))).await;
                     let is_limited = number(&rights.user) == Some(LIMITED_USER);
                     // A server may not tell the rights.
-                    rights.take_in((!is_limited || !one_in(4)).then_some([!is_limited, true, true]));
+                    rights.take_in((!is_limited || !one_in(4)).then_some([
+                        !is_limited,
+                        true,
+                        true,
+                        true,
+                        true,
+                    ]));
                 }),
                 Job::Multiplex(link) => spawn(driver::multiplex(self.clone(), link)),
                 Job::LoadScript(..) => continue,

@@ -39,7 +39,7 @@ pub(super) async fn run(id: usize, group: Rc<Group>, nodes: Rc<[Rc<Node>]>) {
             client: Client::connect(id, &node),
             actions: (0..=below(4)).map(|_| pick(&QUEUEABLE)).collect(),
             has_long_requests: group.scenario == Scenario::FullMemory && one_in(2),
-            is_plain: group.setup == Setup::Shared && !one_in(4),
+            is_plain: group.setup != Setup::Unshared && !one_in(4),
             login: Login::default(),
             is_subscribed: false,
             watch: None,
@@ -75,7 +75,8 @@ impl Workload {
                     }
                 } else if subscribes && !self.is_subscribed && self.queued.is_none() && one_in(2) {
                     self.is_subscribed = true;
-                    self.client.ask(&["SUBSCRIBE", "news"], Expected::Subscribed);
+                    let name = if self.group.setup == Setup::Shard { "SSUBSCRIBE" } else { "SUBSCRIBE" };
+                    self.client.ask(&[name, "news"], Expected::Subscribed);
                 } else {
                     self.add_request();
                 }
@@ -158,6 +159,13 @@ impl Workload {
                     .iter()
                     .rposition(|it| it.shown_id.is_some() && one_in(2));
                 self.add(known.map_or(Action::Get, |dialogue| Action::Unblock { dialogue }));
+            }
+            12 if self.group.setup == Setup::Shard => {
+                self.client.ask(&["GET", "moving"], Expected::Exactly(Value::error("MOVED 2 gate:12")));
+            }
+            13 if self.group.setup == Setup::Shard => {
+                self.client.ask(&["ASKING"], ok);
+                self.client.ask(&["GET", "moving"], Expected::Exactly(Value::ok()));
             }
             _ => self.add(pick(&self.actions)),
         }

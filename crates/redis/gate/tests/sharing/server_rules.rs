@@ -1,7 +1,7 @@
 //! What a server decides for each connection still holds for each client.
 
 use super::always;
-use crate::client::{CLOSED, eventually};
+use crate::client::{CLOSED, Client, eventually};
 use crate::scene::{NEAR, Scene, ask};
 use primacy_testbed::{redis_8_server, report_missing, valkey_server};
 use tokio::io::AsyncWriteExt;
@@ -14,7 +14,7 @@ async fn wait_counts_shared_writes_and_no_touch_holds_on_the_newest_servers() {
         }
         let scene = Scene::start_with(always(NEAR), program).await;
         wait_counts_a_shared_write(&scene).await;
-        wait_in_a_transaction_misses_no_shared_write(&scene).await;
+        wait_in_a_transaction_or_script_misses_no_shared_write(&scene).await;
         a_malformed_write_is_not_shared(&scene).await;
         writes_that_wait_could_not_count_are_not_shared(&scene).await;
         no_touch_holds(&scene).await;
@@ -38,15 +38,28 @@ async fn wait_counts_a_shared_write(scene: &Scene) {
     .await;
 }
 
-async fn wait_in_a_transaction_misses_no_shared_write(scene: &Scene) {
-    let mut client = scene.sharer("PING").await;
-    assert_eq!(ask(&scene.primary, "SET a 1; WAIT 1 0").await, "OK; 1");
-    scene.standby.freeze().unwrap();
-    scene.share(&mut client, "SET a 1", "OK").await;
-    assert_eq!(client.ask("MULTI; WAIT 1 0; EXEC").await, "OK; QUEUED; [0]");
-    scene.standby.thaw().unwrap();
-    let mut stepwise = scene.sharer("PING").await;
-    assert_eq!([stepwise.ask("MULTI").await, stepwise.ask("WAIT 1 0").await], ["OK", CLOSED]);
+async fn wait_in_a_transaction_or_script_misses_no_shared_write(scene: &Scene) {
+    const SCRIPT: &str = "EVAL return~redis.call('WAIT',1,0) 0";
+    for steps in [
+        &["MULTI; WAIT 1 0; EXEC"][..],
+        &["MULTI", "WAIT 1 0", "EXEC"],
+        &[SCRIPT],
+        &["MULTI", SCRIPT, "EXEC"],
+    ] {
+        eventually("a write that was only shared", async || {
+            let (mut client, mut direct) =
+                (scene.sharer("PING").await, Client::connect(scene.primary.address()).await);
+            assert_eq!(direct.ask("SET a 1; WAIT 1 0").await, "OK; 1");
+            scene.standby.freeze().unwrap();
+            let before = scene.shared();
+            for step in ["SET a 1"].iter().chain(steps) {
+                assert_eq!(client.ask(step).await, direct.ask(step).await, "{steps:?}");
+            }
+            scene.standby.thaw().unwrap();
+            scene.shared() > before
+        })
+        .await;
+    }
 }
 
 async fn a_malformed_write_is_not_shared(scene: &Scene) {

@@ -2,7 +2,7 @@
 
 use super::{Counters, always};
 use crate::client::{CLOSED, eventually};
-use crate::scene::{ASYNC, FAR, NEAR, SESSION, Scene, ask};
+use crate::scene::{ASYNC, FAR, NEAR, SESSION, Scene, Setup, ask};
 use std::sync::atomic::Ordering::SeqCst;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -42,10 +42,14 @@ async fn shared_replies_wait_for_the_witness_and_for_the_lease() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_shared_write_runs_once_through_refusals_and_switchovers() {
-    for setup in [NEAR, FAR, ASYNC, SESSION] {
+    for setup in [NEAR, FAR, ASYNC, SESSION, Setup { threads: 4, ..NEAR }, Setup { threads: 3, ..SESSION }] {
         let mut scene = Scene::start(always(setup)).await;
         let mut counters = Counters::connect(&scene, 20).await;
-        counters.until_shared(&scene).await;
+        eventually("shared connections for the reads and the writes of each thread", async || {
+            counters.until_shared(&scene).await;
+            scene.gate.shared_connections() >= 2 * setup.threads
+        })
+        .await;
         ask(&scene.primary, "CONFIG SET min-replicas-to-write 9").await;
         counters.write().await;
         eventually("a refusal", async || ask(&scene.primary, "INFO errorstats").await.contains("NOREPLICAS"))

@@ -75,7 +75,7 @@ pub(super) fn group(status: &v1::GroupStatus) -> v1::GroupAssessment {
     }
     found.extend(status.notes.iter().map(|note| Finding::new(FindingKind::OlderNote, note)));
     let findings = found.into_iter().map(Into::into).collect();
-    v1::GroupAssessment { writes: writes.word().to_owned(), site_losses: Vec::new(), findings }
+    v1::GroupAssessment { writes: writes.word().to_owned(), site_losses: Vec::new(), findings, shard: None }
 }
 
 fn service(status: &v1::GroupStatus) -> (WriteAccess, Option<Finding>) {

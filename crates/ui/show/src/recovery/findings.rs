@@ -80,7 +80,7 @@ impl FindingKind {
             FindingKind::AtRisk => "`primacy status` has the causes and the remedies.",
             FindingKind::Backup => "A deletion may be beyond repair; see Backups.",
             FindingKind::AboveRpo => "A lost site would have missed the RPO at times; see Risks.",
-            FindingKind::DrillOverdue => "`primacy drill GROUP --rehearse` says what holds it back.",
+            FindingKind::DrillOverdue => "`primacy drill GROUP --dry-run` says what holds it back.",
             FindingKind::NeverDrilled => "Run `primacy drill GROUP`, and schedule drills in groups.toml.",
             FindingKind::NoObjective => "Set rto and rpo in groups.toml.",
         }

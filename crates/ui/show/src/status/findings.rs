@@ -11,11 +11,13 @@ use std::collections::BTreeSet;
 pub(super) struct FindingLines<'a> {
     screen: Screen,
     commands: BTreeSet<&'a str>,
+    /// Each Redis Cluster, with the codes that were printed for all its shards.
+    of_shards: BTreeSet<(&'a str, &'a str)>,
 }
 
 impl<'a> FindingLines<'a> {
     pub(super) fn new(screen: Screen) -> Self {
-        FindingLines { screen, commands: BTreeSet::new() }
+        FindingLines { screen, commands: BTreeSet::new(), of_shards: BTreeSet::new() }
     }
 
     pub(super) fn outages(&mut self, report: &'a StatusReport) -> String {
@@ -25,7 +27,7 @@ impl<'a> FindingLines<'a> {
         for status in &report.groups {
             for finding in status.assessment.concerns().filter(|finding| finding.severity == Severity::Outage)
             {
-                text += &self.one(finding, Some(&(status.outage_words() + &view)));
+                text += &self.of_group(status, finding, &(status.outage_words() + &view));
             }
         }
         text
@@ -41,11 +43,26 @@ impl<'a> FindingLines<'a> {
         for severity in [Severity::Risk, Severity::Warning] {
             for status in &report.groups {
                 for finding in status.assessment.concerns().filter(|finding| finding.severity == severity) {
-                    text += &self.one(finding, Some(&status.group.group));
+                    text += &subject(report, status, finding)
+                        .map(|subject| self.of_group(status, finding, &subject))
+                        .unwrap_or_default();
                 }
             }
         }
         text
+    }
+
+    fn of_group(
+        &mut self,
+        status: &'a GroupStatusReport,
+        finding: &'a FindingReport,
+        subject: &str,
+    ) -> String {
+        let Some(shard) = status.shard.as_ref().filter(|_| finding.is_of_all_shards()) else {
+            return self.one(finding, Some(subject));
+        };
+        let is_new = self.of_shards.insert((&shard.redis_cluster, &finding.code));
+        if is_new { self.one(finding, Some(&shard.redis_cluster)) } else { String::new() }
     }
 
     fn one(&mut self, finding: &'a FindingReport, subject: Option<&str>) -> String {
@@ -59,6 +76,20 @@ impl<'a> FindingLines<'a> {
             RemedyReport { text: "its commands are printed above".to_owned(), command: None, file: None };
         FindingReport { remedies: vec![above], ..finding.clone() }.text(subject, self.screen)
     }
+}
+
+/// A lost site gives many shards the same finding. The first one names them all, and the others get none.
+fn subject(report: &StatusReport, status: &GroupStatusReport, finding: &FindingReport) -> Option<String> {
+    let Some(shard) = &status.shard else { return Some(status.group.group.clone()) };
+    let shards = report
+        .groups
+        .iter()
+        .filter(|other| other.shard.as_ref().is_some_and(|other| other.redis_cluster == shard.redis_cluster));
+    let alike = shards.clone().filter(|other| other.assessment.findings.contains(finding));
+    let names: Vec<&str> = alike.map(|other| other.group.group.as_str()).collect();
+    let is_each = names.len() > 1 && names.len() == shards.count();
+    (names[0] == status.group.group)
+        .then(|| if is_each { format!("each shard of {}", shard.redis_cluster) } else { names.join(", ") })
 }
 
 impl StatusReport {

@@ -56,7 +56,10 @@ impl GroupStatusReport {
             cluster.chain(mirror).collect::<Vec<_>>()
         };
         let kafka = self.members.iter().flat_map(of_member);
-        fence
+        let slots = self.shard.iter().filter(|shard| shard.slot_count > Some(0));
+        let slots = slots.filter_map(|shard| Some(Remark::new("slots", shard.slots.as_ref()?)));
+        slots
+            .chain(fence)
             .chain(kafka)
             .chain(under_way)
             .chain(waits)

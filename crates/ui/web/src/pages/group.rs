@@ -1,6 +1,6 @@
 //! One group: its members, fence and gates, its charts, and its history.
 
-use super::{history, topology};
+use super::{history, redis_cluster, topology};
 use crate::action::{self, Verb};
 use crate::attention;
 use crate::layout::Page;
@@ -31,7 +31,10 @@ const MEMBER_COLUMNS: [&str; 10] =
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let (params, name) = (&visit.params, visit.params.text("name"));
-    let group = visit.group(name)?;
+    let group = match visit.group(name) {
+        Ok(group) => group,
+        Err(missing) => return redis_cluster::page(visit, name).ok_or(missing),
+    };
     let status = &group.status;
     let range = RANGES.into_iter().find(|range| range.0 == params.text("range")).unwrap_or(RANGES[0]);
     let (key, step) = (

@@ -8,6 +8,7 @@ mod history;
 mod nodes;
 mod overview;
 mod recovery;
+mod redis_cluster;
 pub(crate) mod report;
 pub(crate) mod run;
 pub(crate) mod site;

@@ -1,6 +1,6 @@
 //! Is anything wrong, what would the loss of a site cost, and what comes next?
 
-use super::{events, site, topology};
+use super::{events, redis_cluster, site, topology};
 use crate::attention;
 use crate::layout::Page;
 use crate::parts::{class, field, is_found, paged, select};
@@ -28,6 +28,7 @@ pub(super) fn page(visit: &Visit) -> Page {
         }
         div.stack #attention { (attention::notices(visit)) }
         section #sites { h2 { "Sites" } div.cards { @for name in &sites { (site::card(visit, name)) } } }
+        (redis_cluster::section(visit))
         section #groups {
             div.heading {
                 h2 { "Groups" }

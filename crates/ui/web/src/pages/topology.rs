@@ -34,6 +34,9 @@ fn row(visit: &Visit, sites: &[&str], group: &GroupView) -> Markup {
             th scope="row" {
                 (named("group", &summary.group))
                 div { (state) span.soft { " · " (summary.kind) } }
+                @if let Some(shard) = &group.status.shard {
+                    div.small { "slots of " (named("group", &shard.redis_cluster)) ": " (shard.slots_words()) }
+                }
             }
             @for (column, site) in sites.iter().enumerate() {
                 @let here = Some(column);

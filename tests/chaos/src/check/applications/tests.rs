@@ -101,8 +101,8 @@ fn an_acknowledged_write_runs_exactly_once() {
 #[test]
 fn a_reported_loss_excuses_only_its_bytes() {
     let lost = |bytes| Scene::one(PLAIN, Written(Some(1))).excused(bytes, 1).broken("");
-    assert_eq!(lost(35), NONE);
-    assert_eq!(lost(34), ["acknowledged_ran"]);
+    assert_eq!(lost(39), NONE);
+    assert_eq!(lost(38), ["acknowledged_ran"]);
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn an_element_is_missing_only_after_a_pop_that_was_interrupted() {
 #[test]
 fn an_element_comes_twice_only_if_a_reported_loss_has_its_pop() {
     assert_eq!(popped(Popped(Some(1))).excused(0, 1).broken("0 1"), ["delivered_once"]);
-    assert_eq!(popped(Popped(Some(1))).excused(25, 1).broken("0 1"), NONE);
+    assert_eq!(popped(Popped(Some(1))).excused(28, 1).broken("0 1"), NONE);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use crate::history::Reply;
 const NOTHING: Allowance = Allowance { lost_bytes: 0, failover: false };
 const FAILOVER: Allowance = Allowance { lost_bytes: 0, failover: true };
 /// The size of one write here.
-const WRITE_BYTES: u64 = 54;
+const WRITE_BYTES: u64 = 58;
 const ONE_LOST: Allowance = Allowance { lost_bytes: WRITE_BYTES, failover: true };
 const PASSES: [&str; 0] = [];
 

@@ -26,6 +26,7 @@ use crate::calls::{Call, CallLog, JOURNAL, JournalEntry, NodeProcess, Outcome, R
 use crate::fault::{Command, Fault, SITES};
 use crate::history::Level;
 use crate::record::Record;
+use crate::schedule::Topology;
 use crate::world::{AddressBook, World};
 
 /// The clients at each site. They take the gates of the site in turn.
@@ -64,11 +65,15 @@ impl Applications {
             ));
         }
         let everywhere = (0..SITES.len()).flat_map(|site| ROLES.map(|role| (site, role)));
-        let clients: Vec<_> = everywhere.chain([(0, Role::SlowSubscriber)]).collect();
+        let topology = world.setting.topology;
+        // It needs a pattern, which sharded channels do not have.
+        let slow = (topology == Topology::Group).then_some((0, Role::SlowSubscriber));
+        let clients: Vec<_> = everywhere.chain(slow).collect();
         for (number, &(site, role)) in clients.iter().enumerate() {
             let client = Application {
                 number,
                 site,
+                topology,
                 rng: SmallRng::seed_from_u64(number as u64),
                 pending: BTreeSet::new(),
                 address_book: world.address_book.clone(),
@@ -145,6 +150,7 @@ enum Role {
 struct Application {
     number: usize,
     site: usize,
+    topology: Topology,
     rng: SmallRng,
     /// Its calls that have not ended.
     pending: BTreeSet<usize>,
@@ -206,6 +212,14 @@ impl Application {
     fn end(&mut self, call: usize, outcome: Outcome) {
         self.pending.remove(&call);
         self.log.lock().calls[call].end = Some((Instant::now(), outcome));
+    }
+
+    /// A word of pub/sub. In a Redis Cluster the channels are sharded, because the bus promises no delivery.
+    fn channel_word(&self, word: &str) -> String {
+        match self.topology {
+            Topology::Group => word.to_owned(),
+            Topology::Cluster => format!("s{word}"),
+        }
     }
 
     /// When an operator last asked for a switchover.

@@ -12,7 +12,7 @@ use super::{Application, Session, failure, integer};
 use crate::calls::{Outcome, Request};
 use crate::history::encode;
 
-pub(super) const CHANNEL: &str = "news";
+pub(super) const CHANNEL: &str = "{b}news";
 const PIPELINE_MAX: usize = 8;
 const PAUSE_MS_MAX: u64 = 120;
 const LARGE_PIPELINE: usize = 48;
@@ -35,7 +35,8 @@ pub(super) async fn run(client: &mut Application) -> Result<()> {
 /// Each message is its number, with spaces behind it up to `bytes`.
 async fn publish(client: &mut Application, session: &mut Session, length: usize, bytes: usize) -> Result<()> {
     let calls: Vec<_> = (0..length).map(|_| client.begin(session, Request::Publish)).collect();
-    let command = |call| encode(&["PUBLISH", CHANNEL, &format!("{call:<bytes$}")]);
+    let publish = client.channel_word("publish");
+    let command = |call| encode(&[&publish, CHANNEL, &format!("{call:<bytes$}")]);
     session.connection.send(&calls.iter().map(command).collect::<String>()).await?;
     for call in calls {
         let outcome = match &session.connection.receive().await?[..] {

@@ -25,7 +25,7 @@ pub(super) async fn run(client: &mut Application) -> Result<()> {
     let (mut reader, mut writer) =
         (client.connect(client.site).await?, client.connect_anywhere().await?.connection);
     let call = client.begin(&mut reader, Request::StreamRead);
-    let (key, name) = (format!("feed:{}", client.number), format!("reader-{call}"));
+    let (key, name) = (format!("{{b}}feed:{}", client.number), format!("reader-{call}"));
     reader.connection.ask(&["CLIENT", "SETNAME", &name]).await?;
     reader.connection.send(&encode(&["XREAD", "COUNT", "1", "BLOCK", "0", "STREAMS", &key, "$"])).await?;
     wait_until_blocked(&mut writer, &name).await?;

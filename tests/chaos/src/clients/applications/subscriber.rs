@@ -47,8 +47,9 @@ pub(super) async fn run_slowly(client: &Application) -> Result<()> {
 /// Returns the connection, and the index of its subscription in the log.
 async fn subscribe(client: &Application) -> Result<(Session, usize)> {
     let mut session = client.connect(client.site).await?;
-    let reply = session.connection.ask(&["SUBSCRIBE", CHANNEL]).await?;
-    ensure!(reply == ["subscribe", CHANNEL, ":1"], "not subscribed: {reply:?}");
+    let subscribe = client.channel_word("subscribe");
+    let reply = session.connection.ask(&[&subscribe, CHANNEL]).await?;
+    ensure!(reply == [subscribe.as_str(), CHANNEL, ":1"], "not subscribed: {reply:?}");
     let subscriptions = &mut client.log.lock().subscriptions;
     let (node, confirmed) = (session.node, Instant::now());
     subscriptions.push(Subscription { client: client.number, node, confirmed, messages: Vec::new() });
@@ -58,7 +59,7 @@ async fn subscribe(client: &Application) -> Result<(Session, usize)> {
 async fn receive(client: &Application, session: &mut Session, subscription: usize) -> Result<()> {
     session.connection.readable().await?;
     if let [kind, _, number] = &session.connection.receive().await?[..]
-        && kind == "message"
+        && *kind == client.channel_word("message")
     {
         // A damaged message shows as a gap.
         client.log.lock().subscriptions[subscription].messages.extend(number.trim_end().parse::<usize>());

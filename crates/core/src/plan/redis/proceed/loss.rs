@@ -4,10 +4,13 @@
 
 use crate::detect::{self, Tail, Until};
 use crate::plan::Context;
-use crate::{Estimate, Loss, Moment, Proof, Transition};
+use crate::{Estimate, Loss, Moment, Proof, Transition, shards};
 
 /// The loss with the tail that can be read now: the node that had it may be gone since the intent.
 pub(super) fn lost_by_now(c: &Context<'_>, t: &Transition, until: Until) -> Estimate {
+    if shards::slots_move(c.group, c.view) {
+        return Estimate::UNKNOWN;
+    }
     let candidates = detect::candidates(c.group, c.view, c.now);
     let Some(to) = candidates.iter().find(|candidate| candidate.member.name == t.to) else {
         // The candidate is silent for a moment, or it is another process now. The promotion finds out.

@@ -5,6 +5,8 @@
 //! are missing there, and a broker confirms that they decide: it refuses a hidden name whether or not that exists.
 //!
 //! The probe of a cluster names the rights on the topics that it sees, except Create.
+//!
+//! A hidden topic or transactional id that none of these sources names is missed.
 
 mod needs;
 

@@ -7,6 +7,7 @@ use super::pairing::StoredPairings;
 use crate::context::list;
 use crate::with_remedy;
 use futures::future::BoxFuture;
+use primacy_base::Execution;
 use primacy_kafka::ClusterAccess;
 use primacy_kafka::link::{Cluster, LinkError, TopicSelection};
 use primacy_kafka::progress::translated_topics;
@@ -26,6 +27,7 @@ pub fn recopy<'a>(
     standby: ClusterAccess,
     group: &'a str,
     topics: &'a [String],
+    execution: Execution,
 ) -> BoxFuture<'a, Result<Vec<String>, String>> {
     Box::pin(async move {
         let standby = Cluster::new(standby).map_err(with_remedy)?;
@@ -37,6 +39,9 @@ pub fn recopy<'a>(
             [] => translated_topics(group, &standby).await.map_err(with_remedy)?.into_iter().collect(),
             named => named.to_vec(),
         };
+        if execution.is_dry() {
+            return StoredPairings::read(&standby, group).await.map(|_| names).map_err(with_remedy);
+        }
         let started = Instant::now();
         loop {
             let is_late = started.elapsed() >= WITHIN;

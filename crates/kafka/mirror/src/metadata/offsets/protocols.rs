@@ -5,6 +5,10 @@
 //! creates a classic group, in which it refuses the application. The mirror cannot create a streams group either:
 //! the first member fixes the topology, and brokers describe a topology only in part. The idea: copy these
 //! offsets to Kafka 4.2 or later, and to a streams group that its application has created. Name the others.
+//!
+//! On Kafka 4.1, an operator starts a streams application once on the standby, as a user that may not write there.
+//! Share consumers get all records from the start offset on, and delivery counts begin anew. The standby needs the
+//! same features, and no group of the same name with another protocol. Settings of groups are not copied.
 
 use super::AT_ONCE;
 use crate::context::Context;

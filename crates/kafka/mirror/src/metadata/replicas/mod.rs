@@ -3,6 +3,9 @@
 //! The problem: a topic that is created while a broker is away may get too few, and the next restart of a broker then
 //! stops its copy. The idea: the mirror compares the counts all the time, so it needs no memory of how a topic came to
 //! be. It only adds replicas, a few at a time, and only while no other reassignment runs on the target.
+//!
+//! It reassigns 32 partitions at a time, without a limit for the rate. A partition with fewer replicas than the
+//! brokers' default of `min.insync.replicas` takes no records until enough new ones are in sync.
 
 mod placement;
 

@@ -5,6 +5,9 @@
 //! first. It leaves out the ACLs about changes of topics, and those that may concern other topics or groups
 //! of the standby. The status names what is missing. The mirror does not touch the ACLs of its own users. An
 //! ACL that both clusters had is deleted when the source deletes it.
+//!
+//! It also leaves out ACLs of the cluster, denials for all users, and the first ACL of a topic or group, which would
+//! shut all others out where a cluster allows what no ACL names. It copies none if it logs in by certificate alone.
 
 mod memory;
 pub(crate) mod quotas;

@@ -5,6 +5,9 @@
 //! the topic, as far as the standby knows it. Where the source has only a default, set it on the topic if the
 //! standby's default would accept or keep other records. Lift limits while records are copied that were
 //! written under other limits.
+//!
+//! `unclean.leader.election.enable` and the lists of throttled replicas are not copied. `min.insync.replicas` is at
+//! most the number of replicas on the standby. A setting that the standby refuses is tried again every few seconds.
 
 use primacy_base::CollectOrdered;
 use primacy_kafka::link::Topic;

@@ -158,7 +158,11 @@ impl Api {
         Ok(v1::Restore { step: self.restores.lock().get(&id).and_then(|(_, step)| step.clone()), ..found })
     }
 
-    async fn cancel_restore(&self, requester: &Requester, group: GroupName) -> Result<v1::Restore, Refusal> {
+    pub(super) async fn cancel_restore(
+        &self,
+        requester: &Requester,
+        group: GroupName,
+    ) -> Result<v1::Restore, Refusal> {
         let groups = vec![group.clone()];
         self.guard.permit_all(&requester.caller, AccessRole::Admin, &groups, ACTION)?;
         self.read_as_leader(requester).await?;

@@ -34,10 +34,15 @@ pub(super) async fn on_any_node(
     caller: &Caller,
     message: v1::PlanRestoreRequest,
 ) -> Result<News, Status> {
-    let group = request_of(&message)?.0.group;
+    let RestoreRequest { group, keys, .. } = request_of(&message)?.0;
     api.guard.permit_all(caller, AccessRole::Admin, std::slice::from_ref(&group), ACTION)?;
     api.belongs()?;
-    api.backed_up(&group)?;
+    if api.backed_up(&group)?.shard().is_some() && keys.is_none() {
+        let message = format!(
+            "{group} is a shard, and cluster mode cannot swap databases; add --keys '*' --prune, which replaces the keys one by one"
+        );
+        return Err(Refusal::rule(Check::Slots.word(), message).into());
+    }
     let site = api.consensus.read(|state| Some(state.groups.get(&group)?.primary_member()?.site.clone()));
     let mut nodes: Vec<_> = api.consensus.membership().nodes.into_iter().collect();
     nodes.sort_by_key(|(id, node)| (Some(&node.site) != site.as_ref(), *id != api.config.node.id));

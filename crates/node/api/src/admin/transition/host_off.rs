@@ -4,7 +4,7 @@ use crate::Api;
 use futures::future::{join, join_all};
 use primacy_core::check::host_off;
 use primacy_core::detect::host::SignOfLife;
-use primacy_core::{Address, GroupName, MemberName, MemberSpec, NodeId};
+use primacy_core::{Address, Command, GroupName, MemberName, MemberSpec, NodeId};
 use primacy_node::ports::{PortState, state_of};
 use primacy_runtime::{addresses_of, blocking, now, wall};
 
@@ -16,12 +16,17 @@ pub(super) async fn signs(api: &Api, group: &GroupName) -> Vec<(MemberName, Sign
     found.into_iter().flatten().collect()
 }
 
-/// Ends a transition that waits for the same host. If that fails, `apply` refuses the next one and says why.
-pub(super) async fn clear_the_way(api: &Api, group: &GroupName, term: primacy_core::Term) {
-    let commands =
-        api.consensus.read(|state| Some(host_off::clear_the_way(state.groups.get(group)?, wall())));
+/// The commands that end a transition that waits for the same host.
+pub(super) fn commands_before(api: &Api, group: &GroupName) -> Vec<Command> {
+    api.consensus
+        .read(|state| Some(host_off::clear_the_way(state.groups.get(group)?, wall())))
+        .unwrap_or_default()
+}
+
+/// Proposes them. If that fails, `apply` refuses the next transition and says why.
+pub(super) async fn clear_the_way(api: &Api, commands: Vec<Command>, term: primacy_core::Term) {
     let propose = |command| api.consensus.propose_in(Some(term), command, super::PROPOSE_WITHIN);
-    join_all(commands.unwrap_or_default().into_iter().map(propose)).await;
+    join_all(commands.into_iter().map(propose)).await;
 }
 
 async fn sign(api: &Api, member: MemberSpec) -> Option<(MemberName, SignOfLife)> {

@@ -6,10 +6,9 @@ use super::take_result;
 use crate::site::SiteServices;
 use futures::FutureExt;
 use primacy_backup_recorder::{self as recorder, Connection, Options, Recorder, Source, Standby, Status};
-use primacy_backup_store::Pruning;
 use primacy_config::NodeConfig;
 use primacy_core::backup::{self, BackupReport, Order, Recording, StoreAccess, StoreView, Trouble};
-use primacy_core::{BackupSpec, Group, GroupSpec, MemberName, MemberSpec, Moment};
+use primacy_core::{BackupSpec, Execution, Group, GroupSpec, MemberName, MemberSpec, Moment};
 use primacy_runtime::{Task, blocking, now, spawn, timeout, wall};
 use std::sync::Arc;
 use std::time::Duration;
@@ -272,5 +271,5 @@ impl Drop for GroupWork {
 async fn prune(config: Arc<NodeConfig>, group: GroupSpec, retention: Duration) -> Result<(), String> {
     let opened = blocking(move || config.backup.open_to_prune(&group)).await;
     let Some(backup) = opened.map_err(|error| error.to_string())?? else { return Ok(()) };
-    backup.prune(retention, wall(), Pruning::Delete).await.map(drop).map_err(|error| error.to_string())
+    backup.prune(retention, wall(), Execution::Real).await.map(drop).map_err(|error| error.to_string())
 }

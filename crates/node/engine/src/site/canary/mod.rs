@@ -16,7 +16,7 @@ use crate::telemetry::{Gauges, count_rise};
 use futures::future::OptionFuture;
 use primacy_canary_protocol::{Mark, PathId, Reading, Target};
 use primacy_core::view::{CanaryFailure, CanaryMeasure, CanaryPath, CanaryReport};
-use primacy_core::{CanaryMode, Epoch, GroupName, GroupSpec, Moment, canary};
+use primacy_core::{CanaryMode, Epoch, GroupName, GroupSpec, Moment, Slots, canary};
 use primacy_runtime::{Task, blocking, interval, now, spawn, watch};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,6 +36,7 @@ pub(crate) async fn run(services: Arc<SiteServices>) {
     let mut canaries = Canaries {
         services: &services,
         groups: BTreeMap::new(),
+        slots: BTreeMap::new(),
         step: None,
         targets: watch::channel(Vec::new()).0,
         readings: BTreeMap::new(),
@@ -48,7 +49,7 @@ pub(crate) async fn run(services: Arc<SiteServices>) {
         tokio::select! {
             () = ticks.tick(), if has_news || !canaries.groups.is_empty() => {
                 let step = services.consensus.read(canary::step_of);
-                if std::mem::take(&mut has_news) || step != canaries.step {
+                if std::mem::take(&mut has_news) || step != canaries.step || canaries.have_slots_moved() {
                     canaries.follow(step);
                 }
                 let is_needed = !canaries.targets.borrow().is_empty();
@@ -76,6 +77,8 @@ struct Canaries<'a> {
     services: &'a SiteServices,
     /// The names of the paths of each group that has a canary, running or not.
     groups: BTreeMap<GroupName, Vec<String>>,
+    /// The slots for which the key of each shard was chosen.
+    slots: BTreeMap<GroupName, Slots>,
     step: Option<(GroupName, String)>,
     targets: watch::Sender<Vec<Target>>,
     /// The last reading of each target.
@@ -94,8 +97,11 @@ impl Canaries<'_> {
         });
         let (config, mut targets) = (self.services.latest(), Vec::new());
         self.groups.clear();
+        self.slots.clear();
         for (spec, epoch) in specs {
-            let (paths, step) = (paths::of(&config, &spec), self.step_of(&spec.name));
+            let slots = self.services.links.slots_of(&spec.name);
+            let (paths, step) = (paths::of(&config, &spec, &slots), self.step_of(&spec.name));
+            self.slots.extend(spec.shard().map(|_| (spec.name.clone(), slots)));
             self.groups.insert(spec.name.clone(), paths.iter().map(|(name, _)| name.clone()).collect());
             if let Some(epoch) = epoch.filter(|_| step.is_some() || spec.policy.canary == CanaryMode::Always)
             {
@@ -113,6 +119,10 @@ impl Canaries<'_> {
         }
         self.services.cluster_view.keep_canaries(|group| self.groups.contains_key(group));
         self.report();
+    }
+
+    fn have_slots_moved(&self) -> bool {
+        self.slots.iter().any(|(shard, slots)| self.services.links.slots_of(shard) != *slots)
     }
 
     fn step_of(&self, group: &GroupName) -> Option<String> {

@@ -1,24 +1,35 @@
 //! The ways by which clients reach a group through this node.
 
-use primacy_canary_protocol::{Login, Route, Service, TlsPaths};
+use primacy_canary_protocol::{KEY, Login, Route, Service, TlsPaths};
 use primacy_config::{CanaryLogin, GateConfig, NodeConfig, SentinelPrimary, SentinelSection};
-use primacy_core::{Address, GroupKind, GroupSpec, canary_topic};
+use primacy_core::{Address, GroupKind, GroupSpec, Slots, canary_topic};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// Each path with its name.
-pub(super) fn of(config: &NodeConfig, spec: &GroupSpec) -> Vec<(String, Route)> {
-    let gates = config.gates.iter().filter(|gate| gate.group == spec.name);
-    let gates = gates.filter_map(|gate| of_gate(config, spec, gate));
-    let sentinel = config.sentinel.as_ref().zip(config.node.sentinel).filter(|_| spec.is_redis());
+/// Each path with its name. `slots` are those of a shard; one without any has no clients, and no path.
+pub(super) fn of(config: &NodeConfig, spec: &GroupSpec, slots: &Slots) -> Vec<(String, Route)> {
+    let gates = config.gates.iter().filter_map(|gate| of_gate(config, spec, slots, &gate.for_group(spec)?));
+    let sentinel = config
+        .sentinel
+        .as_ref()
+        .zip(config.node.sentinel)
+        .filter(|_| spec.is_redis() && spec.shard().is_none());
     // The canary must not be the one client that writes without a gate.
     let sentinel = sentinel
         .filter(|(section, _)| section.primary == SentinelPrimary::Gate || !spec.has_only_gate_clients());
     gates.chain(sentinel.map(|(section, listen)| of_sentinel(config, spec, section, listen))).collect()
 }
 
-fn of_gate(config: &NodeConfig, spec: &GroupSpec, gate: &GateConfig) -> Option<(String, Route)> {
+fn of_gate(
+    config: &NodeConfig,
+    spec: &GroupSpec,
+    slots: &Slots,
+    gate: &GateConfig,
+) -> Option<(String, Route)> {
     let own = config.canary.of(&spec.name);
     let (service, speaks_tls) = match spec.kind {
+        GroupKind::Redis(_) if spec.shard().is_some() => {
+            (Service::ShardGate { key: key_in(slots)? }, gate.speaks_tls(spec))
+        }
         GroupKind::Redis(_) => (Service::RedisGate, gate.speaks_tls(spec)),
         GroupKind::Kafka(_) => {
             let sasl = own.sasl.map(|mechanism| mechanism.name().to_owned());
@@ -73,6 +84,14 @@ fn of_sentinel(
     (format!("sentinel {listen}"), route)
 }
 
+/// The first numbered key in these slots.
+fn key_in(slots: &Slots) -> Option<String> {
+    let numbers = (0..u32::MAX).take_while(|_| !slots.is_empty());
+    numbers
+        .map(|number| format!("{KEY}:{number}"))
+        .find(|key| slots.contains(primacy_resp::slot(key.as_bytes())))
+}
+
 fn writer(config: &NodeConfig, listen: SocketAddr) -> String {
     format!("n{}-{listen}", config.node.id)
 }
@@ -93,5 +112,20 @@ fn host(config: &NodeConfig, listen: SocketAddr, speaks_tls: bool) -> String {
         (_, IpAddr::V4(ip)) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.to_string(),
         (_, IpAddr::V6(ip)) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.to_string(),
         (_, ip) => ip.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shard_with_one_slot_has_a_key() {
+        assert_eq!(primacy_resp::slot(b"123456789"), 0x31c3);
+        assert_eq!(
+            key_in(&std::iter::once(77..=77).collect()).map(|key| primacy_resp::slot(key.as_bytes())),
+            Some(77)
+        );
+        assert_eq!(key_in(&Slots::default()), None);
     }
 }

@@ -1,5 +1,6 @@
 //! One gate of this node: its ports, and its relay.
 
+use super::cluster::ShardPort;
 use super::{kafka, redis};
 use crate::StartError;
 use crate::site::SiteServices;
@@ -32,9 +33,10 @@ const SWITCH_MAX: Duration = Duration::from_secs(3);
 const QUIET_REDIS: Duration = Duration::from_millis(20);
 const QUIET_ENDPOINT: Duration = Duration::from_secs(1);
 
-/// One `[[gate]]`.
+/// One `[[gate]]`, or its part for one shard.
 pub(crate) struct Entrance {
     pub(super) config: GateConfig,
+    pub(super) shard: Option<ShardPort>,
     reported: Once,
     relay: Mutex<Relay>,
     /// Copies of its listeners, for a gate that replaces it at the same address. Empty once it drains.
@@ -63,25 +65,37 @@ pub(super) struct TcpGate {
 
 impl Entrance {
     /// Opens a gate without an upstream. `listeners` has its addresses.
-    pub(super) fn open(config: &GateConfig, listeners: &Listeners) -> Result<Entrance, StartError> {
-        let addresses = config.broker_addresses().chain([config.listen]);
-        let own: Listeners =
-            addresses.filter_map(|at| Some((at, listeners.get(&at)?.clone()))).collect_ordered();
-        let take = |address| {
-            let listener = own.get(&address).ok_or_else(|| io::ErrorKind::NotFound.into());
-            let copy = listener.and_then(|listener| TcpListener::from_std(listener.try_clone()?));
-            copy.map_err(|error| StartError::Listen { key: "gate.listen", address, error })
+    pub(super) fn open(
+        config: &GateConfig,
+        listeners: &Listeners,
+        shard: Option<ShardPort>,
+    ) -> Result<Entrance, StartError> {
+        let addresses: Vec<_> = match &config.cluster {
+            Some(cluster) => vec![cluster.listen, config.listen],
+            None => config.further_addresses().chain([config.listen]).collect(),
         };
+        let own: Listeners =
+            addresses.into_iter().filter_map(|at| Some((at, listeners.get(&at)?.clone()))).collect_ordered();
+        let take = |address| take_listener(&own, address);
         let relay = match kafka::options(config) {
             None => Relay::Unknown,
             Some(options) => {
-                let brokers = config.broker_addresses().map(take).collect::<Result<_, _>>()?;
+                let brokers = config.further_addresses().map(take).collect::<Result<_, _>>()?;
                 Relay::Kafka(KafkaGate::spawn(take(config.listen)?, brokers, options))
             }
         };
         let (config, relay, listeners) = (config.clone(), Mutex::new(relay), Mutex::new(own));
         let (is_ended, totals) = (AtomicBool::new(false), Totals::default());
-        Ok(Entrance { config, reported: Once::new(), relay, listeners, is_ended, opened_at: now(), totals })
+        Ok(Entrance {
+            config,
+            shard,
+            reported: Once::new(),
+            relay,
+            listeners,
+            is_ended,
+            opened_at: now(),
+            totals,
+        })
     }
 
     pub(crate) fn group(&self) -> &GroupName {
@@ -118,7 +132,10 @@ impl Entrance {
             (Relay::Unknown | Relay::Redis(_), false) => self.relay_bytes(&mut relay, upstream),
             (Relay::Unknown | Relay::Tcp(_), true) => self.replace(&mut relay, |listener| {
                 let (options, tls) = (redis::options(&self.config), redis::tls(node, &self.config));
-                let gate = RedisGate::spawn(listener, options, tls);
+                let gate = match &self.shard {
+                    Some(shard) => shard.cluster.spawn_shard(shard.number, options, tls),
+                    None => RedisGate::spawn(listener, options, tls),
+                };
                 gate.on_change(services.waker(self.group()));
                 Relay::Redis(gate)
             }),
@@ -126,6 +143,9 @@ impl Entrance {
     }
 
     fn relay_bytes(&self, relay: &mut Relay, upstream: Option<&Upstream>) {
+        if let Some(shard) = &self.shard {
+            return shard.cluster.accept(shard.number);
+        }
         self.replace(relay, |listener| Relay::Tcp(TcpGate::open(&self.config, listener, upstream)));
     }
 
@@ -146,6 +166,7 @@ impl Entrance {
     /// Closes its ports, and takes no further request on a connection whose last one has its reply.
     pub(crate) fn drain(&self, is_redis: bool, rtt: Duration) {
         self.listeners.lock().clear();
+        self.shard.iter().for_each(|shard| shard.cluster.drain());
         match &*self.relay() {
             Relay::Unknown => {}
             Relay::Tcp(tcp) => tcp.gate.drain(rtt + if is_redis { QUIET_REDIS } else { QUIET_ENDPOINT }),
@@ -296,6 +317,12 @@ impl TcpGate {
         });
         self.lead(leaving.as_ref());
     }
+}
+
+pub(super) fn take_listener(listeners: &Listeners, address: SocketAddr) -> Result<TcpListener, StartError> {
+    let listener = listeners.get(&address).ok_or_else(|| io::ErrorKind::NotFound.into());
+    let copy = listener.and_then(|listener| TcpListener::from_std(listener.try_clone()?));
+    copy.map_err(|error| StartError::Listen { key: "gate.listen", address, error })
 }
 
 fn same(a: Option<&Upstream>, b: Option<&Upstream>) -> bool {

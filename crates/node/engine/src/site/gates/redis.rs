@@ -10,11 +10,16 @@ use primacy_core::view::GateRequests;
 use primacy_core::{Group, GroupName, MemberSpec, Moment, Phase};
 use primacy_redis::Server;
 use primacy_redis_gate::{GateTls, LocalReads, MissedMessages, RedisGateOptions, Route, Sharing, Stage};
-use std::sync::Arc;
+use std::num::NonZero;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 /// How long requests wait for a primary: longer than a failover that waits out a silent one.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// The gates have a thread for every second core.
+static THREADS: LazyLock<usize> =
+    LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get).div_ceil(2));
 
 /// Whether a gate reads the commands of its clients. It cannot read TLS that it passes on.
 pub(super) fn reads_commands(config: &GateConfig, group: &Group) -> bool {
@@ -40,6 +45,7 @@ pub(super) fn options(config: &GateConfig) -> RedisGateOptions {
             ShareConnections::Never => Sharing::Never,
             ShareConnections::Always => Sharing::Always,
         },
+        threads: *THREADS,
         standby_commands: config.standby_commands.clone(),
     }
 }
@@ -47,7 +53,7 @@ pub(super) fn options(config: &GateConfig) -> RedisGateOptions {
 /// The certificates of a gate in the last node.toml.
 pub(super) fn tls(node: &NodeConfig, opened_as: &GateConfig) -> GateTls {
     let config = node.gates.iter().find(|gate| gate.is_same_gate(opened_as)).unwrap_or(opened_as);
-    let members = node.redis.of(&config.group).tls.as_ref().map(|own| for_clients(&own.client, config));
+    let members = node.redis.of(&opened_as.group).tls.as_ref().map(|own| for_clients(&own.client, config));
     GateTls { clients: config.tls.clone(), members }
 }
 
@@ -93,7 +99,10 @@ impl Gates {
             primary: server(member),
             is_far: member.site != *site,
             standbys: standbys().map(server).collect(),
-            local_standby: standbys().find(|other| other.site == *site && member.site != *site).map(server),
+            local_standby: standbys()
+                .find(|other| other.site == *site && member.site != *site)
+                .filter(|_| !self.are_slots_moving(name, at))
+                .map(server),
             tracker,
             holds_replies: group.spec.holds_replies(),
             stage,

@@ -1,5 +1,6 @@
 //! Reads the counters of this node's gates once a second, for the status and the time series.
 
+use super::cluster;
 use super::entrance::{Entrance, Relay};
 use crate::observe::Neighbours;
 use crate::site::SiteServices;
@@ -12,10 +13,10 @@ use std::time::Duration;
 /// Runs until it is dropped.
 pub(crate) async fn sample_gates(services: Arc<SiteServices>, neighbours: Arc<Neighbours>) {
     let (mut ticks, mut last) = (interval(Duration::from_secs(1)), BTreeMap::new());
-    let mut noted = None;
+    let mut noted = [None, None];
     loop {
         ticks.tick().await;
-        let gates = services.gates.all().into_iter().map(|gate| {
+        let gates = services.gates.all().into_iter().filter(|gate| !gate.is_spare()).map(|gate| {
             let stats = gate.stats();
             let before = last.insert(gate.config.listen, stats).unwrap_or(stats);
             // A gate that is opened anew counts from 0.
@@ -31,13 +32,16 @@ pub(crate) async fn sample_gates(services: Arc<SiteServices>, neighbours: Arc<Ne
             }
         });
         neighbours.gates.note(services.me, gates.collect());
-        let problem = services.gates.all().iter().find_map(|gate| ignored_commands(gate));
-        if problem != noted {
-            if let Some(problem) = &problem {
-                tracing::warn!("{problem}");
+        let ignored = services.gates.all().iter().find_map(|gate| ignored_commands(gate));
+        let problems = [("standby_commands", ignored), ("gate", cluster::problem(&services))];
+        for ((key, problem), noted) in problems.into_iter().zip(&mut noted) {
+            if problem != *noted {
+                if let Some(problem) = &problem {
+                    tracing::warn!("{problem}");
+                }
+                neighbours.note_file_problem(key, problem.clone());
+                *noted = problem;
             }
-            neighbours.note_file_problem("standby_commands", problem.clone());
-            noted = problem;
         }
     }
 }

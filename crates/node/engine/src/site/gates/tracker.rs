@@ -150,6 +150,7 @@ impl Gates {
         if !self.has(name) {
             return None;
         }
+        self.note_slots(services, name, at);
         let (epoch, until) =
             services.cluster_view.with_own_answers(&services.consensus, name, |group, answers| {
                 let epoch = group.primary.as_ref().filter(|_| group.spec.is_redis())?.epoch;

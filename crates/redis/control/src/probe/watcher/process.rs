@@ -64,7 +64,7 @@ impl ProcessWatch {
     pub(super) fn completed(&self, waits: &Waits, mut status: MemberStatus) -> MemberStatus {
         status.condition.process_unseen = self.pid.is_some() && !waits.has(Wait::ProcessWatched);
         if let Some((_, watch)) = &self.boot {
-            (status.boot, status.condition.local) = watch.verdict();
+            watch.complete(&mut status);
         }
         status
     }

@@ -1,7 +1,9 @@
 //! What a prober asks. One question is open at a time, and the values of a full probe complete the brief ones.
 
-use crate::link::{Answer, Session};
+use crate::cluster::Mode;
+use crate::link::{Answer, Link, Session};
 use crate::probe::ask::{self, FullProbeValues, Scope, Unusable};
+use crate::probe::shard::ShardProbe;
 use primacy_core::Moment;
 use primacy_core::view::MemberStatus;
 use redis::Value;
@@ -32,6 +34,7 @@ pub(super) struct Questions {
     again: bool,
     /// How long the answer to `ROLE` took after which the status is asked for. That status reports it.
     slow_turn: Duration,
+    shard: ShardProbe,
 }
 
 impl Questions {
@@ -44,6 +47,7 @@ impl Questions {
             mark_at: at,
             again: false,
             slow_turn: Duration::ZERO,
+            shard: ShardProbe::default(),
         }
     }
 
@@ -78,14 +82,18 @@ impl Questions {
     }
 
     /// Asks, unless a question is open.
-    pub(super) fn ask(&mut self, session: &Arc<Session>, scope: Scope, at: Moment) {
+    pub(super) fn ask(&mut self, session: &Arc<Session>, mode: Mode, scope: Scope, at: Moment) {
         if self.is_open() {
             return;
         }
         if matches!(scope, Scope::Full | Scope::FullAndMark) {
             self.known_at = at;
         }
-        let answer = session.send(ask::questions(scope, self.known.as_ref()));
+        let usual = ask::questions(scope, self.known.as_ref());
+        let answer = session.send(match mode {
+            Mode::Cluster if scope != Scope::Role => usual.followed_by(&self.shard.questions(scope)),
+            Mode::Cluster | Mode::Plain => usual,
+        });
         (self.again, self.asked_at) = (false, at);
         self.open = Some(Question { given_up: false, scope, answer });
     }
@@ -105,6 +113,12 @@ impl Questions {
     /// Forgets the known values: a new connection may reach another process.
     pub(super) fn on_connected(&mut self, at: Moment) {
         (self.known, self.mark_at, self.open) = (None, at, None);
+        self.shard = ShardProbe::default();
+    }
+
+    /// Makes the next probe of a member of a shard ask for its slots.
+    pub(super) fn request_table(&mut self) {
+        self.shard.request_table();
     }
 
     pub(super) fn request_another(&mut self) {
@@ -120,14 +134,24 @@ impl Questions {
         self.again
     }
 
-    /// Reads the status from the replies to the last question, which arrived at `at`.
-    pub(super) fn status(&mut self, replies: &[Value], at: Moment) -> Result<MemberStatus, Unusable> {
+    /// Reads the status from the replies to the last question, which arrived at `at`. None if it needs another question.
+    pub(super) fn status(
+        &mut self,
+        link: &Arc<Link>,
+        replies: &[Value],
+        at: Moment,
+    ) -> Result<Option<MemberStatus>, Unusable> {
+        let (replies, of_shard) = self.shard.split(replies);
         let round_trip = at.since(self.asked_at).max(std::mem::take(&mut self.slow_turn));
         let status = ask::status(replies, &mut self.known, round_trip)?;
         if self.known().is_some_and(|known| known.refuses_mark) && self.asked_at >= self.mark_at {
             self.mark_at = self.asked_at.after(MARK_AGAIN);
         }
         let uptime_s = status.uptime_s + self.asked_at.since(self.known_at).as_secs();
-        Ok(MemberStatus { uptime_s, ..status })
+        let status = MemberStatus { uptime_s, ..status };
+        match self.known.as_ref().filter(|known| known.server.is_in_cluster()) {
+            Some(known) => self.shard.complete(link, &known.server, of_shard, status),
+            None => Ok(Some(status)),
+        }
     }
 }

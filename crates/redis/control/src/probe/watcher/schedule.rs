@@ -1,6 +1,7 @@
 //! When a prober asks, and how long it waits for an answer.
 
 use crate::Ticks;
+use crate::cluster::Mode;
 use primacy_core::view::IDLE_EVERY;
 use primacy_core::{GroupName, Moment};
 use std::time::Duration;
@@ -52,9 +53,14 @@ impl Schedule {
     }
 
     /// The age from which the values of a full probe are asked for again.
-    pub(super) fn full_every(&self, at: Moment) -> Duration {
+    pub(super) fn full_every(&self, at: Moment, mode: Mode) -> Duration {
         let checks_path = self.has_long_pause() && at >= self.tick_at;
-        if self.pause.is_zero() || checks_path { FULL_EVERY } else { FULL_IDLE_EVERY }
+        // Slots can move without a write.
+        if self.pause.is_zero() || checks_path || mode == Mode::Cluster {
+            FULL_EVERY
+        } else {
+            FULL_IDLE_EVERY
+        }
     }
 
     /// Sets how long the next connection waits for its turn, because many members refuse theirs.

@@ -4,6 +4,14 @@
 //! others from it. Many answers do not say which of the two is the case. The idea: send in order, and repeat. When
 //! the refusals last, send each alert alone, and hold back only those that are refused. An alert is given up when the
 //! receiver calls it invalid, or keeps refusing it while it takes others.
+//!
+//! | answer | what follows |
+//! |---|---|
+//! | none in 10 s, 3xx, 401, 407, 408, 429, 502, 503, 504 | Pauses of 1 s to 30 s, or a `Retry-After` of up to 120 s. |
+//! | 400, 413, 422 | Each alert goes alone, and is given up if it gets this answer again. |
+//! | any other failure | Three more tries, then each alert alone. Five refusals give it up, if others passed between them. |
+//!
+//! The alert that ends a period never overtakes the one that starts it.
 
 use super::alertmanager::{Repeats, firing};
 use super::formats::{self, HEARTBEAT};

@@ -1,0 +1,94 @@
+//! `--dry-run`, for the commands that have no plan of their own to show.
+
+use super::{Ask, Emergency, failure_of, rejoin};
+use crate::exit::Failure;
+use crate::screen::Screen;
+use crate::show::access::DryRunReport;
+use clap::Args;
+use primacy_core::Execution;
+use primacy_wire::v1;
+use rustix::fs::{Access, access};
+use std::io;
+use std::path::Path;
+
+pub(super) use v1::dry_run_request::Request;
+
+/// The flag.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub(crate) struct DryRun {
+    /// Make the checks, say what would happen, and change nothing
+    #[arg(long = "dry-run", id = "dry_run")]
+    pub(super) is_set: bool,
+}
+
+impl DryRun {
+    pub(super) fn execution(self) -> Execution {
+        if self.is_set { Execution::DryRun } else { Execution::Real }
+    }
+}
+
+/// Prints what would happen.
+pub(super) fn show(changes: Vec<String>, screen: Screen) -> Result<(), Failure> {
+    let report = DryRunReport { dry_run: true, changes };
+    Ok(if screen.json() { screen.object(&report) } else { screen.line(&report.text()) }?)
+}
+
+/// Prints what the cluster would do with a request.
+pub(super) async fn show_request(request: Request, ask: &Ask) -> Result<(), Failure> {
+    show(foresee(request, &Emergency { emergency: None }, ask).await?, ask.screen)
+}
+
+/// Asks what a request would do. No older node is asked: it would record the unknown method as an intrusion.
+pub(super) async fn foresee(
+    request: Request,
+    emergency: &Emergency,
+    ask: &Ask,
+) -> Result<Vec<String>, Failure> {
+    let status = rejoin::status(&ask.client).await?;
+    let is_new = |node: &v1::NodeStatus| {
+        node.version.is_some() && !rejoin::is_older(node) && !node.version().starts_with("0.4.")
+    };
+    let has_old = status.nodes.iter().any(|node| node.version.is_some() && !is_new(node));
+    let leader = status.leader.and_then(|leader| status.nodes.iter().find(|node| node.id == leader.id));
+    let client = match (leader, &request) {
+        _ if !has_old => ask.client_in(emergency)?,
+        (Some(leader), _) if is_new(leader) => {
+            ask.client_for(std::slice::from_ref(&leader.address), emergency)?
+        }
+        (_, Request::Settings(request)) => return settings_at_old_leader(request.clone(), ask).await,
+        (Some(_) | None, _) => {
+            let remedy = match status.nodes.iter().find(|node| is_new(node) && node.voter && node.reachable) {
+                Some(node) => format!("let a newer node lead: primacy cluster transfer --to {}", node.id),
+                None => "upgrade the nodes".to_owned(),
+            };
+            let message = "this dry run needs a leader of version 0.5.0; nothing was checked or changed";
+            return Err(Failure::refused("old_node", message).remedy(remedy));
+        }
+    };
+    let answer = client.admin().dry_run(v1::DryRunRequest { request: Some(request) }).await;
+    Ok(answer.map_err(|error| failure_of(&error))?.lines)
+}
+
+async fn settings_at_old_leader(
+    request: v1::ChangeSettingsRequest,
+    ask: &Ask,
+) -> Result<Vec<String>, Failure> {
+    let lines = super::access::planned(request, ask).await?;
+    Ok(lines.iter().map(|line| format!("would do, after an approval if it needs one: {line}")).collect())
+}
+
+/// Checks that a file could be created in `dir`.
+pub(super) fn check_writable(dir: &Path) -> io::Result<()> {
+    // With the dot, an empty path is this directory, and a file is refused.
+    Ok(access(dir.join("."), Access::WRITE_OK | Access::EXEC_OK)?)
+}
+
+/// The same for a directory that would be created if it is missing.
+pub(super) fn check_creatable(dir: &Path) -> io::Result<()> {
+    match (check_writable(dir), dir.parent()) {
+        (Err(error), Some(parent)) if error.kind() == io::ErrorKind::NotFound && !dir.is_symlink() => {
+            check_creatable(parent)
+        }
+        (checked, _) => checked,
+    }
+}

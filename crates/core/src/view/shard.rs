@@ -1,0 +1,182 @@
+//! What a server reports of its Redis Cluster, and what the leader remembers of each shard.
+
+use super::{MemberRole, MemberStatus, Observation, View};
+use crate::{Group, GroupName, Moment, Slots, shards};
+use std::sync::Arc;
+
+/// The place of a server in its Redis Cluster, by its own table.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct ShardStatus {
+    /// Its id on the cluster bus. It lasts as long as nodes.conf.
+    pub id: String,
+    /// The server of which gossip makes it a replica; none for a primary.
+    pub primary_id: Option<String>,
+    /// Its own slots, or those of its primary: what it would claim after a promotion.
+    pub slots: Slots,
+    /// The config epoch of that claim.
+    pub config_epoch: u64,
+    /// The slots that it gives away or receives now.
+    pub moves: Vec<SlotMove>,
+    /// The slots that have any owner.
+    pub assigned: Slots,
+    /// How many servers it knows, with itself; 0 while it loads its data and has not shown its table.
+    pub known_nodes: u32,
+    /// Whether it answers `CLUSTERDOWN`.
+    pub is_down: bool,
+    /// Where it could log in as a replica.
+    pub login: ReplicationLogin,
+    /// Whether an action has promoted this process, and none has made it follow since.
+    pub is_promoted: bool,
+    /// The settings in force with which Redis would act by itself, or stop healthy shards.
+    pub wrong_settings: Vec<WrongSetting>,
+    /// Whether Primacy was not tested with the cluster bus of its version.
+    pub untested: bool,
+}
+
+/// The login of a server for replication.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum ReplicationLogin {
+    /// No server accepts it.
+    #[default]
+    None,
+    /// It is good only at the server at which gossip points it.
+    ForSource,
+    /// It is good only at another member.
+    ForOther,
+    /// Primacy has not given it, so it may be good anywhere.
+    Foreign,
+}
+
+/// Slots on their way between two shards.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct SlotMove {
+    /// The slots.
+    pub slots: Slots,
+    /// Seen from the server that reports.
+    pub direction: MoveDirection,
+    /// The id of the other server; empty if that is not reported.
+    pub peer_id: String,
+    /// How the keys travel.
+    pub method: MoveMethod,
+}
+
+/// Whether a shard gives slots away or receives them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum MoveDirection {
+    /// It gives them away.
+    Out,
+    /// It receives them.
+    In,
+}
+
+/// How the keys of a slot travel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum MoveMethod {
+    /// A client sends `MIGRATE`, as `redis-cli --cluster` does.
+    Keys,
+    /// The atomic migration of Redis 8. It deletes the keys if its target is fenced.
+    UnsafeAtomic,
+}
+
+/// A setting that must change.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct WrongSetting {
+    /// As in redis.conf.
+    pub name: String,
+    /// The value that it needs.
+    pub wanted: String,
+}
+
+/// The last answer in which a committed primary of a shard claimed slots for itself, or showed that it has none left.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShardClaim {
+    pub(crate) cluster: GroupName,
+    pub(crate) at: Moment,
+    pub(crate) status: Arc<ShardStatus>,
+    /// The slots that this leader has seen the shard give away.
+    pub(crate) released: Slots,
+    /// When this leader saw the first claim of the shard.
+    pub(crate) known_since: Moment,
+    /// When its slots or its moves last changed.
+    pub(crate) changed_at: Option<Moment>,
+}
+
+impl MemberStatus {
+    /// Shows a server in cluster mode as the member of a plain group that has the same data and can get the same.
+    ///
+    /// A replica without a login is detached, wherever gossip points it. A server that nodes.conf has started as a
+    /// primary is a detached replica with the history of its snapshot.
+    #[must_use]
+    pub fn into_plain_member(mut self) -> MemberStatus {
+        let Some(shard) = self.condition.shard.clone() else { return self };
+        let has_login = matches!(shard.login, ReplicationLogin::ForSource | ReplicationLogin::Foreign);
+        let (read_offset_bytes, read_only) = match &self.role {
+            MemberRole::Replica { link_up: false, read_offset_bytes, read_only, .. }
+                if !has_login && !self.condition.syncing =>
+            {
+                (*read_offset_bytes, *read_only)
+            }
+            MemberRole::Primary { .. }
+                if self.is_fenced() && !shard.is_promoted && self.counted().all(|r| r.offset_bytes == 0) =>
+            {
+                if let Some(replid) = self.replid2.take() {
+                    self.replid = replid;
+                    self.offset_bytes = std::mem::take(&mut self.second_offset_bytes).saturating_sub(1);
+                }
+                self.condition.from_disk = true;
+                (self.offset_bytes, true)
+            }
+            MemberRole::Primary { .. }
+            | MemberRole::Replica { .. }
+            | MemberRole::Endpoint
+            | MemberRole::Cluster(_) => return self,
+        };
+        let (host, port) = ("127.0.0.1".to_owned(), 1);
+        self.role = MemberRole::Replica { host, port, link_up: false, read_offset_bytes, read_only };
+        self
+    }
+
+    /// Whether it is a primary on the cluster bus. Such a server answers reads, and can read no tail.
+    pub fn is_primary_by_gossip(&self) -> bool {
+        self.condition.shard.as_ref().is_some_and(|shard| shard.primary_id.is_none() && shard.known_nodes > 0)
+    }
+}
+
+impl View {
+    /// Takes in an observation of the group's primary.
+    pub(super) fn note_claim(&mut self, group: &Group, seen: &Observation) {
+        let (Some(shard), Some(primary), Some((at, answer))) =
+            (group.spec.shard(), &group.primary, seen.last_answer())
+        else {
+            return;
+        };
+        let is_own =
+            answer.run_id == primary.lineage.run_id && answer.is_primary_by_gossip() && !answer.loading;
+        let status = match &answer.condition.shard {
+            Some(status) if is_own => status.clone(),
+            Some(status) if shards::shows_dissolved(group, self, status) => Arc::new(ShardStatus {
+                slots: Slots::default(),
+                moves: Vec::new(),
+                ..ShardStatus::clone(status)
+            }),
+            Some(_) | None => return,
+        };
+        let claim = self.claims.entry(group.spec.name.clone()).or_insert_with(|| ShardClaim {
+            cluster: shard.cluster.clone(),
+            at,
+            status: status.clone(),
+            released: Slots::default(),
+            known_since: at,
+            changed_at: None,
+        });
+        if (&claim.status.slots, &claim.status.moves) != (&status.slots, &status.moves) {
+            claim.changed_at = claim.changed_at.max(Some(at));
+        }
+        if at >= claim.at {
+            if claim.status.slots != status.slots {
+                claim.released = claim.released.union(&claim.status.slots).without(&status.slots);
+            }
+            (claim.at, claim.status) = (at, status);
+        }
+    }
+}

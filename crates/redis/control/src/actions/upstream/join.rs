@@ -1,0 +1,279 @@
+//! Brings a member of a shard to know its primary: an old primary that returns, a standby that has missed a promotion,
+//! or a server that has lost its nodes.conf.
+//!
+//! No command demotes a server that claims slots. It gives them up when it hears a claim with a higher epoch, which
+//! gossip may take long to bring. `CLUSTER MEET` makes two servers speak at once, over a new connection.
+
+use super::gossip::{self, NODES};
+use super::login::{self, ROLE};
+use super::takeover::{self, LEAP, own_number};
+use crate::actions::settings::{Answers, Commands};
+use crate::actions::{Attempt, Fault, applications};
+use crate::cluster::bus::NO_PORT;
+use crate::cluster::{ClusterNode, Topology};
+use crate::info::Replication;
+use futures::future::{join, join_all};
+use primacy_core::{Address, MemberSpec, Slots};
+use primacy_runtime::{names, now, sleep};
+use std::time::Duration;
+
+const POLL_PAUSE: Duration = Duration::from_millis(10);
+/// A server opens connections ten times a second, and takes claims only from a sender that it has met before.
+const MEET_EVERY: Duration = Duration::from_millis(150);
+
+/// The primary of a shard, by its own answer.
+pub(in crate::actions) struct ShardPrimary {
+    pub(super) member: MemberSpec,
+    pub(super) topology: Topology,
+    /// Its port for the clients that differ from the nodes in their use of TLS; 0 for none.
+    pub(super) other_port: u16,
+    replication: Replication,
+}
+
+/// Fences the member, and returns when it can be a replica of the primary at `address`, with its last answers to
+/// [`NODES`] and [`ROLE`].
+pub(super) async fn introduce(
+    attempt: &Attempt<'_>,
+    address: &Address,
+) -> Result<(ShardPrimary, Answers), Fault> {
+    let group = &attempt.action.group;
+    let member = attempt
+        .links
+        .shards()
+        .members(group)
+        .iter()
+        .map(|m| &m.spec)
+        .find(|m| m.address == *address)
+        .cloned();
+    let member = member.ok_or_else(|| {
+        Fault::passing(format!("{address} is no member"), "nothing: the leader decides anew")
+    })?;
+    let at_primary = Attempt { link: attempt.links.link(group, &member.name, address), ..*attempt };
+    let mut look = Commands::default();
+    look.shut().add(&NODES).add(&[ROLE]).info("replication");
+    applications::ask(&mut look);
+    let mut meet_at = now();
+    loop {
+        let (found, primary) = join(attempt.exchange(&look), read_primary(&at_primary, &member)).await;
+        let of_primary = |fault: Fault| {
+            Fault::passing(format!("its primary {}: {}", member.name, fault.what), fault.remedy)
+        };
+        let (found, primary) = (found?, primary.map_err(of_primary)?);
+        found.all_accepted("CONFIG SET")?;
+        let own = gossip::topology(&found)?;
+        let is_ready = is_ready(&own, &primary.topology);
+        if is_ready && is_emptied(attempt, &own, &found.replication()?, &primary) {
+            discard_history(attempt, &primary).await?;
+            meet_at = now();
+            continue;
+        }
+        claim_leftovers(&at_primary, &own.myself, &primary.topology).await?;
+        // Without a connection the address may be one that the primary had before.
+        let is_connected = own.node(&primary.topology.myself.id).is_some_and(|node| node.is_connected);
+        if !(is_ready && is_connected) && now() >= meet_at {
+            meet((attempt, &own), (&at_primary, &primary.topology)).await?;
+            meet_at = now().after(MEET_EVERY);
+        }
+        if is_ready {
+            return Ok((primary, found));
+        }
+        if attempt.remaining() < MEET_EVERY {
+            let what = format!("gossip has not told it yet that {} has the slots", member.name);
+            return Err(Fault::passing(what, "check that both reach each other's cluster bus"));
+        }
+        sleep(POLL_PAUSE).await;
+    }
+}
+
+/// Has all servers forget the ids that were lost with a nodes.conf. Clients would go on trying them.
+///
+/// A member that is forgotten by mistake is introduced again when it is told to follow.
+pub(super) async fn forget_former_ids(attempt: &Attempt<'_>, primary: &ShardPrimary, member: &ClusterNode) {
+    let present = primary.topology.node(&member.id).unwrap_or(member);
+    let has_no_address = |node: &ClusterNode| {
+        node.ip.is_empty()
+            || node.bus_port == NO_PORT
+            || (node.ip == present.ip && node.bus_port == present.bus_port)
+    };
+    let members = attempt.links.shards().members_of_cluster(&attempt.action.group);
+    let is_in_use = |id: &str| {
+        id == member.id
+            || members
+                .iter()
+                .any(|(_, other)| other.status.id == id && other.spec.address != attempt.action.address)
+    };
+    let mut forget = redis::pipe();
+    for node in &primary.topology.others {
+        if node.slots.is_empty() && has_no_address(node) && !is_in_use(&node.id) {
+            forget.cmd("CLUSTER").arg("FORGET").arg(&node.id);
+        }
+    }
+    if forget.is_empty() || attempt.permitted().is_err() {
+        return;
+    }
+    let links =
+        members.iter().map(|(group, other)| attempt.links.link(group, &other.spec.name, &other.spec.address));
+    let sessions: Vec<_> = links.filter_map(|link| link.live()).collect();
+    let deadline = now().after(attempt.remaining() / 4);
+    join_all(sessions.iter().map(|session| session.ask_until(&forget, deadline)).collect::<Vec<_>>()).await;
+}
+
+async fn read_primary(at_primary: &Attempt<'_>, member: &MemberSpec) -> Result<ShardPrimary, Fault> {
+    let (mut look, other_port) = (Commands::default(), if member.address.tls { "port" } else { "tls-port" });
+    look.add(&NODES).get(other_port).info("replication");
+    takeover::ask_restarted(&mut look);
+    let found = at_primary.exchange(&look).await?;
+    let topology = gossip::topology(&found)?;
+    takeover::check_not_restarted(&found)?;
+    if !topology.myself.is_primary {
+        return Err(Fault::passing("gossip has demoted it", "nothing: the leader decides anew"));
+    }
+    // A server that is built without TLS has no such setting.
+    Ok(ShardPrimary {
+        member: member.clone(),
+        topology,
+        replication: found.replication()?,
+        other_port: found.setting(other_port).unwrap_or(0) as u16,
+    })
+}
+
+/// Whether gossip has done all that it can. Valkey takes a full copy if a command changes its upstream before that.
+fn is_ready(own: &Topology, of_primary: &Topology) -> bool {
+    let primary = &of_primary.myself;
+    let Some(seen) = own.node(&primary.id) else { return false };
+    let has_heard_claim =
+        seen.config_epoch >= primary.config_epoch && seen.slots.is_empty() == primary.slots.is_empty();
+    seen.is_primary
+        && seen.bus_port == primary.bus_port
+        && own.myself.slots.is_empty()
+        && of_primary.node(&own.myself.id).is_some()
+        && (has_heard_claim || own.myself.primary.as_ref() == Some(&primary.id))
+}
+
+/// A former primary whose successor has other slots deletes its keys, and stays a primary or follows another shard. Redis 7.0
+/// keeps that out of its stream, so a partial resync would leave an empty standby that seems to be in sync.
+fn is_emptied(attempt: &Attempt<'_>, own: &Topology, history: &Replication, primary: &ShardPrimary) -> bool {
+    let successor = &primary.topology.myself;
+    let is_member = |id: &str| {
+        id == successor.id
+            || attempt.links.shards().members(&attempt.action.group).iter().any(|m| m.status.id == id)
+    };
+    let is_astray = own.myself.is_primary
+        || own.upstream().is_some_and(|node| !node.slots.is_empty() && !is_member(&node.id));
+    let continued = [Some(&primary.replication.replid), primary.replication.replid2.as_ref()];
+    is_astray && !successor.slots.is_empty() && continued.contains(&Some(&history.replid))
+}
+
+/// Leaves a server empty, with a new replication id and no other server in its table. A primary with keys refuses that.
+async fn discard_history(attempt: &Attempt<'_>, primary: &ShardPrimary) -> Result<(), Fault> {
+    let mut reset = Commands::default();
+    login::withdraw(attempt, &mut reset);
+    reset.add(&["CLUSTER", "REPLICATE", &primary.topology.myself.id]).add(&["CLUSTER", "RESET", "SOFT"]);
+    let session = attempt.session().await?;
+    reset.answers(attempt.act(&session, reset.pipeline()).await?).all_accepted("")
+}
+
+/// A primary that is lost just after it has received a slot keeps it, if its successor had not heard of that. The
+/// successor has the keys from the stream.
+async fn claim_leftovers(
+    at_primary: &Attempt<'_>,
+    member: &ClusterNode,
+    of_primary: &Topology,
+) -> Result<(), Fault> {
+    let is_replaced = member.config_epoch < of_primary.myself.config_epoch;
+    let seen = of_primary.node(&member.id).filter(|_| is_replaced);
+    let left = seen.map(|seen| seen.slots.common(&member.slots)).unwrap_or_default();
+    if left.is_empty() {
+        return Ok(());
+    }
+    let bounds: Vec<String> =
+        left.ranges().flat_map(|range| [range.start().to_string(), range.end().to_string()]).collect();
+    let mut claim = Commands::default();
+    // On Valkey `CLUSTER SETSLOT` would wait for the standbys.
+    for command in ["DELSLOTSRANGE", "ADDSLOTSRANGE"] {
+        claim.add(
+            &["CLUSTER", command].into_iter().chain(bounds.iter().map(String::as_str)).collect::<Vec<_>>(),
+        );
+    }
+    tracing::warn!(group = %at_primary.action.group, member = %at_primary.action.member, "the primary takes over {} from this former primary", left.words());
+    let session = at_primary.session().await?;
+    claim.answers(at_primary.act(&session, claim.pipeline()).await?).all_accepted("")
+}
+
+/// The member also meets the other servers that it does not know, because they must hear of its promotion at once.
+async fn meet(
+    (at_member, own): (&Attempt<'_>, &Topology),
+    (at_primary, of_primary): (&Attempt<'_>, &Topology),
+) -> Result<(), Fault> {
+    if own.all().all(|node| of_primary.node(&node.id).is_none()) {
+        admit_stranger(at_member, own, of_primary).await?;
+    }
+    let (mut by_member, mut by_primary) = (Commands::default(), Commands::default());
+    let ip = gossip::ip_of(&at_member.link.source_for(at_primary.link.address())).await?;
+    add_meet(&mut by_member, &ip.to_string(), &of_primary.myself);
+    let ip = gossip::ip_of(&at_primary.link.source_for(at_member.link.address())).await?;
+    add_meet(&mut by_primary, &ip.to_string(), &own.myself);
+    for node in &of_primary.others {
+        if node.is_connected && node.bus_port > NO_PORT && own.node(&node.id).is_none() {
+            add_meet(&mut by_member, &node.ip, node);
+        }
+    }
+    meet_moved(at_member, own, &mut by_member);
+    meet_moved(at_primary, of_primary, &mut by_primary);
+    let (of_member, of_primary) =
+        join(at_member.exchange(&by_member), at_primary.exchange(&by_primary)).await;
+    of_member?.all_accepted("CLUSTER")?;
+    of_primary?.all_accepted("CLUSTER")
+}
+
+/// Two servers that have both restarted at other addresses never find each other.
+fn meet_moved(attempt: &Attempt<'_>, topology: &Topology, commands: &mut Commands) {
+    let members = attempt.links.shards().members_of_cluster(&attempt.action.group);
+    for (group, other) in members {
+        let MemberSpec { name, address, .. } = &other.spec;
+        let Some(node) =
+            topology.node(&other.status.id).filter(|node| !node.is_connected && node.bus_port > NO_PORT)
+        else {
+            continue;
+        };
+        let ip =
+            attempt.link.source_for(address).ip().or_else(|| names::reached(&address.host, address.port));
+        if let Some(ip) = ip.map(|ip| ip.to_string()).filter(|ip| *ip != node.ip)
+            && attempt.links.link(&group, name, address).live().is_some()
+        {
+            add_meet(commands, &ip, node);
+        }
+    }
+}
+
+fn add_meet(commands: &mut Commands, ip: &str, node: &ClusterNode) {
+    commands.add(&["CLUSTER", "MEET", ip, &node.port.to_string(), &node.bus_port.to_string()]);
+}
+
+/// A server without its nodes.conf claims the slots of its keys under the epoch 0. If it met another one with that
+/// epoch, it would take the highest epoch, and the real owners would delete their keys. So it gets a low one of its own.
+async fn admit_stranger(attempt: &Attempt<'_>, own: &Topology, of_primary: &Topology) -> Result<(), Fault> {
+    const REMEDY: &str = "correct its address; or stop it, delete its nodes.conf and its data, and start it";
+    let myself = &own.myself;
+    if !own.others.is_empty() {
+        return Err(Fault::permanent("it belongs to another Redis Cluster", REMEDY));
+    }
+    if myself.slots.is_empty() {
+        return Ok(());
+    }
+    let epoch = if myself.config_epoch == 0 { LEAP / 2 + own_number(myself) } else { myself.config_epoch };
+    let stronger = of_primary.all().filter(|node| node.config_epoch > epoch);
+    let safe: Slots = stronger.flat_map(|node| node.slots.ranges()).collect();
+    if !myself.slots.without(&safe).is_empty() || of_primary.all().any(|node| node.config_epoch == epoch) {
+        return Err(Fault::permanent(
+            "it knows no other server, and could take slots from their owners",
+            REMEDY,
+        ));
+    }
+    if myself.config_epoch == epoch {
+        return Ok(());
+    }
+    let mut set = Commands::default();
+    set.add(&["CLUSTER", "SET-CONFIG-EPOCH", &epoch.to_string()]);
+    attempt.exchange(&set).await?.all_accepted("CLUSTER")
+}

@@ -1,0 +1,101 @@
+//! Which groups are shards, and what their members last told this node.
+
+use crate::Link;
+use primacy_core::view::{MemberRole, ShardStatus};
+use primacy_core::{GroupName, GroupSpec, MemberName, MemberSpec};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+/// The shards that a node knows.
+#[derive(Debug, Default)]
+pub(crate) struct Shards(BTreeMap<GroupName, ShardMembers>);
+
+#[derive(Debug)]
+struct ShardMembers {
+    cluster: GroupName,
+    members: Vec<ShardMember>,
+}
+
+/// One member of a shard.
+#[derive(Clone, Debug)]
+pub(crate) struct ShardMember {
+    pub(crate) spec: MemberSpec,
+    pub(crate) status: Arc<ShardStatus>,
+    /// The link over which `status` came.
+    link: Weak<Link>,
+    /// The address of its upstream in gossip, which need not be that of groups.toml.
+    upstream_at: Option<(String, u16)>,
+}
+
+impl Shards {
+    /// Takes the present members of a group; none if it was removed.
+    pub(crate) fn set_group(&mut self, name: &GroupName, spec: Option<&GroupSpec>) {
+        let before = self.0.remove(name).map(|shard| shard.members).unwrap_or_default();
+        let Some((spec, shard)) = spec.zip(spec.and_then(GroupSpec::shard)) else { return };
+        let member = |spec: &MemberSpec| {
+            let known = before.iter().find(|known| known.spec == *spec).cloned();
+            known.unwrap_or_else(|| ShardMember {
+                spec: spec.clone(),
+                status: Arc::default(),
+                link: Weak::new(),
+                upstream_at: None,
+            })
+        };
+        let members = spec.members.iter().map(member).collect();
+        self.0.insert(name.clone(), ShardMembers { cluster: shard.cluster.clone(), members });
+    }
+
+    /// Empty for a group that is no shard.
+    pub(crate) fn members(&self, group: &GroupName) -> &[ShardMember] {
+        self.0.get(group).map_or(&[], |shard| &shard.members)
+    }
+
+    /// The members of all shards of that shard's cluster.
+    pub(crate) fn members_of_cluster(&self, group: &GroupName) -> Vec<(GroupName, ShardMember)> {
+        let cluster = self.0.get(group).map(|shard| &shard.cluster);
+        let shards = self.0.iter().filter(|(_, shard)| Some(&shard.cluster) == cluster);
+        shards
+            .flat_map(|(name, shard)| shard.members.iter().map(|member| (name.clone(), member.clone())))
+            .collect()
+    }
+
+    /// The link to the member that has last answered with that id.
+    pub(crate) fn link_to(&self, id: &str) -> Option<Arc<Link>> {
+        self.0.values().flat_map(|shard| &shard.members).find(|member| member.status.id == id)?.link.upgrade()
+    }
+
+    /// Takes an answer of a member.
+    pub(crate) fn note(
+        &mut self,
+        group: &GroupName,
+        link: &Arc<Link>,
+        status: Arc<ShardStatus>,
+        upstream_at: Option<(String, u16)>,
+    ) {
+        let mut members = self.0.get_mut(group).into_iter().flat_map(|shard| &mut shard.members);
+        if let Some(known) = members.find(|known| known.spec.name == *link.member()) {
+            (known.status, known.link, known.upstream_at) = (status, Arc::downgrade(link), upstream_at);
+        }
+    }
+
+    /// The member that `standby` reports as its source, by the address or else by the id.
+    pub(crate) fn source_of(
+        &self,
+        group: &GroupName,
+        standby: &MemberName,
+        role: &MemberRole,
+    ) -> Option<&MemberSpec> {
+        let MemberRole::Replica { host, port, .. } = role else { return None };
+        let members = self.members(group);
+        let by_id = || {
+            let standby = members.iter().find(|member| member.spec.name == *standby)?;
+            standby.upstream_at.as_ref().filter(|at| at.0 == *host && at.1 == *port)?;
+            members.iter().find(|member| standby.status.primary_id.as_ref() == Some(&member.status.id))
+        };
+        members
+            .iter()
+            .find(|member| role.follows(&member.spec.address))
+            .or_else(by_id)
+            .map(|member| &member.spec)
+    }
+}

@@ -1,0 +1,71 @@
+//! What a link knows of the shard of its member.
+
+use super::{Link, Links};
+use crate::cluster::{Mode, Shards};
+use crate::conf::{replication_user, split_user, user_at};
+use parking_lot::MutexGuard;
+use primacy_core::view::{MemberRole, ShardStatus};
+use primacy_core::{GroupName, MemberName, Slots};
+use std::sync::Arc;
+
+impl Links {
+    /// The slots of a shard, by the member that has told this node of the latest claim.
+    pub fn slots_of(&self, group: &GroupName) -> Slots {
+        let shards = self.shards();
+        let latest = shards
+            .members(group)
+            .iter()
+            .map(|member| &member.status)
+            .max_by_key(|status| (status.config_epoch, status.primary_id.is_none()));
+        latest.map(|status| status.slots.clone()).unwrap_or_default()
+    }
+
+    /// Take no other lock while the guard lives.
+    pub(crate) fn shards(&self) -> MutexGuard<'_, Shards> {
+        self.shards.lock()
+    }
+}
+
+impl Link {
+    pub(crate) fn member(&self) -> &MemberName {
+        &self.naming.member
+    }
+
+    pub(crate) fn mode(&self) -> Mode {
+        if self.shards.lock().members(&self.naming.group).is_empty() { Mode::Plain } else { Mode::Cluster }
+    }
+
+    /// The user as which `replica` logs in to this member.
+    pub(crate) fn replication_user(&self, replica: &MemberName) -> String {
+        user_at(self.mode(), &replication_user(replica), self.member())
+    }
+
+    /// The reverse of [`user_at`].
+    pub(crate) fn user_in_rules(&self, name: String) -> String {
+        match split_user(&name) {
+            (user, Some(at)) if at == self.member().as_str() => user.to_owned(),
+            _ => name,
+        }
+    }
+
+    /// Takes an answer of the member, with the address that gossip has for its upstream.
+    pub(crate) fn note_shard(self: &Arc<Self>, status: Arc<ShardStatus>, upstream_at: Option<(String, u16)>) {
+        self.shards.lock().note(&self.naming.group, self, status, upstream_at);
+    }
+
+    /// Whether this node has a connection to the member that has that id on the cluster bus.
+    pub(crate) fn reaches(&self, id: &str) -> bool {
+        let link = self.shards.lock().link_to(id);
+        link.is_some_and(|link| link.live().is_some())
+    }
+
+    /// The member of its shard that this one reports as its source.
+    pub(crate) fn source_member(&self, reported: &MemberRole) -> Option<MemberName> {
+        let mut role = reported.clone();
+        self.name_source(&mut role);
+        self.shards
+            .lock()
+            .source_of(&self.naming.group, self.member(), &role)
+            .map(|source| source.name.clone())
+    }
+}

@@ -1,0 +1,45 @@
+//! Has a Valkey server connect to the other servers of its cluster again.
+//!
+//! The problem: two servers that have lost both their connections try again only after a tenth of the node timeout, which
+//! is six minutes. Meanwhile they exchange no claims and no published messages. `CLUSTER MEET` does not help, and can cause
+//! that state, as a redirection does. The idea: a server connects at once while it has a connection from the other one.
+//! So a node opens one in that server's name. That changes no role and no address, and needs no leader.
+
+use crate::Link;
+use crate::cluster::Topology;
+use crate::cluster::bus::{self, NO_PORT};
+use futures::future::join_all;
+use primacy_core::Moment;
+use primacy_runtime::{Task, now, spawn};
+use std::time::Duration;
+
+/// The longest time of an attempt, and the shortest between the starts of two.
+const EVERY: Duration = Duration::from_millis(900);
+
+/// The last attempt on one server.
+#[derive(Default)]
+pub(super) struct BusRepair(Option<(Moment, Task<()>)>);
+
+impl BusRepair {
+    /// Takes the server's table. Servers that this node does not reach either are left out.
+    pub(super) fn follow(&mut self, link: &Link, topology: &Topology) {
+        if self.0.as_ref().is_some_and(|(began, _)| now().since(*began) < EVERY) {
+            return;
+        }
+        let lost = topology
+            .others
+            .iter()
+            .filter(|node| !node.is_connected && node.bus_port > NO_PORT && link.reaches(&node.id));
+        let lost: Vec<_> = lost.cloned().collect();
+        if lost.is_empty() {
+            return;
+        }
+        let (address, bus_port, access) = (link.address().clone(), topology.myself.bus_port, link.access());
+        let repair = async move {
+            let all: Vec<_> =
+                lost.iter().map(|node| bus::stand_in(&address, bus_port, &access, node, EVERY)).collect();
+            join_all(all).await;
+        };
+        self.0 = Some((now(), spawn(repair)));
+    }
+}

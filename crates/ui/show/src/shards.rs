@@ -1,0 +1,139 @@
+//! A Redis Cluster as the sum of its shards. It has only those shards that the caller has asked for, and may see.
+
+use crate::assessment::{Condition, condition_word};
+use crate::screen::units::{count, plural};
+use crate::status::GroupStatusReport;
+use crate::vocabulary::Writes;
+use primacy_core::Slots;
+use primacy_wire::v1;
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// After many moves a shard has hundreds of ranges, and a table shows only their number.
+const RANGES_WIDTH: usize = 24;
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct RedisClusterReport {
+    pub name: String,
+    #[serde(serialize_with = "condition_word")]
+    pub condition: Condition,
+    pub shards: Vec<String>,
+    /// Those of the shards that accept writes.
+    pub slots_served: u64,
+    pub sites: Vec<SiteShareReport>,
+}
+
+/// The shards whose primary is at one site.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub struct SiteShareReport {
+    pub site: String,
+    pub primaries: u64,
+    pub slot_count: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct ShardReport {
+    pub redis_cluster: String,
+    pub number: u32,
+    /// Such as `0-5460,6000`. None while no node has seen them.
+    pub slots: Option<String>,
+    pub slot_count: Option<u64>,
+    pub moves: Vec<SlotMoveReport>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct SlotMoveReport {
+    pub slots: String,
+    pub incoming: bool,
+    /// The other shard, if it is a group.
+    pub peer: Option<String>,
+}
+
+impl RedisClusterReport {
+    /// Each Redis Cluster among the groups, with its shards by their numbers.
+    pub fn all<'a>(
+        groups: impl IntoIterator<Item = &'a GroupStatusReport>,
+    ) -> Vec<(RedisClusterReport, Vec<&'a GroupStatusReport>)> {
+        let mut clusters = BTreeMap::<&str, BTreeMap<u32, _>>::new();
+        for (shard, status) in groups.into_iter().filter_map(|status| Some((status.shard.as_ref()?, status)))
+        {
+            clusters.entry(&shard.redis_cluster).or_default().insert(shard.number, status);
+        }
+        let clusters =
+            clusters.into_iter().map(|(name, shards)| (name, shards.into_values().collect::<Vec<_>>()));
+        clusters.map(|(name, shards)| (RedisClusterReport::of(name, &shards), shards)).collect()
+    }
+
+    /// `3 shards with 16,384 of 16,384 slots served; primaries: 2 at east, 1 at north`.
+    pub fn words(&self) -> String {
+        let sites: Vec<_> =
+            self.sites.iter().map(|share| format!("{} at {}", share.primaries, share.site)).collect();
+        format!(
+            "{} with {} of {} slots served; primaries: {}",
+            plural(self.shards.len() as u64, "shard"),
+            count(self.slots_served),
+            count(Slots::COUNT.into()),
+            if sites.is_empty() { "none".to_owned() } else { sites.join(", ") }
+        )
+    }
+
+    fn of(name: &str, shards: &[&GroupStatusReport]) -> RedisClusterReport {
+        let (mut sites, mut served) = (BTreeMap::<&str, SiteShareReport>::new(), 0);
+        for status in shards {
+            let slots = status.shard.as_ref().and_then(|shard| shard.slot_count).unwrap_or(0);
+            if status.assessment.writes == Writes::Pass {
+                served += slots;
+            }
+            if let Some(primary) = status.primary() {
+                let share = sites.entry(&primary.site).or_default();
+                share.primaries += 1;
+                share.slot_count += slots;
+            }
+        }
+        RedisClusterReport {
+            name: name.to_owned(),
+            condition: shards
+                .iter()
+                .map(|status| status.assessment.condition)
+                .fold(Condition::Ok, Condition::max),
+            shards: shards.iter().map(|status| status.group.group.clone()).collect(),
+            // At the end of a move, both shards may report the slot.
+            slots_served: served.min(Slots::COUNT.into()),
+            sites: sites
+                .into_iter()
+                .map(|(site, share)| SiteShareReport { site: site.to_owned(), ..share })
+                .collect(),
+        }
+    }
+}
+
+impl ShardReport {
+    /// Short enough for a table.
+    pub fn slots_words(&self) -> String {
+        let words = match (&self.slots, self.slot_count) {
+            (None, _) | (_, None) => "unknown".to_owned(),
+            (_, Some(0)) => "none".to_owned(),
+            (Some(ranges), _) if ranges.len() <= RANGES_WIDTH => ranges.clone(),
+            (_, Some(slots)) => format!("{} scattered", count(slots)),
+        };
+        if self.moves.is_empty() { words } else { words + " (moving)" }
+    }
+
+    pub(crate) fn of(status: &v1::GroupStatus) -> Option<ShardReport> {
+        let v1::Shard { cluster, number } = status.spec.as_ref()?.shard.clone()?;
+        let assessed = status.assessment.as_ref().and_then(|all| all.shard.clone()).unwrap_or_default();
+        let slots = assessed.slots.map(Slots::from);
+        let moves = assessed.moves.into_iter().map(|moving| SlotMoveReport {
+            slots: Slots::from(moving.slots.unwrap_or_default()).to_string(),
+            incoming: moving.incoming,
+            peer: moving.peer,
+        });
+        Some(ShardReport {
+            redis_cluster: cluster,
+            number,
+            slot_count: slots.as_ref().map(|slots| slots.count().into()),
+            slots: slots.map(|slots| slots.to_string()),
+            moves: moves.collect(),
+        })
+    }
+}

@@ -1,0 +1,113 @@
+//! Converts shards, their slots, and what their servers report.
+
+use super::{chosen, mirror, parsed};
+use crate::{WireError, v1};
+use primacy_core::assess::{MovingSlots, ShardAssessment};
+use primacy_core::view::{MoveDirection, MoveMethod, ReplicationLogin, ShardStatus, SlotMove, WrongSetting};
+use primacy_core::{Shard, Slots};
+
+mirror!(ReplicationLogin { None, ForSource, ForOther, Foreign });
+mirror!(MoveMethod { Keys, UnsafeAtomic });
+
+impl From<&Shard> for v1::Shard {
+    fn from(shard: &Shard) -> Self {
+        Self { cluster: shard.cluster.to_string(), number: shard.number.into() }
+    }
+}
+
+impl TryFrom<v1::Shard> for Shard {
+    type Error = WireError;
+
+    fn try_from(shard: v1::Shard) -> Result<Self, WireError> {
+        let too_large = |_| WireError::new("number", format!("{} is too large", shard.number));
+        Ok(Self {
+            cluster: parsed(&shard.cluster, "cluster")?,
+            number: u16::try_from(shard.number).map_err(too_large)?,
+        })
+    }
+}
+
+impl From<&Slots> for v1::Slots {
+    fn from(slots: &Slots) -> Self {
+        let ranges = slots
+            .ranges()
+            .map(|range| v1::SlotRange { first: (*range.start()).into(), last: (*range.end()).into() });
+        Self { ranges: ranges.collect() }
+    }
+}
+
+impl From<v1::Slots> for Slots {
+    fn from(slots: v1::Slots) -> Self {
+        let slot = |number: u32| u16::try_from(number).unwrap_or(u16::MAX);
+        slots.ranges.into_iter().map(|range| slot(range.first)..=slot(range.last)).collect()
+    }
+}
+
+impl From<ShardAssessment> for v1::ShardAssessment {
+    fn from(ShardAssessment { slots, moves, unserved, unmanaged }: ShardAssessment) -> Self {
+        let moving = |MovingSlots { slots, direction, peer }| v1::MovingSlots {
+            slots: Some((&slots).into()),
+            incoming: direction == MoveDirection::In,
+            peer: peer.map(|peer| peer.to_string()),
+        };
+        Self {
+            slots: slots.as_ref().map(Into::into),
+            moves: moves.into_iter().map(moving).collect(),
+            unserved: Some((&unserved).into()),
+            unmanaged: Some((&unmanaged).into()),
+        }
+    }
+}
+
+impl From<&ShardStatus> for v1::ShardStatus {
+    fn from(status: &ShardStatus) -> Self {
+        let moving = |one: &SlotMove| v1::SlotMove {
+            slots: Some((&one.slots).into()),
+            incoming: one.direction == MoveDirection::In,
+            peer_id: one.peer_id.clone(),
+            method: v1::MoveMethod::from(one.method).into(),
+        };
+        let setting = |WrongSetting { name, wanted }| v1::WrongSetting { name, wanted };
+        Self {
+            id: status.id.clone(),
+            primary_id: status.primary_id.clone(),
+            slots: Some((&status.slots).into()),
+            config_epoch: status.config_epoch,
+            moves: status.moves.iter().map(moving).collect(),
+            assigned: Some((&status.assigned).into()),
+            known_nodes: status.known_nodes,
+            is_down: status.is_down,
+            login: v1::ReplicationLogin::from(status.login).into(),
+            is_promoted: status.is_promoted,
+            wrong_settings: status.wrong_settings.iter().cloned().map(setting).collect(),
+            untested: status.untested,
+        }
+    }
+}
+
+impl From<v1::ShardStatus> for ShardStatus {
+    fn from(status: v1::ShardStatus) -> Self {
+        let moving = |one: v1::SlotMove| SlotMove {
+            slots: one.slots.unwrap_or_default().into(),
+            direction: if one.incoming { MoveDirection::In } else { MoveDirection::Out },
+            peer_id: one.peer_id,
+            method: chosen::<v1::MoveMethod, _>(one.method, "method").unwrap_or(MoveMethod::Keys),
+        };
+        let setting = |v1::WrongSetting { name, wanted }| WrongSetting { name, wanted };
+        Self {
+            id: status.id,
+            primary_id: status.primary_id,
+            slots: status.slots.unwrap_or_default().into(),
+            config_epoch: status.config_epoch,
+            moves: status.moves.into_iter().map(moving).collect(),
+            assigned: status.assigned.unwrap_or_default().into(),
+            known_nodes: status.known_nodes,
+            is_down: status.is_down,
+            login: chosen::<v1::ReplicationLogin, _>(status.login, "login")
+                .unwrap_or(ReplicationLogin::Foreign),
+            is_promoted: status.is_promoted,
+            wrong_settings: status.wrong_settings.into_iter().map(setting).collect(),
+            untested: status.untested,
+        }
+    }
+}

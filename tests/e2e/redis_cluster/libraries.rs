@@ -1,0 +1,137 @@
+//! The cluster clients of six libraries, with their defaults, at the gates of a Redis Cluster.
+
+use super::{CLUSTER, options};
+use crate::harness::PATIENCE;
+use anyhow::ensure;
+use primacy_testbed::{Process, ShardedDeployment, on_loopback, programs, wait_for};
+use redis::TypedCommands;
+use serde::Deserialize;
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::Write;
+use std::path::PathBuf;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::time::{Duration, Instant};
+
+const PROGRAMS: [&str; 5] =
+    ["cluster-redis-py", "cluster-ioredis", "cluster-go-redis", "cluster-jedis", "cluster-lettuce"];
+/// So many keys in a row reach each shard.
+const ROUND: usize = 15;
+const PAUSE: Duration = Duration::from_millis(5);
+const WRITES_MAX: u64 = 100_000;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_heavy_six_libraries_notice_no_switchover_and_outlive_a_site() {
+    let d = ShardedDeployment::start_serving(options()).await.unwrap();
+    let mut all = vec![Application::redis_rs(&d)];
+    for (name, site) in PROGRAMS.into_iter().zip(["north", "west"].into_iter().cycle()) {
+        if name != "cluster-go-redis" || programs::is_installed_or_report(name) {
+            all.push(Application::program(&d, name, site));
+        }
+    }
+    // Loading the libraries takes seconds of CPU time, in which their first attempts may time out.
+    go_on(&all, 3 * PATIENCE).await;
+    let errors = || all.iter().map(|one| (one.name, one.output().1)).collect::<Vec<_>>();
+    let at_start = errors();
+    // Each shard switches seven times or more, and all end at east.
+    for site in ["west", "east", "north"].into_iter().cycle().take(8) {
+        d.wait_settled(PATIENCE).await.unwrap();
+        wait_for("the switchovers", PATIENCE, async || {
+            d.cli(["switchover", CLUSTER, "--to", site]).await?.success()
+        })
+        .await
+        .unwrap();
+        go_on(&all, PATIENCE).await;
+        assert_eq!(errors(), at_start);
+    }
+    d.wait_settled(PATIENCE).await.unwrap();
+    let lost_at_ms = programs::now_ms();
+    d.kill_site("east").unwrap();
+    go_on(&all, PATIENCE).await;
+
+    let (written, mut keys) = (all.iter().map(Application::output).collect::<Vec<_>>(), BTreeSet::new());
+    for (index, shard) in d.redis.shards.iter().enumerate() {
+        let found = wait_for("the keys of a new primary", PATIENCE, async || {
+            shard.at(&d.primary(index).await?.site.unwrap_or_default())?.query::<Vec<String>>("KEYS *").await
+        });
+        keys.extend(found.await.unwrap());
+    }
+    for (Application { name, .. }, (acks, errors)) in all.iter().zip(written) {
+        let lost: Vec<_> =
+            acks.iter().map(|ack| format!("{name}:{}", ack.n)).filter(|key| !keys.contains(key)).collect();
+        assert!(lost.is_empty(), "{lost:?}");
+        let pauses = acks
+            .windows(2)
+            .filter(|pair| pair[1].at_ms > lost_at_ms)
+            .map(|pair| pair[1].at_ms.saturating_sub(pair[0].at_ms));
+        eprintln!("{name}: {} writes, none for {:?} ms; {errors:?}", acks.len(), pauses.max());
+    }
+}
+
+/// Waits until each application has written a round without a failure, which began after this call.
+async fn go_on(all: &[Application], patience: Duration) {
+    let before: Vec<_> = all.iter().map(|one| one.output().0.len()).collect();
+    for (one, before) in all.iter().zip(before) {
+        wait_for(&format!("{} to write", one.name), patience, async || {
+            let (acks, errors) = one.output();
+            let is_whole = |round: &[Ack]| round[ROUND].n - round[0].n == ROUND as u64;
+            ensure!(acks[before..].windows(ROUND + 1).any(is_whole), "{errors:?}");
+            Ok(())
+        })
+        .await
+        .unwrap();
+    }
+}
+
+#[derive(Deserialize)]
+struct Ack {
+    n: u64,
+    at_ms: u64,
+}
+
+/// tests/support/clients/README.md says what it sends and prints. Dropping it ends it.
+struct Application {
+    name: &'static str,
+    log: PathBuf,
+    _process: Option<Process>,
+    _thread: Option<Sender<()>>,
+}
+
+impl Application {
+    fn program(d: &ShardedDeployment, name: &'static str, site: &str) -> Application {
+        let spec = programs::spec(name, &[d.gate(site).unwrap(), CLUSTER, name], d.cluster.dir()).unwrap();
+        Application { name, _process: Some(Process::start(&spec).unwrap()), log: spec.log, _thread: None }
+    }
+
+    fn redis_rs(d: &ShardedDeployment) -> Application {
+        let (name, url) = ("cluster-redis-rs", on_loopback(format!("redis://{}", d.gate("west").unwrap())));
+        let (log, (thread, end)) = (d.cluster.dir().join(format!("{name}.log")), channel());
+        let (mut file, deadline) = (File::create(&log).unwrap(), Instant::now() + 10 * PATIENCE);
+        std::thread::spawn(move || {
+            let client = redis::cluster::ClusterClient::new([url]).unwrap();
+            let goes_on = |_: &u64| {
+                end.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout) && Instant::now() < deadline
+            };
+            let mut turns = (0..WRITES_MAX).take_while(goes_on);
+            let mut connection = turns.find_map(|_| client.get_connection().ok()).unwrap();
+            for n in turns {
+                let line = match connection.set(format!("{name}:{n}"), 1) {
+                    Ok(()) => json!({"n": n, "at_ms": programs::now_ms()}).to_string(),
+                    Err(error) => error.to_string(),
+                };
+                writeln!(file, "{line}").unwrap();
+            }
+        });
+        Application { name, log, _process: None, _thread: Some(thread) }
+    }
+
+    /// Its acknowledged writes, and all other lines.
+    fn output(&self) -> (Vec<Ack>, Vec<String>) {
+        let (text, mut errors) = (std::fs::read_to_string(&self.log).unwrap(), Vec::new());
+        let lines = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+        let acks = lines
+            .filter_map(|line| serde_json::from_str(line).map_err(|_| errors.push(line.to_owned())).ok());
+        (acks.collect(), errors)
+    }
+}

@@ -1,0 +1,83 @@
+//! Each shard has a backup of its own, and gets its keys back from it.
+
+use super::adoption::{FIRST_KEY, move_slot, says, write};
+use super::{CLUSTER, ok, primary, refused, status_when, when_possible};
+use crate::harness::{self, PATIENCE};
+use anyhow::ensure;
+use primacy_testbed::{
+    RedisOptions, RedisServer, ShardedDeployment, ShardedOptions, key_slot, ports, wait_for,
+};
+use serde_json::Value;
+
+/// So many members are restored in pieces.
+const LARGE: u64 = 30_000;
+
+pub async fn keys_come_back_into_their_shards_or_into_files_unless_their_slots_have_moved(
+    mut options: ShardedOptions,
+) {
+    let mut plain = harness::options();
+    plain.member_program.clone_from(&options.redis.program);
+    let dir = plain.back_up(&"a".repeat(64)).unwrap();
+    (options.cluster.node_toml, options.settings) = (plain.cluster.node_toml, plain.group_settings);
+    options.redis.homes = vec![0, 1];
+    let d = ShardedDeployment::start_serving(options).await.unwrap();
+    for key in (0..20).map(|n| format!("user:{n}")).chain([FIRST_KEY.to_owned()]) {
+        write(&d, usize::from(key_slot(&key) >= 8_192), &format!("SET {key} old")).await;
+    }
+    let members: Vec<_> = (0..LARGE).map(|n| format!("member-{n:040}")).collect();
+    write(&d, 0, &format!("SADD big {}", members.join(" "))).await;
+    let before = keys(&d).await;
+    for shard in [0, 1] {
+        status_when(&d, shard, "a base", |status| status["backup"]["windows"][0].is_object()).await;
+        write(&d, shard, "FLUSHALL").await;
+    }
+    write(&d, 1, "SET a newer").await;
+
+    let restore = |name: &str, way: &str| format!("restore {CLUSTER}{name} --before FLUSHALL {way}");
+    says(&refused(&d, &restore("", "--in-place"), 3).await, "add --keys '*' --prune");
+    let done = when_possible(&d, &restore("", "--in-place --keys * --prune -o json")).await;
+    has_keys(&d, &before).await;
+    assert_eq!(primary(&d, 0).await.query::<u64>("SCARD big").await.unwrap(), LARGE);
+    let last: Value = serde_json::from_str(done.lines().last().unwrap()).unwrap();
+    assert_eq!(last["set_aside"]["writes"], 2, "{last}");
+    ok(&d, &format!("restore {CLUSTER}-2 --undo {}", last["id"])).await;
+    has_keys(&d, &[before[0].clone(), vec!["a".to_owned()]]).await;
+
+    ok(&d, &restore("", &format!("--files {}", dir.path().display()))).await;
+    let mut started = RedisOptions::new("restored", dir.path().join("sessions-1"));
+    started
+        .config
+        .push(format!("appendonly yes\ncluster-enabled yes\ncluster-port {}", ports::free().unwrap()));
+    started.program = plain.member_program;
+    let server = RedisServer::start(started).await.unwrap();
+    assert_eq!(keys_of(&server).await, before[0]);
+    says(&refused(&d, &restore("-1", &format!("--into {}", server.address())), 3).await, "cluster mode");
+
+    move_slot(&d, 0, 1).await;
+    for (shard, why) in [("-1", "1 of these keys are in slots that another"), ("-2", "moved to this shard")] {
+        says(&refused(&d, &restore(shard, "--in-place --keys * --prune --again"), 1).await, why);
+    }
+    says(&refused(&d, &restore("", "--in-place --keys *"), 3).await, "name each shard of that time");
+    assert_eq!(keys(&d).await[1], ["a", FIRST_KEY]);
+}
+
+/// A restore removes its marks after its end.
+async fn has_keys(d: &ShardedDeployment, wanted: &[Vec<String>; 2]) {
+    wait_for("these keys and no others", PATIENCE, async || {
+        let found = keys(d).await;
+        ensure!(found == *wanted, "{found:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
+
+async fn keys(d: &ShardedDeployment) -> [Vec<String>; 2] {
+    [keys_of(primary(d, 0).await).await, keys_of(primary(d, 1).await).await]
+}
+
+async fn keys_of(server: &RedisServer) -> Vec<String> {
+    let mut keys: Vec<String> = wait_for("the keys", PATIENCE, || server.query("KEYS *")).await.unwrap();
+    keys.sort();
+    keys
+}
