@@ -6,10 +6,12 @@ use crate::remedy;
 use primacy_testbed::wait_for;
 use std::time::Duration;
 
-const DOWN: Duration = Duration::from_millis(2_500);
+/// Three of these add up to a site that keeps failing. TCP and the new login add up to 1.5 s to each, and a failover
+/// passes its fence after 4.4 s.
+const DOWN: Duration = Duration::from_millis(1_900);
 
 #[test]
-fn long_a_group_leaves_a_site_that_keeps_failing_and_the_next_leader_keeps_it_away() {
+fn long_alone_a_group_leaves_a_site_that_keeps_failing_and_the_next_leader_keeps_it_away() {
     over_a_wan(&[], async |wan| {
         let mut options = far_apart(&wan);
         options.group_settings.push("failback = \"1s\"".to_owned());
