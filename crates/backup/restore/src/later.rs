@@ -83,7 +83,6 @@ pub fn shared_database(
         let mark = match outcome {
             RestoreOutcome::Restored(_) => Mark::End,
             RestoreOutcome::CopiesRemoved => Mark::Removal,
-            RestoreOutcome::NoCopies => return Ok(None),
         };
         let (catalogue, end) = wait_for_mark(backup, backup.catalogue().await?, id, mark).await?;
         let start = Recipe::find(backup, &Moment::At(id.0, None)).await?;

@@ -140,6 +140,8 @@ async fn a_frozen_attempt_swaps_nothing_after_its_successor() {
     let (frozen, id) = (Node::stopping(&group), new_id());
     let successor = frozen.while_stopped(async {
         group.primary.run("SELECT 15; SET a mine").await;
+        // The node that removes the copies may die before it reports.
+        abandon(id, &Node::of(&group)).await.unwrap();
         let outcome = abandon(id, &Node::of(&group)).await.unwrap();
         assert_eq!(outcome, RestoreOutcome::CopiesRemoved);
         assert_eq!(shared_database(&group.backup, id, outcome).await.unwrap(), Some(15));

@@ -53,10 +53,8 @@ pub(crate) enum Mark {
 pub enum RestoreOutcome {
     /// It has happened, with so many keys.
     Restored(u64),
-    /// Its spare databases were emptied.
+    /// It has not happened, and no spare database has copies any more.
     CopiesRemoved,
-    /// No spare database had copies.
-    NoCopies,
 }
 
 /// The servers of a group, with the login of the nodes.
@@ -349,17 +347,14 @@ pub fn abandon(id: RestoreId, cluster: &dyn Cluster) -> BoxFuture<'_, Result<Res
         let members = cluster.members().await;
         let abandoned = async {
             let mut session = Session::open(&members, cluster).await?;
-            let staging = marks::databases_with(&mut session.writer, marks::STAGING).await?;
             marks::clear_staging(&mut session.writer).await?;
-            Ok(match session.keys_restored(id).await? {
-                Some(keys) => RestoreOutcome::Restored(keys),
-                None if staging.is_empty() => RestoreOutcome::NoCopies,
-                None => {
-                    // A full primary refuses the mark. The search for it then fails, and says so.
-                    session.writer.transaction(&id.mark(Mark::Removal, &session.writer)).await.ok();
-                    RestoreOutcome::CopiesRemoved
-                }
-            })
+            if let Some(keys) = session.keys_restored(id).await? {
+                return Ok(RestoreOutcome::Restored(keys));
+            }
+            // An earlier call may have removed the copies, and ended before its mark. A full primary refuses the mark.
+            // The search for it then fails, and says so.
+            session.writer.transaction(&id.mark(Mark::Removal, &session.writer)).await.ok();
+            Ok(RestoreOutcome::CopiesRemoved)
         };
         tokio::select! {
             biased;

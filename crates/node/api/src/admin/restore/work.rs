@@ -118,7 +118,6 @@ impl Work {
         match repeated(|| abandon(self.id(), self)).await {
             Ok(RestoreOutcome::Restored(keys)) => Ok(keys),
             Ok(_) if self.restore.request.keys.is_some() => Err(format!("{why} (some keys may be restored)")),
-            Ok(RestoreOutcome::NoCopies) => Err(format!("{why} (no data was replaced)")),
             Ok(outcome @ RestoreOutcome::CopiesRemoved) => Err(match self.shared_database(outcome).await {
                 Ok(None) => format!("{why} (no data was replaced)"),
                 Ok(Some(database)) => format!(
