@@ -8,13 +8,17 @@ use metrics::counter;
 use primacy_config::NodeConfig;
 use primacy_consensus::Consensus;
 use primacy_core::assess::shell_word;
-use primacy_core::{AccessRole, GroupName, Identity, NodeId, Scope};
+use primacy_core::check::Rule;
+use primacy_core::{AccessRole, GroupName, Identity, NodeId, Scope, State};
 use primacy_node_grpc::Origin;
 use primacy_runtime::wall;
 use primacy_wire::Refusal;
 use primacy_wire::refusal::{FORMER_NODE, MISSING_ROLE, NO_IDENTITY, RETIRED_NODE};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+
+/// The only action that may name a group which does not exist yet.
+pub(crate) const APPLY: &str = "apply";
 
 /// Checks identities and roles.
 pub(super) struct Guard {
@@ -130,6 +134,9 @@ impl Guard {
     }
 
     /// Refuses a caller without that role. The audit trail gets the refusal if the caller has any role.
+    ///
+    /// A command tries the name of a Redis Cluster as a group first. If the caller has the role for all shards, the answer
+    /// is the one that an admin gets: there is no such group.
     pub(crate) fn permit(
         &self,
         caller: &Caller,
@@ -141,6 +148,17 @@ impl Guard {
             return Ok(());
         }
         self.check_has_state()?;
+        if let Scope::Group(name) = scope
+            && action != APPLY
+            && self.consensus.read(|state| {
+                has_all_shards(state, name, |shard| caller.may(state, role, Scope::Group(shard)))
+            })
+        {
+            return Err(Refusal::NotFound {
+                code: Rule::UnknownGroup.word().to_owned(),
+                message: format!("{name} is a Redis Cluster, and no group; name one of its shards"),
+            });
+        }
         counter!("primacy_requests_refused_total", "reason" => "role").increment(1);
         let (name, role) = (caller.name(""), role.word());
         let (place, flag, groups) = match scope {
@@ -174,6 +192,14 @@ impl Guard {
     }
 }
 
+/// Whether the name is that of a Redis Cluster, and each of its shards is permitted.
+fn has_all_shards(state: &State, name: &GroupName, is_permitted: impl Fn(&GroupName) -> bool) -> bool {
+    let mut shards = state.shards_of(name).peekable();
+    !state.groups.contains_key(name)
+        && shards.peek().is_some()
+        && shards.all(|shard| is_permitted(&shard.spec.name))
+}
+
 fn stranger(origin: &Origin, message: &str) -> Refusal {
     count_stranger(origin);
     Refusal::rule(NO_IDENTITY, message)
@@ -183,4 +209,43 @@ fn stranger(origin: &Origin, message: &str) -> Refusal {
 fn count_stranger(origin: &Origin) {
     counter!("primacy_requests_refused_total", "reason" => "no_identity").increment(1);
     origin.refusals.fetch_add(1, Ordering::Relaxed);
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::has_all_shards;
+    use primacy_config::GroupsFile;
+    use primacy_core::{Command, State, WallTime};
+
+    const SHOP: &str = r#"
+        [[redis]]
+        name = "shop"
+        [[redis.shard]]
+        number = 1
+        member = [
+          { name = "a", site = "east", address = "127.0.0.1:7001" },
+          { name = "b", site = "west", address = "127.0.0.1:7002" },
+        ]
+        [[redis.shard]]
+        number = 2
+        member = [
+          { name = "a", site = "east", address = "127.0.0.1:7003" },
+          { name = "b", site = "west", address = "127.0.0.1:7004" },
+        ]
+    "#;
+
+    #[test]
+    fn only_a_role_for_all_shards_covers_the_name_of_their_cluster() {
+        let (mut state, groups) = (State::default(), GroupsFile::parse(SHOP).unwrap());
+        let command =
+            Command::ConfigureGroups { groups, prune: false, by: "test".to_owned(), at: WallTime(1) };
+        state.apply(1, &command).unwrap();
+        let found = [("shop", "shop-"), ("shop", "shop-1"), ("shop-1", "shop-"), ("other", "")].map(
+            |(name, granted)| {
+                has_all_shards(&state, &name.parse().unwrap(), |shard| shard.as_str().starts_with(granted))
+            },
+        );
+        assert_eq!(found, [true, false, false, false]);
+    }
 }

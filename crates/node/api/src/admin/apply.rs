@@ -4,6 +4,7 @@
 use super::approvals::{Change, ProtectedRequest};
 use super::{budgets, diff, members};
 use crate::Api;
+use crate::guard::APPLY;
 use crate::trail::{Operation, Requester};
 use primacy_config::{Problem, problem_of};
 use primacy_core::apply::{Unlisted, check_groups};
@@ -251,7 +252,7 @@ fn operation(changes: &[v1::Change]) -> Operation {
         format!("{} {kind}: {}", change.group, change.lines.join(", "))
     };
     let groups = changed().filter_map(|change| change.group.parse().ok()).collect();
-    Operation::new("apply", groups, changed().map(words).collect::<Vec<_>>().join("; "))
+    Operation::new(APPLY, groups, changed().map(words).collect::<Vec<_>>().join("; "))
 }
 
 fn specs(groups: Vec<v1::GroupSpec>) -> Result<Vec<GroupSpec>, WireError> {
