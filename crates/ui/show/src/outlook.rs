@@ -124,6 +124,14 @@ impl ForecastReport {
     pub fn words(&self) -> String {
         self.ms.map_or_else(|| "an operator".to_owned(), |ms| millis(ms as f64))
     }
+
+    pub(crate) fn list(forecasts: &[ForecastReport]) -> String {
+        let faults: Vec<String> = forecasts
+            .iter()
+            .map(|f| format!("{} {}{}", f.fault, if f.ms.is_none() { "needs " } else { "about " }, f.words()))
+            .collect();
+        faults.join(", ")
+    }
 }
 
 impl LinkReport {
@@ -146,14 +154,9 @@ impl OutlookReport {
     }
 
     pub fn lines(&self) -> Vec<Remark> {
-        let faults: Vec<String> = self
-            .forecasts
-            .iter()
-            .map(|f| format!("{} {}{}", f.fault, if f.ms.is_none() { "needs " } else { "about " }, f.words()))
-            .collect();
         let recovery = Remark::new(
             "recovery would take",
-            format!("{}; {} at risk", faults.join(", "), self.at_risk_words()),
+            format!("{}; {} at risk", ForecastReport::list(&self.forecasts), self.at_risk_words()),
         );
         [recovery]
             .into_iter()

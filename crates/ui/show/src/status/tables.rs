@@ -2,6 +2,7 @@
 
 use super::{GroupStatusReport, StatusReport, lag_words};
 use crate::fence::FenceReport;
+use crate::outlook::ForecastReport;
 use crate::screen::Screen;
 use crate::screen::table::{Table, Tone, left, right};
 use crate::screen::units::plural;
@@ -19,7 +20,13 @@ impl StatusReport {
             if shards.len() == 1 {
                 return format!("Redis Cluster {}\n{table}", cluster.name);
             }
-            format!("Redis Cluster {}: {}\n{table}{}", cluster.name, cluster.words(), site_losses(&shards))
+            format!(
+                "Redis Cluster {}: {}\n{table}{}{}",
+                cluster.name,
+                cluster.words(),
+                recovery(&shards),
+                site_losses(&shards)
+            )
         });
         plain.into_iter().chain(clusters).collect::<Vec<_>>().join("\n")
     }
@@ -48,6 +55,39 @@ impl GroupStatusReport {
     }
 }
 
+/// The forecast of the slowest shard for each fault, and what each shard has at risk. Empty unless all shards with slots have one.
+fn recovery(shards: &[&GroupStatusReport]) -> String {
+    let (mut slowest, mut risks) = (Vec::<ForecastReport>::new(), BTreeMap::<String, u64>::new());
+    for status in
+        shards.iter().filter(|status| status.shard.as_ref().is_some_and(|shard| shard.slot_count != Some(0)))
+    {
+        let Some(outlook) = status.outlook.as_ref().filter(|outlook| !outlook.forecasts.is_empty()) else {
+            return String::new();
+        };
+        *risks.entry(outlook.at_risk_words()).or_default() += 1;
+        for forecast in &outlook.forecasts {
+            match slowest.iter_mut().find(|known| known.fault == forecast.fault) {
+                Some(known) => known.ms = known.ms.zip(forecast.ms).map(|(one, other)| one.max(other)),
+                None => slowest.push(forecast.clone()),
+            }
+        }
+    }
+    if slowest.is_empty() {
+        return String::new();
+    }
+    format!(
+        "recovery of the slowest shard would take: {}\nloss with the primary's site: {}\n",
+        ForecastReport::list(&slowest),
+        counted(&risks)
+    )
+}
+
+fn counted(shards: &BTreeMap<String, u64>) -> String {
+    let parts: Vec<_> =
+        shards.iter().map(|(words, count)| format!("{words} ({})", plural(*count, "shard"))).collect();
+    parts.join("; ")
+}
+
 /// `if east is lost: a standby takes over (2 shards); the primary goes on (1 shard)`.
 fn site_losses(shards: &[&GroupStatusReport]) -> String {
     let mut sites = BTreeMap::<&str, BTreeMap<String, u64>>::new();
@@ -56,9 +96,7 @@ fn site_losses(shards: &[&GroupStatusReport]) -> String {
     }
     let mut text = String::new();
     for (site, effects) in sites {
-        let effects: Vec<_> =
-            effects.iter().map(|(words, count)| format!("{words} ({})", plural(*count, "shard"))).collect();
-        text.extend(["if ", site, " is lost: ", &effects.join("; "), "\n"]);
+        text.extend(["if ", site, " is lost: ", &counted(&effects), "\n"]);
     }
     text
 }
