@@ -81,6 +81,10 @@ pub(crate) struct RestoreArgs {
     #[arg(long)]
     dry_run: bool,
 
+    /// Set in the dry run with which the real restore of a Redis Cluster begins.
+    #[arg(skip)]
+    precedes_restore: bool,
+
     /// Replace the data that the server or the directory has
     #[arg(long)]
     overwrite: bool,

@@ -69,6 +69,9 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
         v1::StartRestoreRequest { request, node_id, again: args.again, requested_by: requested_by(), reason };
     if args.dry_run {
         say(screen, &dry_run::foresee(Request::StartRestore(start), &args.emergency, ask).await?.join("\n"))?;
+        if args.precedes_restore {
+            return say(screen, "it has passed its checks");
+        }
         return if screen.json() { Ok(screen.object(&report)?) } else { say(screen, &report.dry_run_text()) };
     }
     let started = admin.start_restore(start).await.map_err(|error| failure_of(&error))?;

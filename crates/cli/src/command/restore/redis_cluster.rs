@@ -34,10 +34,12 @@ pub(super) async fn run(
     };
     if args.in_place && !args.dry_run {
         shards::say(ask, "first, a dry run checks all shards\n")?;
-        pass(&RestoreArgs { dry_run: true, ..args.clone() }).await.map_err(|mut failure| {
-            failure.message += "; no shard was changed";
-            failure
-        })?;
+        pass(&RestoreArgs { dry_run: true, precedes_restore: true, ..args.clone() }).await.map_err(
+            |mut failure| {
+                failure.message += "; no shard was changed";
+                failure
+            },
+        )?;
         shards::say(ask, "\nall shards have passed their checks; the restore begins\n")?;
     }
     pass(args).await
