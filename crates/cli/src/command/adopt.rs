@@ -9,7 +9,7 @@ use crate::show::apply::ProblemReport;
 use clap::Args;
 use primacy_config::Secret;
 use primacy_core::users::DEFAULT_USER;
-use primacy_core::{Address, GroupName, GroupSpec, SiteName};
+use primacy_core::{Address, GroupSpec, SiteName};
 use primacy_redis::adoption::{Adoption, Record};
 use primacy_wire::note::Note;
 use primacy_wire::v1;
@@ -21,6 +21,10 @@ const DONE: &str = "adopted";
 const POLL_PAUSE: Duration = Duration::from_millis(50);
 /// A node reads the files of a new member at once, and reports within a second.
 const VERDICTS_WITHIN: Duration = Duration::from_secs(2);
+/// A shard gets so many times `--timeout` for its first transition, which all shards begin at once.
+const SHARD_TIMEOUTS: u32 = 6;
+/// Each refused removal may be an entry of the audit trail.
+const REMOVAL_PAUSE: Duration = Duration::from_millis(500);
 
 /// Brings running Redis servers under Primacy, while they serve
 ///
@@ -176,7 +180,7 @@ async fn carry_out<'a>(
             Note::Other(text) => Some(text.to_owned()),
         }));
         for part in parts.iter().filter(|part| part.plan.primary.is_some()) {
-            until(serves, &part.servers.spec.name, journal, ask).await?;
+            until(serves, &part.servers.spec, journal, ask).await?;
         }
         Ok(())
     };
@@ -186,7 +190,7 @@ async fn carry_out<'a>(
         for part in parts {
             let (group, is_ready) =
                 (&part.servers.spec.name, if part.is_known { has_primary } else { serves });
-            until(is_ready, group, journal, ask).await.map_err(|mut failure| {
+            until(is_ready, &part.servers.spec, journal, ask).await.map_err(|mut failure| {
                 failure.message = format!("{group} is adopted, but {}", failure.message);
                 failure
             })?;
@@ -213,13 +217,19 @@ fn has_primary(status: &v1::GroupStatus) -> bool {
     primary(status).is_some_and(|primary| primary.member.is_some()) && status.blocked.is_none()
 }
 
+/// How long the first transition of a group may take.
+fn patience(spec: &GroupSpec, ask: &Ask) -> Duration {
+    ask.timeout.saturating_mul(if spec.shard().is_some() { SHARD_TIMEOUTS } else { 1 })
+}
+
 async fn until(
     is_ready: fn(&v1::GroupStatus) -> bool,
-    group: &GroupName,
+    spec: &GroupSpec,
     journal: &mut Journal<'_>,
     ask: &Ask,
 ) -> Result<(), Failure> {
-    let deadline = Instant::now() + ask.timeout;
+    let (group, within) = (&spec.name, patience(spec, ask));
+    let deadline = Instant::now() + within;
     loop {
         journal.check_signals()?;
         // The nodes may be electing a leader.
@@ -236,7 +246,8 @@ async fn until(
             let why = primary(&status).and_then(|primary| primary.reason.clone());
             let why = why.or(status.wait.map(|wait| wait.reason)).map(|why| format!(": {why}"));
             let why = why.unwrap_or_default();
-            return Err(Failure::failed(format!("the group did not serve within --timeout{why}")));
+            return Err(Failure::failed(format!("{group} did not serve within {within:?}{why}"))
+                .remedy("remove the cause or raise --timeout, and run this command again"));
         }
         sleep(POLL_PAUSE).await;
     }
@@ -248,10 +259,18 @@ async fn take_back(parts: &[&Part], ask: &Ask) -> Result<(), String> {
         return Err("the group stays, because the servers had no primary before".to_owned());
     }
     let stays = |why: &str| format!("the group stays in the cluster: {}", why.trim_end());
-    adoption::check_primaries(parts).await.map_err(|why| stays(&why))?;
-    adoption::remove_groups(ask, parts, adoption::Removal::Commit)
-        .await
-        .map_err(|failure| stays(&failure.message))?;
+    let deadline = Instant::now() + patience(&parts[0].servers.spec, ask);
+    loop {
+        adoption::check_primaries(parts).await.map_err(|why| stays(&why))?;
+        let Err(failure) = adoption::remove_groups(ask, parts, adoption::Removal::Commit).await else {
+            break;
+        };
+        // The leader refuses to remove a group in the middle of its first transition.
+        if !matches!(failure.exit, Exit::Failed | Exit::Refused) || Instant::now() >= deadline {
+            return Err(stays(&failure.message));
+        }
+        sleep(REMOVAL_PAUSE).await;
+    }
     adoption::check_primaries(parts).await.map_err(|why| format!("the group is removed, and {why}"))
 }
 

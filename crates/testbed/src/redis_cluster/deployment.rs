@@ -90,8 +90,7 @@ impl ShardedDeployment {
             }
         }
         let user = RedisCluster::operator().username;
-        let words =
-            ["adopt", self.redis.name(), "--timeout", "1m", "--user", &user, "-f"].map(OsString::from);
+        let words = ["adopt", self.redis.name(), "--user", &user, "-f"].map(OsString::from);
         let files = [groups.into(), "--password-file".into(), self.password_file().into()];
         self.cli(words.into_iter().chain(files).chain(self.cluster.user_args())).await?.success()
     }
