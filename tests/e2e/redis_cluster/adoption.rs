@@ -81,8 +81,8 @@ pub async fn long_a_shard_comes_and_goes_and_redis_fails_over_by_itself_after_a_
     adopt(&d).await;
     move_slot(&d, 0, 3).await;
     status_when(&d, 3, "the slot to arrive", |status| status["shard"]["slots"] == "0").await;
-    gate_leads(&d, &d.shard_gate("west", 0).unwrap(), 2).await;
-    let port_of_last = d.shard_gate("west", 2).unwrap();
+    gate_leads(&d, &d.shard_gate("west", 0).unwrap(), 3).await;
+    let port_of_last = d.shard_gate("west", 3).unwrap();
     let last = format!("{CLUSTER}-4");
     says(&refused(&d, &words(&d, "release", &last), 3).await, "still has slots");
     when_possible(&d, &format!("switchover {last}")).await;
@@ -194,6 +194,11 @@ async fn is_shown_as_one(d: &ShardedDeployment) {
             let body = http::get(leader.http(), path, PATIENCE).await?.body;
             ensure!(body.contains(words), "{words} in {body}");
         }
+        let text = d.cli(["status", CLUSTER]).await?.stdout;
+        ensure!(
+            text.contains("slowest shard would take: process killed") && text.contains("if west is lost"),
+            "{text}"
+        );
         let text = d.cli(["status"]).await?.stdout;
         ensure!(text.contains("if west is lost: the primary goes on (2 shards)"), "{text}");
         ensure!(
@@ -221,7 +226,7 @@ fn adopt_from(d: &ShardedDeployment) -> String {
 fn words(d: &ShardedDeployment, command: &str, name: &str) -> String {
     let files = [d.groups_toml(), d.cluster.nodes()[0].dir().join("node.toml"), d.password_file()];
     let [groups, node, password] = files.map(|file| file.display().to_string());
-    format!("{command} {name} --timeout 1m -f {groups} -c {node} --user operator --password-file {password}")
+    format!("{command} {name} -f {groups} -c {node} --user operator --password-file {password}")
 }
 
 fn any(d: &ShardedDeployment) -> &RedisServer {

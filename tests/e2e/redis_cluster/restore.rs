@@ -19,6 +19,7 @@ pub async fn keys_come_back_into_their_shards_or_into_files_unless_their_slots_h
     plain.member_program.clone_from(&options.redis.program);
     let dir = plain.back_up(&"a".repeat(64)).unwrap();
     (options.cluster.node_toml, options.settings) = (plain.cluster.node_toml, plain.group_settings);
+    options.settings.push("failover = \"manual\"".to_owned());
     options.redis.homes = vec![0, 1];
     let d = ShardedDeployment::start_serving(options).await.unwrap();
     for key in (0..20).map(|n| format!("user:{n}")).chain([FIRST_KEY.to_owned()]) {
@@ -36,6 +37,7 @@ pub async fn keys_come_back_into_their_shards_or_into_files_unless_their_slots_h
     let restore = |name: &str, way: &str| format!("restore {CLUSTER}{name} --before FLUSHALL {way}");
     says(&refused(&d, &restore("", "--in-place"), 3).await, "add --keys '*' --prune");
     let done = when_possible(&d, &restore("", "--in-place --keys * --prune -o json")).await;
+    assert!(!done.contains("\"dry_run\":true"), "{done}");
     has_keys(&d, &before).await;
     assert_eq!(primary(&d, 0).await.query::<u64>("SCARD big").await.unwrap(), LARGE);
     let last: Value = serde_json::from_str(done.lines().last().unwrap()).unwrap();
@@ -59,6 +61,24 @@ pub async fn keys_come_back_into_their_shards_or_into_files_unless_their_slots_h
     }
     says(&refused(&d, &restore("", "--in-place --keys *"), 3).await, "name each shard of that time");
     assert_eq!(keys(&d).await[1], ["a", FIRST_KEY]);
+    one_failover_replaces_all_lost_primaries(&d).await;
+}
+
+async fn one_failover_replaces_all_lost_primaries(d: &ShardedDeployment) {
+    d.wait_settled(PATIENCE).await.unwrap();
+    d.redis.wait_whole(PATIENCE).await.unwrap();
+    let before = keys(d).await;
+    for server in [primary(d, 0).await, primary(d, 1).await] {
+        server.kill().unwrap();
+    }
+    for shard in [0, 1] {
+        status_when(d, shard, "the shard to wait for an operator", |status| {
+            status["blocked"].is_object() && status["assessment"]["writes"] == "fail"
+        })
+        .await;
+    }
+    when_possible(d, &format!("failover {CLUSTER}")).await;
+    has_keys(d, &before).await;
 }
 
 /// A restore removes its marks after its end.
