@@ -56,8 +56,7 @@ pub async fn a_tail_is_rescued_with_tls_on_the_bus(options: ShardedOptions) {
     Box::pin(rescue_with_tls(options, SMALL_VALUE_BYTES)).await;
 }
 
-/// The restarted primary corrects its address ten times a second, and this transaction takes longer. It must arrive
-/// within one attempt of the rescue.
+/// The restarted primary corrects its address ten times a second, and this transaction takes longer.
 #[tokio::test(flavor = "multi_thread")]
 async fn long_alone_a_restarted_primary_does_not_interrupt_a_large_rescue() {
     Box::pin(rescue_with_tls(super::options(), LARGE_VALUE_BYTES)).await;

@@ -5,14 +5,16 @@ use super::remote_copy::RemoteCopy;
 use super::witness_session::WitnessSession;
 use crate::credentials::tail_access;
 use futures::StreamExt;
+use futures::channel::oneshot;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use primacy_consensus::Consensus;
 use primacy_core::view::LinkEnd;
 use primacy_core::{
     Action, Epoch, GroupName, Moment, Outcome, Position, Promotion, PromotionResult, Revision,
 };
-use primacy_redis::{ActionExecutor, Read, Tail, TailAccess};
-use primacy_runtime::{Task, now, spawn, timeout};
+use primacy_redis::{ActionExecutor, MemberReach, Read, Tail, TailAccess, TailOffer};
+use primacy_runtime::{Task, now, sleep, spawn, timeout};
 use primacy_wire::v1;
 use primacy_wire::v1::seal_tail_response::Part;
 use primacy_wire::v1::site_client::SiteClient;
@@ -75,6 +77,8 @@ pub enum TailError {
 
 /// How long sealing may take: it is one message.
 const SEALED_WITHIN: Duration = Duration::from_secs(1);
+/// How soon an offer ends after its rescue.
+const OFFER_CHECK_EVERY: Duration = Duration::from_millis(50);
 /// How often the end of a followed tail is sent again while it does not grow.
 pub(super) const SIGN_OF_LIFE_EVERY: Duration = Duration::from_millis(250);
 /// As an offset in a request: send only how far the tail reaches, in chunks without bytes.
@@ -153,8 +157,15 @@ impl SiteServices {
         Box::pin(async move {
             let deadline = now().after(within);
             let executor = self.executor(asked.leads);
-            let reached =
+            let mut reached =
                 executor.reach(action, within).await.map_err(|e| TailError::Candidate(e.message))?;
+            let mut fetched_bytes = 0;
+            if self.is_at_tail(&action.group, &reached) {
+                let before_bytes = reached.applied_bytes;
+                let finished = executor.finish_command(action, deadline.since(now())).await;
+                reached = finished.map_err(|e| TailError::Candidate(e.message))?;
+                fetched_bytes = reached.position.offset_bytes.saturating_sub(before_bytes);
+            }
             let applied =
                 Position { replid: reached.position.replid.clone(), offset_bytes: reached.applied_bytes };
             let Source { sealed, kept } = match copy_node {
@@ -167,7 +178,6 @@ impl SiteServices {
             let reach = reached.position;
             let end = Position { replid: sealed.replid.clone(), offset_bytes: sealed.end_bytes };
             let has_all = reach.replid == end.replid && reach.offset_bytes >= end.offset_bytes;
-            let mut fetched_bytes = 0;
             if !has_all {
                 if reached.promoted {
                     return Err(TailError::Candidate("it is a primary already".to_owned()));
@@ -176,16 +186,17 @@ impl SiteServices {
                     let missing_bytes = sealed.start_bytes.saturating_sub(applied.offset_bytes);
                     return Err(TailError::Gap { start_bytes: sealed.start_bytes, missing_bytes });
                 }
-                fetched_bytes = end.offset_bytes - reach.offset_bytes;
+                fetched_bytes += end.offset_bytes - reach.offset_bytes;
                 let (tail, fetching) = kept.tail(&applied, end.offset_bytes - applied.offset_bytes);
                 let access = self.tail_access(action);
-                let _offered = self.tails.offer(&action.group, tail.clone(), access);
+                let offer = Arc::new(self.tails.offer(&action.group, tail.clone(), access));
+                let failed = self.keep_offer(action, offer.clone(), fetching);
                 let from = self.tail_address(action);
                 let read = tokio::select! {
                     read = executor.read_tail(action, &from, &end, deadline.since(now())) => {
                         read.map_err(|e| TailError::Candidate(e.message))
                     }
-                    why = failure(fetching) => {
+                    Ok(why) = failed => {
                         // Even an incomplete fetch is worth reading: no other member may have these bytes.
                         let so_far = Position { offset_bytes: tail.end(), ..end.clone() };
                         let read = executor.read_tail(action, &from, &so_far, deadline.since(now())).await;
@@ -194,6 +205,7 @@ impl SiteServices {
                     }
                 };
                 read?;
+                offer.withdraw();
             }
             let then = asked.then.filter(|_| sealed.complete);
             let promoted = match then {
@@ -209,19 +221,49 @@ impl SiteServices {
     fn executor(&self, leads: bool) -> ActionExecutor {
         let consensus = self.consensus.clone();
         ActionExecutor::new(self.links.clone()).permitted_by(move |action| {
-            if leads && !consensus.has_authority() {
-                return false;
-            }
-            consensus.read(|state| {
-                let Some(group) = state.groups.get(&action.group) else { return false };
-                let rescuing = group
-                    .transition
-                    .as_ref()
-                    .is_some_and(|t| t.epoch == action.epoch && t.phase <= primacy_core::Phase::Rescue);
-                // The request may be ahead of what this node has applied.
-                rescuing || state.revision < Revision(action.epoch.0)
-            })
+            (!leads || consensus.has_authority()) && is_rescuing(&consensus, &action.group, action.epoch)
         })
+    }
+
+    /// Whether the candidate has a link to a node, which an earlier attempt has left. It may know a member by
+    /// another name than the group does, so only the ports are compared.
+    fn is_at_tail(&self, group: &GroupName, reached: &MemberReach) -> bool {
+        let Some(port) = reached.upstream_port else { return false };
+        self.consensus.read(|state| {
+            state.groups.get(group).is_some_and(|g| g.spec.members.iter().all(|m| m.address.port != port))
+        })
+    }
+
+    /// Keeps the offer and its fetch beyond this attempt, because a replica drops an unfinished transaction with its
+    /// link. Both end with the rescue, or when the offer no longer stands. The receiver gets why the fetch failed.
+    fn keep_offer(
+        self: &Arc<Self>,
+        action: &Action,
+        offer: Arc<TailOffer>,
+        fetching: Option<FetchTask>,
+    ) -> oneshot::Receiver<String> {
+        let (services, group, epoch) = (Arc::downgrade(self), action.group.clone(), action.epoch);
+        let is_needed = move || {
+            offer.stands() && services.upgrade().is_some_and(|it| is_rescuing(&it.consensus, &group, epoch))
+        };
+        let (tell, failed) = oneshot::channel();
+        let keeping = spawn(async move {
+            let needless = async move {
+                while is_needed() {
+                    sleep(OFFER_CHECK_EVERY).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                why = failure(fetching) => {
+                    // Fails only if the attempt is over.
+                    let _ = tell.send(why);
+                }
+                () = needless => {}
+            }
+        });
+        keeping.detach();
+        failed
     }
 
     fn tail_access(&self, action: &Action) -> TailAccess {
@@ -338,6 +380,19 @@ impl TailSource {
         });
         (tail, Some(fetching))
     }
+}
+
+/// Whether the transition of `epoch` may still need its tail, as far as this node knows.
+fn is_rescuing(consensus: &Consensus, group: &GroupName, epoch: Epoch) -> bool {
+    consensus.read(|state| {
+        let Some(group) = state.groups.get(group) else { return false };
+        let rescuing = group
+            .transition
+            .as_ref()
+            .is_some_and(|t| t.epoch == epoch && t.phase <= primacy_core::Phase::Rescue);
+        // The request may be ahead of what this node has applied.
+        rescuing || state.revision < Revision(epoch.0)
+    })
 }
 
 /// Why the fetch failed. Never returns if it succeeded, or if nothing is fetched.

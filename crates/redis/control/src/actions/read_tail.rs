@@ -7,12 +7,15 @@ use super::{ActionError, ActionExecutor, Attempt, Fault, upstream};
 use crate::info::Replication;
 use crate::link::Session;
 use futures::future::BoxFuture;
+use primacy_core::view::MemberRole;
 use primacy_core::{Action, Address, Position};
 use primacy_runtime::{now, sleep};
 use redis::{Pipeline, Value};
 use std::time::Duration;
 
 const POLL_PAUSE: Duration = Duration::from_millis(1);
+/// A link that brings no byte of an unfinished command for this time may be replaced.
+const STALLED_AFTER: Duration = Duration::from_secs(1);
 
 impl ActionExecutor {
     /// How far the member's data reaches, and in which history. For a promoted member this is the history
@@ -28,6 +31,22 @@ impl ActionExecutor {
         Box::pin(async move {
             let attempt = self.attempt(action, within);
             reach(&attempt).await.map_err(|fault| attempt.report(fault))
+        })
+    }
+
+    /// The member's reach, as soon as a new link would undo no progress: it has finished its command or
+    /// transaction, or its link has ended or stalled.
+    ///
+    /// # Errors
+    /// As [`ActionExecutor::reach`], and when the member still reads at the end of that time.
+    pub fn finish_command<'a>(
+        &'a self,
+        action: &'a Action,
+        within: Duration,
+    ) -> BoxFuture<'a, Result<MemberReach, ActionError>> {
+        Box::pin(async move {
+            let attempt = self.attempt(action, within);
+            finish_command(&attempt).await.map_err(|fault| attempt.report(fault))
         })
     }
 
@@ -58,6 +77,8 @@ pub struct MemberReach {
     pub applied_bytes: u64,
     /// Whether the member was promoted at that offset. It must not read a tail then.
     pub promoted: bool,
+    /// The port of its upstream, while that link is up.
+    pub upstream_port: Option<u16>,
 }
 
 impl MemberReach {
@@ -91,6 +112,26 @@ async fn reach(attempt: &Attempt<'_>) -> Result<MemberReach, Fault> {
     reach_over(attempt, &*attempt.session().await?).await
 }
 
+async fn finish_command(attempt: &Attempt<'_>) -> Result<MemberReach, Fault> {
+    let (mut read_bytes, mut advanced_at) = (0, now());
+    loop {
+        let asked_at = now();
+        let found = reach(attempt).await?;
+        if found.position.offset_bytes > read_bytes {
+            (read_bytes, advanced_at) = (found.position.offset_bytes, now());
+        }
+        let is_inside = found.upstream_port.is_some() && found.applied_bytes < found.position.offset_bytes;
+        if !is_inside || asked_at >= advanced_at.after(STALLED_AFTER) {
+            return Ok(found);
+        }
+        if now() >= attempt.deadline {
+            let what = format!("it has read up to {read_bytes} in the time given, and still reads");
+            return Err(Fault::passing(what, "nothing: the leader decides anew"));
+        }
+        sleep(POLL_PAUSE).await;
+    }
+}
+
 async fn reach_over(attempt: &Attempt<'_>, session: &Session) -> Result<MemberReach, Fault> {
     reach_of(replication(attempt, session).await?)
 }
@@ -111,13 +152,20 @@ fn reach_of(replication: Replication) -> Result<MemberReach, Fault> {
             position: Position { replid, offset_bytes },
             applied_bytes: offset_bytes,
             promoted: true,
+            upstream_port: None,
         });
     }
     let offset_bytes = super::fence::end_of(&replication).offset_bytes;
+    let upstream_port = if let MemberRole::Replica { port, link_up: true, .. } = &replication.role {
+        Some(*port)
+    } else {
+        None
+    };
     Ok(MemberReach {
         position: Position { replid: replication.replid, offset_bytes },
         applied_bytes: replication.offset_bytes,
         promoted: false,
+        upstream_port,
     })
 }
 

@@ -200,6 +200,34 @@ async fn a_replica_follows_a_growing_tail_over_pauses() {
     assert_eq!(keys(&standby).await, 2_100);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_later_attempt_waits_for_an_unfinished_transaction_unless_it_stalls() {
+    let dir = Workdir::create().unwrap();
+    let (old, standby) = common::pair(&dir).await;
+    old.kill().unwrap();
+    let served = serve(TailServer::new()).await;
+    follow(&standby, served.port).await;
+    let executor = ActionExecutor::new(common::open_access());
+    let action = common::action(&standby, common::OPEN);
+    let start = executor.reach(&action, common::DEADLINE).await.unwrap().position;
+    let tail = Tail::new(start.replid, start.offset_bytes, TAIL_MAX);
+    tail.append(tail.end(), &primacy_resp::command(&["MULTI"])).unwrap();
+    tail.append(tail.end(), &primacy_resp::command(&["SET", "k", "v"])).unwrap();
+    let offer = served.server.offer(&common::group(), tail.clone(), TailAccess::any_client());
+    has_read(&standby, tail.end()).await;
+
+    executor.finish_command(&action, Duration::from_millis(50)).await.unwrap_err();
+    let stalled = executor.finish_command(&action, common::DEADLINE).await.unwrap();
+    assert_eq!((stalled.applied_bytes, stalled.upstream_port), (start.offset_bytes, Some(served.port)));
+    tail.append(tail.end(), &primacy_resp::command(&["EXEC"])).unwrap();
+    has_read(&standby, tail.end()).await;
+    assert_eq!(executor.finish_command(&action, common::DEADLINE).await.unwrap().applied_bytes, tail.end());
+
+    let later = served.server.offer(&common::group(), tail, TailAccess::any_client());
+    offer.withdraw();
+    assert!(!offer.stands() && later.stands());
+}
+
 fn forward(from: &Tail, to: &Tail, end: u64) {
     while let Read::Bytes(bytes) = from.read(to.end(), (end - to.end()).min(100_000) as usize) {
         to.append(to.end(), &bytes).unwrap();

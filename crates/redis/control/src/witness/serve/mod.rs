@@ -52,13 +52,25 @@ pub struct TailOffer {
     mark: Arc<()>,
 }
 
-impl Drop for TailOffer {
-    fn drop(&mut self) {
+impl TailOffer {
+    /// Whether it was neither withdrawn nor replaced.
+    pub fn stands(&self) -> bool {
+        self.server.offers().get(&self.group).is_some_and(|offer| Arc::ptr_eq(&offer.mark, &self.mark))
+    }
+
+    /// Ends the connections that read this tail. A later offer stays.
+    pub fn withdraw(&self) {
         let mut offers = self.server.offers();
         let stands = offers.get(&self.group).is_some_and(|offer| Arc::ptr_eq(&offer.mark, &self.mark));
         let ended = stands.then(|| offers.remove(&self.group));
         drop(offers);
         drop(ended);
+    }
+}
+
+impl Drop for TailOffer {
+    fn drop(&mut self) {
+        self.withdraw();
     }
 }
 
