@@ -80,6 +80,22 @@ pub(crate) fn moves<'a>(group: &'a Group, view: &'a View) -> Vec<ReportedMove<'a
     found
 }
 
+/// Whether the server that a move names is no longer the primary of its shard. No resharding ends such a move.
+pub(crate) fn has_lost_peer(state: &State, view: &View, one: &ReportedMove<'_>) -> bool {
+    let SlotMove { slots, direction, peer_id, .. } = one.reported;
+    let claims = || {
+        state
+            .shards_of(&one.claim.cluster)
+            .filter_map(move |shard| Some((shard, &view.claims.get(&shard.spec.name)?.status)))
+    };
+    claims().all(|(_, primary)| primary.id != *peer_id)
+        && claims().any(|(shard, primary)| {
+            // A new leader may have no answer of the former primary.
+            let is_source = *direction == MoveDirection::In && !primary.slots.common(slots).is_empty();
+            primary.id != one.claim.status.id && (is_source || has_server(shard, view, peer_id))
+        })
+}
+
 /// Whether slots of the shard move, or did so when its primary last answered.
 pub(crate) fn slots_move(group: &Group, view: &View) -> bool {
     let is_unsettled = |own: &ShardClaim| {

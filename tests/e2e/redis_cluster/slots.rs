@@ -44,7 +44,6 @@ pub async fn shards_do_not_switch_while_a_slot_moves_and_keep_it_afterwards(opti
     }
 }
 
-/// A move counts as abandoned when one leader has seen it for a minute.
 #[tokio::test(flavor = "multi_thread")]
 async fn long_alone_a_failover_in_a_move_needs_consent_and_the_remedy_finds_all_keys() {
     let mut d = ShardedDeployment::start_serving(options()).await.unwrap();
@@ -56,11 +55,18 @@ async fn long_alone_a_failover_in_a_move_needs_consent_and_the_remedy_finds_all_
         .await;
     when_possible(&d, &format!("failover {CLUSTER}-1 --allow-data-loss")).await;
     d.redis.shards[0].at_mut(&site).unwrap().restart().await.unwrap();
+    // The stock repair would believe a former primary.
+    wait_for("the former primary to follow", PATIENCE, async || {
+        let info: String = d.redis.shards[0].at(&site).unwrap().query("INFO replication").await?;
+        anyhow::ensure!(info.contains("master_link_status:up"), "{info}");
+        Ok(())
+    })
+    .await
+    .unwrap();
 
     let code = "slot_move_abandoned";
-    let status = status_when(&d, 1, code, |status| finding(status, code).is_some()).await;
-    let remedies = finding(&status, code).unwrap()["remedies"].as_array().unwrap();
-    let command = remedies.iter().find_map(|remedy| remedy["command"].as_str()).unwrap();
+    let status = status_when(&d, 1, code, |status| command_for(status, code).is_some()).await;
+    let command = command_for(&status, code).unwrap();
     let login = RedisCluster::operator();
     let line = format!("REDISCLI_AUTH={} {command} --user {}", login.password, login.username);
     remedy::run_with(&d.cluster.cli(), d.cluster.dir(), &line).await.success().unwrap();
@@ -100,6 +106,10 @@ async fn id(server: &RedisServer) -> String {
 
 async fn found(server: &RedisServer, keys: &[String]) -> anyhow::Result<usize> {
     server.query(&format!("EXISTS {}", keys.join(" "))).await
+}
+
+fn command_for<'a>(status: &'a Value, code: &str) -> Option<&'a str> {
+    finding(status, code)?["remedies"].as_array()?.iter().find_map(|remedy| remedy["command"].as_str())
 }
 
 fn finding<'a>(status: &'a Value, code: &str) -> Option<&'a Value> {

@@ -48,7 +48,8 @@ kinds! {
     UserLockedOut = "user_locked_out", Risk, "A change of the primary has locked out a user in the last hour.";
     KafkaProblem = "kafka_problem", Risk, "Some partitions take no writes, or a switchover would be refused.";
     UnsafeMigration = "unsafe_migration", Risk, "An atomic migration of Redis 8 runs, which deletes keys if its target is fenced.";
-    SlotMoveAbandoned = "slot_move_abandoned", Risk, "A slot has been on its way between two shards for a minute.";
+    SlotMoveAbandoned = "slot_move_abandoned", Risk, "The move of a slot has stood still for a minute, or a change of primary has interrupted it.";
+    KeysStranded = "keys_stranded", Risk, "A primary has keys of a slot that it neither owns nor imports, so they read as missing.";
     SlotsMoving = "slots_moving", Risk, "Slots of the shard move, so it does not switch over, and a failover needs consent.";
     SlotsUnmanaged = "slots_unmanaged", Risk, "Some slots belong to a server that is in no group.";
     ClusterSetting = "cluster_setting", Risk, "A setting lets a Redis Cluster change roles, overwrite data or stop healthy shards.";
@@ -82,6 +83,7 @@ kinds! {
     PowerCutLoses = "power_cut_loses", Warning, "A power cut at all sites would lose every write since the last snapshot.";
     MemoryUnbounded = "memory_unbounded", Warning, "A server has no `maxmemory` that keeps it from being killed for its memory.";
     KeysMayBeStranded = "keys_may_be_stranded", Warning, "A failover of a shard, within a day, may have interrupted a move of slots.";
+    MigrationAllowed = "migration_allowed", Warning, "A user may start the atomic migration of Redis 8, which can delete keys.";
     ShardDissolved = "shard_dissolved", Warning, "A shard has given its last slot away, and its servers have joined another one.";
     UntestedVersion = "untested_version", Warning, "A member of a shard runs a version whose cluster bus is untested.";
     DirectClient = "direct_client", Warning, "A client uses no gate, although `entrance` says that all do.";

@@ -2,13 +2,13 @@
 
 use super::{Finding, FindingKind, Remedy, shell_word};
 use crate::shards::{self, ReportedMove};
-use crate::view::{Facts, MoveDirection, MoveMethod, ReplicationLogin, ShardClaim};
+use crate::view::{Facts, MoveDirection, MoveMethod, ReplicationLogin, ShardClaim, ShardStatus};
 use crate::{Group, GroupName, Loss, MemberSpec, Phase, Slots, Transition};
 use std::time::Duration;
 
 /// A slot that stays open for this long has probably lost the client that moved it.
 const ABANDONED_AFTER: Duration = Duration::from_mins(1);
-/// No probe shows whether stranded keys were collected, so that finding ends after this time.
+/// Redis 8 hides stranded keys from the probes, so a warning follows each unknown loss. It ends after this time.
 const STRANDED_SHOWN: Duration = Duration::from_hours(24);
 
 /// The slots of one shard, and those of its Redis Cluster that no shard has.
@@ -18,7 +18,7 @@ pub struct ShardAssessment {
     pub slots: Option<Slots>,
     /// The slots that it gives away or receives now.
     pub moves: Vec<MovingSlots>,
-    /// The slots of the Redis Cluster that have no owner, or one that is fenced for good.
+    /// The slots of the Redis Cluster that have no owner, or one that is fenced for good or unknown to their receiver.
     pub unserved: Slots,
     /// Those that belong to a server in no group.
     pub unmanaged: Slots,
@@ -52,12 +52,13 @@ pub(super) fn assess(facts: &Facts<'_>, group: &Group) -> (Option<ShardAssessmen
     let assessment = ShardAssessment {
         slots: view.claims.get(&group.spec.name).map(|claim| shards::slots_left(group, view, claim)),
         moves: moves.iter().map(moving).collect(),
-        unserved,
+        unserved: unserved.union(&refused_by_receiver(facts, cluster)),
         unmanaged,
     };
     let mut findings = of_cluster(facts, cluster, &assessment);
     findings.extend(shards::slots_move(group, view).then(|| of_moves(facts, cluster, &moves)));
     findings.extend(group.spec.members.iter().flat_map(|member| of_member(facts, group, member)));
+    findings.extend(of_stranded(facts, cluster, group));
     findings.extend(of_transitions(facts, group));
     (Some(assessment), findings)
 }
@@ -98,6 +99,22 @@ fn unclaimed(&Facts { state, view, now, .. }: &Facts<'_>, cluster: &GroupName) -
     (rest.without(&unmanaged), unmanaged)
 }
 
+/// The last claims of all shards.
+fn primaries<'a>(&Facts { state, view, .. }: &Facts<'a>, cluster: &GroupName) -> Vec<&'a ShardStatus> {
+    state
+        .shards_of(cluster)
+        .filter_map(|shard| view.claims.get(&shard.spec.name))
+        .map(|claim| &*claim.status)
+        .collect()
+}
+
+/// Redis 7.0 learns no new owner of a slot that it imports, and then answers `CLUSTERDOWN` for the keys that it has got.
+fn refused_by_receiver(facts: &Facts<'_>, cluster: &GroupName) -> Slots {
+    primaries(facts, cluster)
+        .into_iter()
+        .fold(Slots::default(), |all, status| all.union(&status.imported().without(&status.assigned)))
+}
+
 fn of_cluster(
     facts: &Facts<'_>,
     cluster: &GroupName,
@@ -121,12 +138,12 @@ fn of_cluster(
 
 fn of_moves(facts: &Facts<'_>, cluster: &GroupName, moves: &[ReportedMove<'_>]) -> Finding {
     const LIMITS: &str = "keys that move can be lost in a fault, the shard does not switch over, and the loss of a failover is unknown";
-    let slots = |is: fn(&ReportedMove<'_>) -> bool| {
+    let slots = |is: &dyn Fn(&ReportedMove<'_>) -> bool| {
         let slots: Slots =
             moves.iter().filter(|one| is(one)).flat_map(|one| one.reported.slots.ranges()).collect();
         (!slots.is_empty()).then(|| slots.words())
     };
-    if let Some(slots) = slots(|one| one.reported.method == MoveMethod::UnsafeAtomic) {
+    if let Some(slots) = slots(&|one| one.reported.method == MoveMethod::UnsafeAtomic) {
         let detail = format!(
             "CLUSTER MIGRATION moves {slots}, and deletes the keys if its target lacks a standby for a moment"
         );
@@ -134,15 +151,72 @@ fn of_moves(facts: &Facts<'_>, cluster: &GroupName, moves: &[ReportedMove<'_>]) 
             "send CLUSTER MIGRATION CANCEL ALL to both primaries, and reshard with redis-cli --cluster";
         return Finding::new(FindingKind::UnsafeMigration, detail).remedy(Remedy::repair(remedy));
     }
-    if let Some(slots) = slots(is_abandoned) {
+    if let Some(slots) = slots(&|one| shards::has_lost_peer(facts.state, facts.view, one)) {
+        let detail = format!(
+            "a change of primary has interrupted the move of {slots}, so the keys that have moved may read as missing"
+        );
+        return Finding::new(FindingKind::SlotMoveAbandoned, detail).remedies(fix(
+            facts,
+            cluster,
+            "end the move",
+        ));
+    }
+    if let Some(slots) = slots(&is_abandoned) {
         return Finding::new(
             FindingKind::SlotMoveAbandoned,
             format!("the move of {slots} has not ended for over a minute: {LIMITS}"),
         )
         .remedies(fix(facts, cluster, "unless a resharding still runs, finish the move"));
     }
-    let slots = slots(|_| true).unwrap_or_else(|| "slots".to_owned());
+    let slots = slots(&|_| true).unwrap_or_else(|| "slots".to_owned());
     Finding::new(FindingKind::SlotsMoving, format!("a resharding moves {slots}: {LIMITS}"))
+}
+
+/// Each node searches at its own pace, so the report of any one counts.
+fn of_stranded(facts: &Facts<'_>, cluster: &GroupName, group: &Group) -> Option<Finding> {
+    let name = &group.primary_member()?.name;
+    let stranded: Slots = facts
+        .view
+        .current(&group.spec.name, name, facts.now)
+        .filter_map(|(_, _, seen)| seen.status()?.condition.shard.as_deref())
+        .flat_map(|status| status.stranded.ranges())
+        .collect();
+    let slot = *stranded.ranges().next()?.start();
+    let owner = primaries(facts, cluster).into_iter().find(|status| status.slots.contains(slot));
+    let owner = owner.map_or("OWNER-ID", |status| status.id.as_str());
+    let detail =
+        format!("{name} has keys of {}, which it does not serve, so they read as missing", stranded.words());
+    Some(Finding::new(FindingKind::KeysStranded, detail).about(name).remedy(reopen(
+        slot,
+        owner,
+        name.as_str(),
+    )))
+}
+
+fn reopen(slot: u16, owner_id: &str, receiver: &str) -> Remedy {
+    Remedy::repair(format!(
+        "send `CLUSTER SETSLOT {slot} IMPORTING {owner_id}` to {receiver}; then, while all shards serve, run redis-cli --cluster fix"
+    ))
+}
+
+/// What must precede the stock repair of an open slot. Redis 8 hides the keys of a slot that it does not import, so the
+/// repair would close the slot without them.
+fn before_fix(facts: &Facts<'_>, cluster: &GroupName) -> Option<Remedy> {
+    let all = primaries(facts, cluster);
+    all.iter().find_map(|source| {
+        let mut outgoing = source
+            .moves
+            .iter()
+            .filter(|one| one.direction == MoveDirection::Out && one.method == MoveMethod::Keys);
+        let one = outgoing.find(|one| {
+            all.iter().all(|other| other.id != one.peer_id && other.imported().common(&one.slots).is_empty())
+        })?;
+        let peer =
+            facts.state.shards_of(cluster).find(|peer| shards::has_server(peer, facts.view, &one.peer_id));
+        let peer = peer.map_or("the receiving shard", |peer| peer.spec.name.as_str());
+        let slot = *one.slots.ranges().next()?.start();
+        Some(reopen(slot, &source.id, &format!("the primary of {peer}")))
+    })
 }
 
 fn of_transitions(&Facts { view, now, wall, .. }: &Facts<'_>, group: &Group) -> Vec<Finding> {
@@ -178,7 +252,8 @@ fn is_abandoned(ReportedMove { claim, reported, .. }: &ReportedMove<'_>) -> bool
 }
 
 /// The stock tool's repair. It believes a restarted primary, and would give away a slot whose keys only the standbys have.
-fn fix(&Facts { state, view, now, .. }: &Facts<'_>, cluster: &GroupName, purpose: &str) -> Option<Remedy> {
+fn fix(facts: &Facts<'_>, cluster: &GroupName, purpose: &str) -> Option<Remedy> {
+    let Facts { state, view, now, .. } = *facts;
     if let Some(emptied) = state.shards_of(cluster).find(|shard| shards::was_emptied(shard, view)) {
         return Some(Remedy::repair(format!(
             "gossip has taken the slots and the keys of the primary of {}: save the data of its other members, then fail over to the one that has the keys",
@@ -194,6 +269,9 @@ fn fix(&Facts { state, view, now, .. }: &Facts<'_>, cluster: &GroupName, purpose
             down.spec.name
         )));
     }
+    if let Some(step) = before_fix(facts, cluster) {
+        return Some(step);
+    }
     let primary = first.primary_member()?;
     let tls = if primary.address.tls { " --tls" } else { "" };
     Some(Remedy::Run {
@@ -202,6 +280,17 @@ fn fix(&Facts { state, view, now, .. }: &Facts<'_>, cluster: &GroupName, purpose
         ),
         command: format!("redis-cli{tls} --cluster fix {}", shell_word(&primary.address.authority())),
     })
+}
+
+fn of_users(member: &str, shard: &ShardStatus) -> Option<Finding> {
+    let first = shard.migration_users.first()?;
+    let detail = format!(
+        "{member} lets {} run CLUSTER MIGRATION, which deletes the keys if its target is fenced",
+        shard.migration_users.join(", ")
+    );
+    Some(Finding::new(FindingKind::MigrationAllowed, detail).remedy(Remedy::repair(format!(
+        "send `ACL SETUSER {first} -cluster|migration` to each server of the shard, and add that rule to the user in their files"
+    ))))
 }
 
 fn of_member(
@@ -250,5 +339,9 @@ fn of_member(
             "open that port to the nodes; with tls-cluster, give them a client certificate",
         ))
     });
-    [bus, settings, login, untested].into_iter().flatten().map(|finding| finding.about(name)).collect()
+    // Not every node reads the users.
+    let users = view
+        .current(&group.spec.name, name, now)
+        .find_map(|(_, _, seen)| of_users(name.as_str(), seen.status()?.condition.shard.as_deref()?));
+    [bus, settings, login, untested, users].into_iter().flatten().map(|finding| finding.about(name)).collect()
 }

@@ -31,6 +31,10 @@ pub struct ShardStatus {
     pub wrong_settings: Vec<WrongSetting>,
     /// Whether Primacy was not tested with the cluster bus of its version.
     pub untested: bool,
+    /// The slots of which a primary has keys, though it neither owns nor imports them. Redis 8 hides such keys.
+    pub stranded: Slots,
+    /// Some of the operator's users that may start the atomic migration of Redis 8.
+    pub migration_users: Vec<String>,
 }
 
 /// The login of a server for replication.
@@ -99,6 +103,14 @@ pub struct ShardClaim {
     pub(crate) known_since: Moment,
     /// When its slots or its moves last changed.
     pub(crate) changed_at: Option<Moment>,
+}
+
+impl ShardStatus {
+    /// The slots that it receives now.
+    pub fn imported(&self) -> Slots {
+        let incoming = self.moves.iter().filter(|one| one.direction == MoveDirection::In);
+        incoming.flat_map(|one| one.slots.ranges()).collect()
+    }
 }
 
 impl MemberStatus {

@@ -272,6 +272,34 @@ fn the_assessment_names_moves_settings_and_versions() {
 }
 
 #[test]
+fn a_move_is_abandoned_at_once_when_its_peer_is_no_longer_a_primary() {
+    let (mut scene, kind) = (cluster(NOW), FindingKind::SlotMoveAbandoned);
+    scene.reports("east", NOW, opens(MoveDirection::Out, "north-2", MoveMethod::Keys));
+    assert!(scene.findings(kind)[0].contains("SETSLOT 99 IMPORTING east-1` to the primary of shop-2"));
+    scene.other_primary_reports(opens(MoveDirection::In, "east-1", MoveMethod::Keys));
+    assert!(scene.findings(kind)[0].ends_with("--cluster fix 10.0.0.1:6379"));
+
+    let mut scene = cluster(NOW);
+    scene.other_primary_reports(|status| {
+        opens(MoveDirection::In, "unknown-to-this-leader", MoveMethod::Keys)(status);
+        status.assigned = Slots::all().without(&slots(99..=99));
+    });
+    std::mem::swap(&mut scene.group, &mut scene.others[0]);
+    assert!(scene.assessed().has(kind));
+    assert_eq!(scene.assessed().shard.unwrap().unserved, slots(99..=99));
+}
+
+#[test]
+fn the_assessment_names_stranded_keys_and_users_that_may_migrate() {
+    let mut scene = cluster(NOW);
+    scene.reports("east", NOW, |status| {
+        (status.stranded, status.migration_users) = (slots(100..=100), vec!["admin".to_owned()]);
+    });
+    assert!(scene.findings(FindingKind::KeysStranded)[0].contains("SETSLOT 100 IMPORTING east-2` to east"));
+    assert!(scene.findings(FindingKind::MigrationAllowed)[0].contains("SETUSER admin -cluster|migration"));
+}
+
+#[test]
 fn an_evacuation_moves_all_shards_of_a_cluster_as_one() {
     let mut scene = cluster(NOW);
     scene.others.push(redis().group);

@@ -50,6 +50,7 @@ impl Links {
             users.by_name =
                 users.by_name.into_iter().map(|(name, user)| (in_rules(name), user)).collect_ordered();
             let names_only = names_only.into_iter().map(in_rules).collect_ordered();
+            reader.link.note_users(&users, &reader.control_user);
             // A witness tries only one password.
             if let Some(control) = users.by_name.get(&reader.control_user) {
                 reader

@@ -81,6 +81,8 @@ impl From<&ShardStatus> for v1::ShardStatus {
             is_promoted: status.is_promoted,
             wrong_settings: status.wrong_settings.iter().cloned().map(setting).collect(),
             untested: status.untested,
+            stranded: Some((&status.stranded).into()),
+            migration_users: status.migration_users.clone(),
         }
     }
 }
@@ -108,6 +110,8 @@ impl From<v1::ShardStatus> for ShardStatus {
             is_promoted: status.is_promoted,
             wrong_settings: status.wrong_settings.into_iter().map(setting).collect(),
             untested: status.untested,
+            stranded: status.stranded.unwrap_or_default().into(),
+            migration_users: status.migration_users,
         }
     }
 }

@@ -70,6 +70,8 @@ fn shard() -> impl Strategy<Value = ShardStatus> {
         let (config_epoch, known_nodes, [is_down, is_promoted, untested]) = rest;
         let (moves, wrong_settings) = (vec![moving], vec![setting]);
         ShardStatus {
+            stranded: assigned.without(&slots),
+            migration_users: vec![id.clone()],
             id,
             primary_id,
             slots,

@@ -23,7 +23,7 @@ pub use edits::{FileCheck, FileState};
 pub(crate) use lines::bytes;
 pub use record::Record;
 pub use renew::Renewal;
-pub(crate) use server::send;
+pub(crate) use server::{is_own, send};
 
 use crate::{Access, InspectError};
 use futures::future::BoxFuture;

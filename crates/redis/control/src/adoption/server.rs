@@ -333,7 +333,7 @@ pub(super) async fn topology(session: &Session, within: Duration) -> Result<Topo
 }
 
 /// Whether `primacy redis-conf` prints that user, or the leader creates it.
-pub(super) fn is_own(user: &str, control: &str) -> bool {
+pub(crate) fn is_own(user: &str, control: &str) -> bool {
     [control, "primacy-backup", LEDGER_USER, RESTORE_USER].contains(&user)
         || user.starts_with(DECLARATION_USER_PREFIX)
         || user.starts_with(REPLICATION_USER_PREFIX)

@@ -5,6 +5,7 @@ use super::lines::MIN_REPLICAS;
 use super::server::{Survey, is_own};
 use super::{Plan, Record, Step, Work, problem, set_commands, words};
 use crate::InspectError;
+use crate::cluster::has_atomic_migration;
 use primacy_core::users::DEFAULT_USER;
 use primacy_core::view::FENCED_MIN_REPLICAS;
 
@@ -13,8 +14,7 @@ pub(super) const NO_MIGRATION: &str = "-cluster|migration";
 
 /// The atomic migration of Redis 8.4 deletes the keys if its target is fenced, and no setting switches it off.
 pub(super) fn has_unsafe_migration(server: &Survey) -> bool {
-    let version = server.server.redis_version.split('.').map(|number| number.parse().unwrap_or(0_u32));
-    server.node.is_some() && version.ge([8, 4])
+    server.node.is_some() && has_atomic_migration(&server.server.redis_version)
 }
 
 /// Takes that migration from the operator's users. `default` loses it with its other rights.

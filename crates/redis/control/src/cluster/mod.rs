@@ -37,6 +37,11 @@ impl Mode {
     }
 }
 
+/// Whether a server with this `redis_version` has `CLUSTER MIGRATION`. Valkey reports 7.2 there.
+pub(crate) fn has_atomic_migration(redis_version: &str) -> bool {
+    redis_version.split('.').map(|number| number.parse().unwrap_or(0_u32)).ge([8, 4])
+}
+
 /// Why a server has not run [`Mode::probe_write`].
 pub(crate) fn write_refusal(answer: &Value) -> Option<Refusal> {
     reply::refusal(answer).filter(|refused| refused.line != "ERR Library not found")

@@ -2,7 +2,7 @@
 
 use crate::Link;
 use primacy_core::view::{MemberRole, ShardStatus};
-use primacy_core::{GroupName, GroupSpec, MemberName, MemberSpec};
+use primacy_core::{GroupName, GroupSpec, MemberName, MemberSpec, Moment};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
@@ -21,6 +21,8 @@ struct ShardMembers {
 pub(crate) struct ShardMember {
     pub(crate) spec: MemberSpec,
     pub(crate) status: Arc<ShardStatus>,
+    /// The operator's users whose rules cover `CLUSTER MIGRATION`, and when this node read them.
+    pub(crate) migration_users: Option<(Moment, Vec<String>)>,
     /// The link over which `status` came.
     link: Weak<Link>,
     /// The address of its upstream in gossip, which need not be that of groups.toml.
@@ -37,6 +39,7 @@ impl Shards {
             known.unwrap_or_else(|| ShardMember {
                 spec: spec.clone(),
                 status: Arc::default(),
+                migration_users: None,
                 link: Weak::new(),
                 upstream_at: None,
             })
@@ -72,10 +75,13 @@ impl Shards {
         status: Arc<ShardStatus>,
         upstream_at: Option<(String, u16)>,
     ) {
-        let mut members = self.0.get_mut(group).into_iter().flat_map(|shard| &mut shard.members);
-        if let Some(known) = members.find(|known| known.spec.name == *link.member()) {
+        if let Some(known) = self.member_mut(group, link.member()) {
             (known.status, known.link, known.upstream_at) = (status, Arc::downgrade(link), upstream_at);
         }
+    }
+
+    pub(crate) fn member_mut(&mut self, group: &GroupName, name: &MemberName) -> Option<&mut ShardMember> {
+        self.0.get_mut(group)?.members.iter_mut().find(|known| known.spec.name == *name)
     }
 
     /// The member that `standby` reports as its source, by the address or else by the id.

@@ -1,12 +1,20 @@
 //! What a link knows of the shard of its member.
 
 use super::{Link, Links};
+use crate::adoption::is_own;
 use crate::cluster::{Mode, Shards};
 use crate::conf::{replication_user, split_user, user_at};
 use parking_lot::MutexGuard;
+use primacy_core::compare::Users;
 use primacy_core::view::{MemberRole, ShardStatus};
 use primacy_core::{GroupName, MemberName, Slots};
+use primacy_runtime::now;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// A node that no longer reads the users of a member stops reporting them.
+const USERS_VALID: Duration = Duration::from_mins(1);
+const USERS_REPORTED_MAX: usize = 5;
 
 impl Links {
     /// The slots of a shard, by the member that has told this node of the latest claim.
@@ -51,6 +59,31 @@ impl Link {
     /// Takes an answer of the member, with the address that gossip has for its upstream.
     pub(crate) fn note_shard(self: &Arc<Self>, status: Arc<ShardStatus>, upstream_at: Option<(String, u16)>) {
         self.shards.lock().note(&self.naming.group, self, status, upstream_at);
+    }
+
+    /// Takes the users of the member, for [`Link::migration_users`].
+    pub(crate) fn note_users(&self, users: &Users, control: &str) {
+        if self.mode() == Mode::Plain {
+            return;
+        }
+        let allowed = users.by_name.iter().filter(|(name, user)| {
+            user.on
+                && !is_own(name, control)
+                && user.may_run("cluster|migration", &["@admin", "@dangerous", "@slow"])
+        });
+        let names = allowed.take(USERS_REPORTED_MAX).map(|(name, _)| name.clone()).collect();
+        if let Some(known) = self.shards.lock().member_mut(&self.naming.group, self.member()) {
+            known.migration_users = Some((now(), names));
+        }
+    }
+
+    /// Some of the operator's users whose rules cover `CLUSTER MIGRATION`.
+    pub(crate) fn migration_users(&self) -> Vec<String> {
+        let mut shards = self.shards.lock();
+        let read = shards
+            .member_mut(&self.naming.group, self.member())
+            .and_then(|known| known.migration_users.clone());
+        read.filter(|(at, _)| now().since(*at) < USERS_VALID).map_or_else(Vec::new, |(_, names)| names)
     }
 
     /// Whether this node has a connection to the member that has that id on the cluster bus.

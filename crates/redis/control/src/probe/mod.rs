@@ -17,6 +17,7 @@ mod exit;
 mod paused;
 mod rate;
 mod shard;
+mod stranded;
 mod waits;
 mod watcher;
 

@@ -5,9 +5,10 @@
 
 use super::ask::{self, Scope, Unusable};
 use super::bus_links::BusRepair;
+use super::stranded::StrandedSearch;
 use crate::actions::is_promoted;
 use crate::cluster::bus::NO_PORT;
-use crate::cluster::{ClusterNode, Topology};
+use crate::cluster::{ClusterNode, Topology, has_atomic_migration};
 use crate::conf::{SHARD_SETTINGS, replication_user, split_user};
 use crate::link::PackedCommands;
 use crate::{Link, info, reply};
@@ -38,6 +39,7 @@ pub(super) struct ShardProbe {
     has_atomic_moves: bool,
     status: Arc<ShardStatus>,
     repair: BusRepair,
+    stranded: StrandedSearch,
 }
 
 #[derive(PartialEq, Eq)]
@@ -67,6 +69,11 @@ impl ShardProbe {
                 questions.cmd("CLUSTER").arg(&["MIGRATION", "STATUS", "ALL"]);
             }
         }
+        if scope == Scope::Brief {
+            self.stranded.cancel();
+        } else {
+            self.stranded.ask(&self.status, &mut questions);
+        }
         self.asked = questions.len();
         PackedCommands::from(&questions)
     }
@@ -84,7 +91,7 @@ impl ShardProbe {
         replies: &[Value],
         mut status: MemberStatus,
     ) -> Result<Option<MemberStatus>, Unusable> {
-        let [settings, table @ ..] = replies else {
+        let [settings, table @ ..] = self.stranded.read(replies) else {
             // Its group is no shard.
             status.condition.shard = Some(Arc::default());
             return Ok(Some(status));
@@ -106,13 +113,19 @@ impl ShardProbe {
                     self.request_table();
                     return Ok(None);
                 }
-                self.status = Arc::new(ShardStatus {
+                let read = ShardStatus {
                     moves: topology.moves(tasks.first()),
                     is_down: info::field(state, "cluster_state") != Some("ok"),
                     wrong_settings: wrong_settings(settings, &topology),
                     untested: !is_tested(server),
+                    migration_users: if has_atomic_migration(&server.redis_version) {
+                        link.migration_users()
+                    } else {
+                        Vec::new()
+                    },
                     ..of_table(&topology)
-                });
+                };
+                self.status = Arc::new(ShardStatus { stranded: self.stranded.update(&read), ..read });
                 // During a rescue the id of the old primary has the address of a node.
                 let is_real = topology.upstream().is_some_and(|upstream| upstream.bus_port != NO_PORT);
                 link.note_shard(self.status.clone(), role.source.clone().filter(|_| is_real));

@@ -11,7 +11,7 @@ use primacy_core::{
     ActionKind, Address, Epoch, GroupKind, GroupSpec, Outcome, Position, Promotion, RedisSpec, Slots,
 };
 use primacy_redis::{CommandTables, Tail, TailAccess, TailServer, inspect};
-use primacy_testbed::{key_slot, redis_8_server, report_missing, valkey_server, wait_for};
+use primacy_testbed::{RedisCluster, key_slot, redis_8_server, report_missing, valkey_server, wait_for};
 use scene::{KEYS, PASSWORD, Scene};
 use std::path::PathBuf;
 
@@ -79,6 +79,9 @@ async fn members_look_like_plain_ones(s: &Scene) {
     assert!(!profile.users.by_name["primacy-repl-a"].on);
     let may_run = |command| profile.users.by_name["default"].may_run(command, &["@slow"]);
     assert!(may_run("cluster|slots") && !may_run("cluster|failover"));
+    let operator = [RedisCluster::operator().username];
+    s.status(B, |status, shard| (shard.migration_users == operator) == status.version.starts_with("8."))
+        .await;
     wait_for("a trial", DEADLINE, async || {
         s.links.try_read_and_write(&group(), primary).await.map_err(anyhow::Error::msg)
     })
