@@ -7,6 +7,7 @@
 mod gossip;
 mod join;
 mod login;
+mod messages;
 mod takeover;
 
 pub(super) use takeover::raise_epoch;
@@ -14,7 +15,7 @@ pub(super) use takeover::raise_epoch;
 use super::settings::{Answers, Commands};
 use super::{Attempt, Fault, applications};
 use crate::cluster::Mode;
-use crate::link::Session;
+use crate::link::{Link, Session};
 use primacy_core::view::MemberRole;
 use primacy_core::{Address, Promotion};
 use std::sync::Arc;
@@ -34,16 +35,23 @@ pub(super) fn ask(attempt: &Attempt<'_>, commands: &mut Commands) {
     match attempt.mode {
         Mode::Plain => {}
         Mode::Cluster => {
-            commands.add(&gossip::NODES).add(&takeover::STATE);
+            commands.add(&gossip::NODES).add(&takeover::STATE).info("stats");
         }
     }
 }
 
 /// Checks that a standby with the whole stream of this fenced primary can take its place.
-pub(super) fn check_handover(attempt: &Attempt<'_>, found: &Answers) -> Result<(), Fault> {
+pub(super) async fn check_handover(
+    attempt: &Attempt<'_>,
+    found: &Answers,
+    candidate: &Link,
+) -> Result<(), Fault> {
     match attempt.mode {
         Mode::Plain => Ok(()),
-        Mode::Cluster => takeover::check_no_move(found),
+        Mode::Cluster => {
+            takeover::check_no_move(found)?;
+            Box::pin(messages::drain(attempt, found, candidate)).await
+        }
     }
 }
 
