@@ -1,10 +1,10 @@
+use super::Ask;
 use super::adoption::{self, GroupArgs, Journal, Part};
-use super::{Ask, status};
 use crate::command::apply::ApplyOptions;
 use crate::exit::Failure;
 use crate::show::adoption::{AdoptionOutcome, AdoptionReport, in_group};
 use clap::Args;
-use primacy_core::GroupSpec;
+use primacy_core::{GroupSpec, Slots};
 use primacy_redis::adoption::Record;
 
 const DONE: &str = "released";
@@ -31,9 +31,6 @@ pub(crate) async fn run(ReleaseArgs { of }: ReleaseArgs, ask: &Ask) -> Result<()
     let known = of.specs_in_cluster(ask).await?;
     let specs = if known.is_empty() { of.specs_in_file()? } else { known.clone() };
     let is_one_shard = specs[0].shard().is_some() && specs[0].name == of.group;
-    if let Some(shard) = known.first().filter(|_| is_one_shard) {
-        check_drained(shard, ask).await?;
-    }
     let record_file = of.record_file(&specs[0]);
     let (mut record, mut parts) = (record_file.read()?, Vec::new());
     let mut report = AdoptionReport::new(of.group.as_str(), of.dry_run);
@@ -41,6 +38,9 @@ pub(crate) async fn run(ReleaseArgs { of }: ReleaseArgs, ask: &Ask) -> Result<()
     for spec in specs {
         let servers = of.servers(spec, ask)?;
         let plan = servers.plan_release(&record).await;
+        if is_one_shard && !known.is_empty() {
+            check_drained(&servers.spec, &plan.slots)?;
+        }
         report.add(&servers.spec, &plan);
         parts.push(Part { servers, plan, is_known: !known.is_empty() });
     }
@@ -83,15 +83,12 @@ pub(crate) async fn run(ReleaseArgs { of }: ReleaseArgs, ask: &Ask) -> Result<()
 }
 
 /// The gates would no longer lead to the slots of a shard that leaves the others.
-async fn check_drained(spec: &GroupSpec, ask: &Ask) -> Result<(), Failure> {
-    let found =
-        status::fetch(Some(spec.name.to_string()), ask).await?.groups.pop().and_then(|group| group.shard);
-    found.filter(|shard| shard.slot_count != Some(0) || !shard.moves.is_empty()).map_or(Ok(()), |shard| {
-        Err(Failure::refused("servers", format!("{} still has slots: {}", spec.name, shard.slots_words())).remedy(format!(
-            "move them away with `redis-cli --cluster reshard`, or give all shards back: primacy release {}",
-            shard.redis_cluster
-        )))
-    })
+fn check_drained(spec: &GroupSpec, slots: &Slots) -> Result<(), Failure> {
+    let Some(shard) = spec.shard().filter(|_| !slots.is_empty()) else { return Ok(()) };
+    Err(Failure::refused("servers", format!("{} still has slots: {slots}", spec.name)).remedy(format!(
+        "move them away with `redis-cli --cluster reshard`, or give all shards back: primacy release {}",
+        shard.cluster
+    )))
 }
 
 fn note_for_clients(Part { servers, plan, .. }: &Part) -> Option<String> {

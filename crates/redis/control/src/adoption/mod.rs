@@ -27,7 +27,7 @@ pub(crate) use server::{is_own, send};
 
 use crate::{Access, InspectError};
 use futures::future::BoxFuture;
-use primacy_core::{GroupSpec, MemberName, MemberSpec};
+use primacy_core::{GroupSpec, MemberName, MemberSpec, Slots};
 use server::Survey;
 use std::time::Duration;
 
@@ -59,6 +59,8 @@ pub struct Plan {
     pub last_steps: Vec<Step>,
     /// The member that is the primary, if one is.
     pub primary: Option<MemberName>,
+    /// In a release: the slots that the primary of a shard owns or receives.
+    pub slots: Slots,
 }
 
 /// A change of one server. It may hold passwords, so it has no `Debug`.

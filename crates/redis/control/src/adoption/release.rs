@@ -81,6 +81,7 @@ impl Servers {
         let first = &servers[0];
         let mut plan = Plan {
             primary: first.replication.is_primary().then(|| first.member.name.clone()),
+            slots: shard::slots_of(first),
             ..Plan::default()
         };
         let (mut settings, mut reconnects) = (Vec::new(), Vec::new());

@@ -6,6 +6,7 @@ use super::server::{Survey, is_own};
 use super::{Plan, Record, Step, Work, problem, set_commands, words};
 use crate::InspectError;
 use crate::cluster::has_atomic_migration;
+use primacy_core::Slots;
 use primacy_core::users::DEFAULT_USER;
 use primacy_core::view::FENCED_MIN_REPLICAS;
 
@@ -80,6 +81,12 @@ pub(super) fn check_layout(servers: &[Survey]) -> Vec<InspectError> {
         })
     };
     servers.iter().filter_map(check).collect()
+}
+
+/// The slots that a server owns or receives.
+pub(super) fn slots_of(server: &Survey) -> Slots {
+    let Some(node) = &server.node else { return Slots::default() };
+    node.moving.iter().fold(node.slots.clone(), |all, one| all.union(&one.slots))
 }
 
 /// Whether the shard has given its last slot away. Redis may then make all its servers replicas of the receiver.
