@@ -1,7 +1,7 @@
 //! What a probe asks a member of a shard besides the usual questions.
 //!
 //! The table of a large cluster is long. So only a full or an urgent probe asks for it, and one that follows a change of
-//! the role. No role is reported with the table of an earlier one.
+//! the role or a `CLUSTER SETSLOT`. No role is reported with the table of an earlier one.
 
 use super::ask::{self, Scope, Unusable};
 use super::bus_links::BusRepair;
@@ -33,8 +33,8 @@ const FORBIDDEN: [(&str, &str, &str); 3] = [
 pub(super) struct ShardProbe {
     /// How many of them the open probe has.
     asked: usize,
-    /// The role with which the table was read.
-    read_in: Option<RoleKey>,
+    /// What held when the table was read.
+    read_in: Option<TableKey>,
     is_requested: bool,
     has_atomic_moves: bool,
     status: Arc<ShardStatus>,
@@ -43,10 +43,12 @@ pub(super) struct ShardProbe {
 }
 
 #[derive(PartialEq, Eq)]
-struct RoleKey {
+struct TableKey {
     source: Option<(String, u16)>,
     replid: String,
     is_loading: bool,
+    /// The statistics of `CLUSTER SETSLOT`.
+    slot_commands: Option<String>,
 }
 
 impl ShardProbe {
@@ -58,6 +60,7 @@ impl ShardProbe {
     /// The questions that follow those of `scope`.
     pub(super) fn questions(&mut self, scope: Scope) -> PackedCommands {
         let mut questions = redis::pipe();
+        questions.cmd("INFO").arg("commandstats");
         questions.cmd("CONFIG").arg(&["GET", "masteruser", "repl-backlog-ttl"]);
         if std::mem::take(&mut self.is_requested) || scope != Scope::Brief {
             questions.arg(&FORBIDDEN.map(|(name, ..)| name));
@@ -91,7 +94,7 @@ impl ShardProbe {
         replies: &[Value],
         mut status: MemberStatus,
     ) -> Result<Option<MemberStatus>, Unusable> {
-        let [settings, table @ ..] = self.stranded.read(replies) else {
+        let [commands, settings, table @ ..] = self.stranded.read(replies) else {
             // Its group is no shard.
             status.condition.shard = Some(Arc::default());
             return Ok(Some(status));
@@ -100,9 +103,15 @@ impl ShardProbe {
             MemberRole::Replica { host, port, .. } => Some((host.clone(), *port)),
             MemberRole::Primary { .. } | MemberRole::Endpoint | MemberRole::Cluster(_) => None,
         };
-        let role = RoleKey { source, replid: status.replid.clone(), is_loading: status.loading };
+        let slot_commands = reply::text(commands).and_then(|all| info::field(all, "cmdstat_cluster|setslot"));
+        let key = TableKey {
+            source,
+            replid: status.replid.clone(),
+            is_loading: status.loading,
+            slot_commands: slot_commands.map(str::to_owned),
+        };
         match table {
-            [] if self.read_in.as_ref() == Some(&role) => {}
+            [] if self.read_in.as_ref() == Some(&key) => {}
             [nodes, ..] if reply::refusal(nodes).is_some_and(|refused| refused.code == "LOADING") => {
                 self.request_table();
             }
@@ -128,8 +137,8 @@ impl ShardProbe {
                 self.status = Arc::new(ShardStatus { stranded: self.stranded.update(&read), ..read });
                 // During a rescue the id of the old primary has the address of a node.
                 let is_real = topology.upstream().is_some_and(|upstream| upstream.bus_port != NO_PORT);
-                link.note_shard(self.status.clone(), role.source.clone().filter(|_| is_real));
-                self.read_in = Some(role);
+                link.note_shard(self.status.clone(), key.source.clone().filter(|_| is_real));
+                self.read_in = Some(key);
                 if server.is_valkey() {
                     self.repair.follow(link, &topology);
                 }
