@@ -15,6 +15,7 @@ pub struct Topology {
     pub myself: ClusterNode,
     /// The others, without those whose handshake is under way.
     pub others: Vec<ClusterNode>,
+    handshakes: Vec<ClusterNode>,
 }
 
 /// One server in a [`Topology`].
@@ -47,16 +48,18 @@ pub struct ClusterNode {
 impl Topology {
     /// None if a line cannot be read, or none is the server's own.
     pub fn parse(text: &str) -> Option<Topology> {
-        let (mut myself, mut others) = (None, Vec::new());
+        let (mut myself, mut others, mut handshakes) = (None, Vec::new(), Vec::new());
         for line in text.lines().filter(|line| !line.is_empty()) {
             let words: Vec<&str> = line.split_whitespace().collect();
             if has_flag(&words, "myself") {
                 myself = Some(ClusterNode::parse(&words)?);
-            } else if !has_flag(&words, "handshake") {
+            } else if has_flag(&words, "handshake") {
+                handshakes.extend(ClusterNode::parse(&words));
+            } else {
                 others.push(ClusterNode::parse(&words)?);
             }
         }
-        Some(Topology { myself: myself?, others })
+        Some(Topology { myself: myself?, others, handshakes })
     }
 
     /// The server itself, then the others.
@@ -76,6 +79,17 @@ impl Topology {
     /// The server whose replica it is.
     pub(crate) fn upstream(&self) -> Option<&ClusterNode> {
         self.node(self.myself.primary.as_deref()?)
+    }
+
+    /// The ids of the handshakes without a connection, at the address of a server that it knows.
+    pub(crate) fn idle_handshakes(&self) -> Vec<String> {
+        let is_known =
+            |new: &ClusterNode| self.all().any(|node| (&node.ip, node.bus_port) == (&new.ip, new.bus_port));
+        self.handshakes
+            .iter()
+            .filter(|new| !new.is_connected && is_known(new))
+            .map(|new| new.id.clone())
+            .collect()
     }
 
     /// Its moves, with the atomic ones that have not ended. `tasks` answers `CLUSTER MIGRATION STATUS ALL` of Redis 8.
@@ -182,6 +196,8 @@ mod tests {
         );
         assert_eq!((owner.slots.to_string(), topology.others.len()), ("0-99,200".to_owned(), 1));
         assert_eq!(topology.moves(None)[0].direction, MoveDirection::Out);
+        assert!(topology.idle_handshakes().is_empty());
+        assert_eq!(Topology::parse(&text.replace("10.0.0.3", "fd00::7")).unwrap().idle_handshakes(), [c]);
         assert_eq!(Topology::parse(&text.replace("0-99", "0-16384")), None);
     }
 }

@@ -4,6 +4,9 @@
 //! is six minutes. Meanwhile they exchange no claims and no published messages. `CLUSTER MEET` does not help, and can cause
 //! that state, as a redirection does. The idea: a server connects at once while it has a connection from the other one.
 //! So a node opens one in that server's name. That changes no role and no address, and needs no leader.
+//!
+//! A handshake that has lost its connection waits as long, and the server ignores each `CLUSTER MEET` of that address. So the
+//! node has it forgotten.
 
 use crate::Link;
 use crate::cluster::Topology;
@@ -16,14 +19,18 @@ use std::time::Duration;
 /// The longest time of an attempt, and the shortest between the starts of two.
 const EVERY: Duration = Duration::from_millis(900);
 
-/// The last attempt on one server.
+/// The repairs of one server.
 #[derive(Default)]
-pub(super) struct BusRepair(Option<(Moment, Task<()>)>);
+pub(super) struct BusRepair {
+    attempt: Option<(Moment, Task<()>)>,
+    /// As the last attempt found them. A new handshake has no connection for a tenth of a second.
+    idle_handshakes: Vec<String>,
+}
 
 impl BusRepair {
     /// Takes the server's table. Servers that this node does not reach either are left out.
     pub(super) fn follow(&mut self, link: &Link, topology: &Topology) {
-        if self.0.as_ref().is_some_and(|(began, _)| now().since(*began) < EVERY) {
+        if self.attempt.as_ref().is_some_and(|(began, _)| now().since(*began) < EVERY) {
             return;
         }
         let lost = topology
@@ -31,15 +38,25 @@ impl BusRepair {
             .iter()
             .filter(|node| !node.is_connected && node.bus_port > NO_PORT && link.reaches(&node.id));
         let lost: Vec<_> = lost.cloned().collect();
-        if lost.is_empty() {
+        let before = std::mem::replace(&mut self.idle_handshakes, topology.idle_handshakes());
+        let mut forget = redis::pipe();
+        for id in self.idle_handshakes.iter().filter(|id| before.contains(id)) {
+            forget.cmd("CLUSTER").arg("FORGET").arg(id);
+        }
+        let session = link.live().filter(|_| !forget.is_empty());
+        if lost.is_empty() && self.idle_handshakes.is_empty() {
             return;
         }
         let (address, bus_port, access) = (link.address().clone(), topology.myself.bus_port, link.access());
         let repair = async move {
+            if let Some(session) = session {
+                // The next table shows whether it has worked.
+                session.ask(&forget).await.ok();
+            }
             let all: Vec<_> =
                 lost.iter().map(|node| bus::stand_in(&address, bus_port, &access, node, EVERY)).collect();
             join_all(all).await;
         };
-        self.0 = Some((now(), spawn(repair)));
+        self.attempt = Some((now(), spawn(repair)));
     }
 }
