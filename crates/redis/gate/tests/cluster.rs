@@ -49,6 +49,7 @@ async fn check(program: Option<PathBuf>) {
     scene.moves_sessions().await;
     assert_eq!(scene.shows_only_gates().await, shown);
     scene.follows_a_slot_that_moves().await;
+    scene.closes_a_subscriber_after_a_takeover_by_hand().await;
 }
 
 async fn route(primary: &RedisServer, standby: &RedisServer, epoch: u64) -> Route {
@@ -211,6 +212,21 @@ impl Scene {
         assert_eq!(in_resp3.reply().await, "[smessage b 1]");
         assert_eq!(global.reply().await, CLOSED);
         self.redis.wait_whole(crate::client::SOON).await.unwrap();
+    }
+
+    async fn closes_a_subscriber_after_a_takeover_by_hand(&self) {
+        let [old, new] = ["east", "west"].map(|site| self.redis.shards[1].at(site).unwrap());
+        let mut subscriber = self.client(2).await;
+        subscriber.ask("SSUBSCRIBE a").await;
+        self.redis.wait_whole(crate::client::SOON).await.unwrap();
+        assert_eq!(ask(new, "CLUSTER FAILOVER TAKEOVER").await, "OK");
+        eventually("the demotion", async || ask(old, "GET a").await.starts_with("-MOVED")).await;
+        // Not every version ends the subscription.
+        if ask(old, "PUBSUB SHARDNUMSUB a").await == "[a 0]" {
+            assert_eq!(subscriber.reply().await, "[sunsubscribe a 0]");
+            self.gates[1].lead(Some(&Route { has_all: false, ..route(new, old, 2).await }));
+            assert_eq!(subscriber.reply().await, CLOSED);
+        }
     }
 
     async fn follows_a_slot_that_moves(&self) {

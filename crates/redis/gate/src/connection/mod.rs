@@ -86,6 +86,8 @@ pub(crate) struct Connection {
     links: Links,
     sharer: Sharer,
     subscriber: Subscriber,
+    /// Whether the primary has ended a sharded subscription by itself.
+    was_unsubscribed: bool,
     /// What the gate's counters have of this connection: all its memory, and its replies.
     counted_bytes: (usize, usize),
 }
@@ -185,6 +187,7 @@ impl Connection {
             links: Links::default(),
             sharer: Sharer::default(),
             subscriber: Subscriber::None,
+            was_unsubscribed: false,
             counted_bytes: (0, 0),
         }
     }

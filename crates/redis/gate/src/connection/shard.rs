@@ -99,6 +99,7 @@ impl Connection {
             Part::Whole,
             Origin::Silent,
         );
+        self.was_unsubscribed = true;
         self.session.seen.apply(&request, Outcome::Done);
         self.replies.hold(Some(request), Outcome::Done, Hold::None, self.turn.now);
         Ok(true)

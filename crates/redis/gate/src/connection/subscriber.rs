@@ -98,6 +98,10 @@ impl Connection {
 
     /// Begins the move to the next primary. Returns false if the connection must be closed instead.
     pub(super) fn move_subscriber(&mut self, handover: Handover) -> bool {
+        // The cause may have been this demotion. The client sees no change of the slots, and might not subscribe again.
+        if self.was_unsubscribed {
+            return false;
+        }
         if !self.session.told.is_subscribed() || Defect::MovesAnySubscriber.is_on() {
             self.forget_subscriber();
             return true;
