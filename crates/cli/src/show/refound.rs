@@ -75,9 +75,10 @@ impl From<FoundRole> for &str {
 }
 
 /// The risks of `--serve-alone`.
-const RISKS: [&str; 4] = [
+const RISKS: [&str; 5] = [
     "writes that only the lost sites had are gone, acknowledged ones too, and their amount is unknown",
     lost_sites::RISK,
+    "a backup records nothing while its group has no standby",
     "a lost server that is only cut off goes on accepting writes, which are lost",
     "a lost server gets the data of this site when its own is brought back; save what you need before",
 ];

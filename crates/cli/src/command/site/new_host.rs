@@ -64,7 +64,7 @@ pub(super) fn complete(
 
 fn unsupported(reason: &str) -> Failure {
     Failure::usage(reason)
-        .remedy("install this host by hand: `primacy cluster --help`, and deploy/manual/sites.md")
+        .remedy("install this host by hand (deploy/manual/sites.md); a former node returns by `primacy cluster rejoin`")
 }
 
 /// The member on `host`, with a priority that takes no group from its home. A Kafka cluster does not come with a site.
