@@ -10,6 +10,8 @@ use tokio::net::TcpStream;
 
 /// Long enough for a busy server, so that no test hangs.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// Tests may log in as the nodes do, and some actions close all connections of that user. These commands are then sent again.
+const REPEATABLE: [&str; 4] = ["INFO", "ROLE", "CONFIG ", "CLIENT LIST"];
 
 /// An ACL user and its password.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +46,16 @@ impl RedisAddress {
 
     /// The answer to a command whose words have spaces between them, on a new connection.
     pub async fn query<T: redis::FromRedisValue>(&self, words: &str) -> Result<T> {
+        match self.query_once(words).await {
+            Err(error)
+                if error.downcast_ref().is_some_and(redis::RedisError::is_connection_dropped)
+                    && REPEATABLE.iter().any(|start| words.starts_with(start)) => {}
+            answer => return answer,
+        }
+        self.query_once(words).await
+    }
+
+    async fn query_once<T: redis::FromRedisValue>(&self, words: &str) -> Result<T> {
         let mut command = redis::Cmd::new();
         command.arg(words.split(' ').collect::<Vec<_>>());
         let answer = command.query_async(&mut self.connect().await?).await;

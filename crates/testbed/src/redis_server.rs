@@ -177,10 +177,7 @@ impl RedisServer {
 
     /// All fields of `INFO`.
     pub async fn info(&self) -> Result<BTreeMap<String, String>> {
-        let text: String = redis::cmd("INFO")
-            .query_async(&mut self.connection().await?)
-            .await
-            .with_context(|| format!("INFO from {} failed", self.name))?;
+        let text: String = self.query("INFO").await?;
         Ok(info_fields(&text))
     }
 
@@ -191,8 +188,7 @@ impl RedisServer {
 
     /// A counter of a command in `INFO commandstats`, such as `calls`. It is 0 for a command that never came.
     pub async fn command_count(&self, command: &str, counter: &str) -> Result<u64> {
-        let text: String =
-            redis::cmd("INFO").arg("commandstats").query_async(&mut self.connection().await?).await?;
+        let text: String = self.query("INFO commandstats").await?;
         let Some(line) = info_fields(&text).remove(&format!("cmdstat_{command}")) else { return Ok(0) };
         let count = line.split(',').find_map(|part| part.strip_prefix(counter)?.strip_prefix('='));
         Ok(count.with_context(|| format!("{line} has no {counter}"))?.parse()?)
