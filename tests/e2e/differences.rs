@@ -16,9 +16,7 @@ const CREATE_ORDERS: &str = "ACL SETUSER orders on >s ~* +@all -@admin";
 const HASH: &str = "043a718774c572bd";
 
 async fn run_at(d: &Deployment, member: &str, line: &str) {
-    let (mut command, mut connection) =
-        (redis::Cmd::new(), d.group.member(member).unwrap().connection().await.unwrap());
-    command.arg(line.split(' ').collect::<Vec<_>>()).exec_async(&mut connection).await.unwrap();
+    d.group.member(member).unwrap().query::<()>(line).await.unwrap();
 }
 
 async fn admits_orders(d: &Deployment, member: &str) -> bool {

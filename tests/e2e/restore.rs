@@ -120,12 +120,7 @@ async fn long_a_restore_that_has_failed_midway_is_shown_until_it_is_undone_or_re
     group.wait_stored().await;
     let limit = async |size: &str| {
         for server in d.group.servers() {
-            let mut connection = server.connection().await.unwrap();
-            redis::cmd("CONFIG")
-                .arg(&["SET", "proto-max-bulk-len", size])
-                .exec_async(&mut connection)
-                .await
-                .unwrap();
+            server.query::<()>(&format!("CONFIG SET proto-max-bulk-len {size}")).await.unwrap();
         }
     };
     limit("1mb").await;

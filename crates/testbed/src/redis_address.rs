@@ -11,7 +11,8 @@ use tokio::net::TcpStream;
 /// Long enough for a busy server, so that no test hangs.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Tests may log in as the nodes do, and some actions close all connections of that user. These commands are then sent again.
-const REPEATABLE: [&str; 4] = ["INFO", "ROLE", "CONFIG ", "CLIENT LIST"];
+const REPEATABLE: [&str; 7] =
+    ["INFO", "ROLE", "CONFIG ", "ACL ", "CLIENT LIST", "CLIENT PAUSE", "CLIENT UNPAUSE"];
 
 /// An ACL user and its password.
 #[derive(Clone, Debug, PartialEq, Eq)]

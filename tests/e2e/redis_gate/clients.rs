@@ -25,8 +25,7 @@ async fn an_address_of_the_server_leads_to_the_client_also_after_it_has_left() {
     let table = ok(&d, &format!("clients {GROUP}")).await;
     assert!(table.contains("other") && table.contains(&address) && !table.contains("unknown"), "{table}");
 
-    let mut server = d.group.member("east-a").unwrap().connection().await.unwrap();
-    let list: String = redis::cmd("CLIENT").arg("LIST").query_async(&mut server).await.unwrap();
+    let list: String = d.group.member("east-a").unwrap().query("CLIENT LIST").await.unwrap();
     let line = list.lines().find(|line| line.contains("billing")).unwrap();
     let source = line.split(' ').find_map(|field| field.strip_prefix("addr=")).unwrap();
     drop(client);

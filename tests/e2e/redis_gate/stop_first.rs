@@ -31,12 +31,11 @@ async fn a_request_that_does_not_end_rolls_a_switchover_back_and_runs_once() {
     let (primary, mut client) = (d.group.member("east-a").unwrap(), connect(gate(&d, 2)).await);
     client.set("count", 0).await.unwrap();
     can_go_to(&d, "north-a").await;
-    let mut server = primary.connection().await.unwrap();
-    redis::cmd("CLIENT").arg(&["PAUSE", "60000", "WRITE"]).exec_async(&mut server).await.unwrap();
+    primary.query::<()>("CLIENT PAUSE 60000 WRITE").await.unwrap();
     let script = redis::cmd("EVAL").arg(&["return redis.pcall('INCR', KEYS[1])", "1", "count"]).clone();
     let switchover = async {
         wait_for("the script to wait", PATIENCE, async || {
-            let list: String = redis::cmd("CLIENT").arg("LIST").query_async(&mut server.clone()).await?;
+            let list: String = primary.query("CLIENT LIST").await?;
             ensure!(list.contains("cmd=eval"), "{list}");
             Ok(())
         })
@@ -45,7 +44,7 @@ async fn a_request_that_does_not_end_rolls_a_switchover_back_and_runs_once() {
         let output = run(&d, &format!("switchover {GROUP} --to north-a")).await;
         let count = connect(gate(&d, 0)).await.get("count").await.unwrap();
         assert_eq!(count.as_deref(), Some("0"), "the pause is the operator's");
-        redis::cmd("CLIENT").arg("UNPAUSE").exec_async(&mut server.clone()).await.unwrap();
+        primary.query::<()>("CLIENT UNPAUSE").await.unwrap();
         output
     };
     let (count, output) = tokio::join!(script.query_async::<u64>(&mut client), switchover);
@@ -72,11 +71,8 @@ async fn each_expired_event_arrives_once_across_switchovers() {
     const CHANNEL: &str = "__keyevent@0__:expired";
     let d = deployment(|_| {}).await;
     for server in d.group.servers() {
-        let mut connection = server.connection().await.unwrap();
         // The server looks for expired keys every 2 ms, so also within each switchover.
-        for setting in [["notify-keyspace-events", "Ex"], ["hz", "500"]] {
-            redis::cmd("CONFIG").arg("SET").arg(&setting).exec_async(&mut connection).await.unwrap();
-        }
+        server.query::<()>("CONFIG SET notify-keyspace-events Ex hz 500").await.unwrap();
     }
     let (mut subscriber, mut client) = (subscribe(gate(&d, 2), CHANNEL).await, connect(gate(&d, 0)).await);
     let (stop, mut written) = (Stop::default(), Vec::new());
