@@ -268,8 +268,7 @@ fn users(lines: &mut Lines, spec: &GroupSpec, this: &MemberSpec, secrets: &ConfS
     let control = &secrets.username;
     let (hashes, for_gates) = (hashes_or(control, &str::to_owned), GATE_RIGHTS.join(" "));
     let mode = Mode::of(spec);
-    let for_shards =
-        if mode == Mode::Cluster { " +cluster &primacy:bus:* +spublish +ssubscribe" } else { "" };
+    let for_shards = if mode == Mode::Cluster { " +cluster" } else { "" };
     let rights = format!("user {control} on {hashes} {CONTROL_RIGHTS} {for_gates}{for_shards}");
     lines.line("Primacy itself: probes and actions.", &rights);
     for member in &spec.members {

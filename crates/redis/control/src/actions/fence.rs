@@ -37,8 +37,7 @@ pub(super) async fn perform(
     let end = end_of(&answers.replication()?);
     let drained_us = match drain {
         Some((member, address)) => {
-            let candidate = attempt.links.link(&attempt.action.group, member, address);
-            upstream::check_handover(attempt, &answers, &candidate).await?;
+            upstream::check_handover(attempt, &answers)?;
             drained(attempt, member, address, &end, fenced_at).await
         }
         None => None,
@@ -51,20 +50,16 @@ fn commands(attempt: &Attempt<'_>) -> Commands {
     // First: a command that an older leader sent, and that the server has not run yet, must not run after the
     // fence.
     attempt.close_others(&mut commands);
+    let pause_ms = (attempt.remaining() + PAUSE_BEYOND).as_millis().to_string();
     commands.shut();
     commands.set(READ_ONLY, "yes");
     // Before the pause: if the server still accepts this write, the pause would delay its answer.
     commands.probe_write(attempt.mode);
-    pause(attempt, &mut commands);
+    commands.add(&["CLIENT", "PAUSE", &pause_ms, "WRITE"]);
     commands.set(PING_PERIOD, &PING_PERIOD_FENCED.to_string());
     commands.get(MIN_REPLICAS).get(MAX_LAG);
     commands.info("server").info("replication");
     commands
-}
-
-pub(super) fn pause(attempt: &Attempt<'_>, commands: &mut Commands) {
-    let pause_ms = (attempt.remaining() + PAUSE_BEYOND).as_millis().to_string();
-    commands.add(&["CLIENT", "PAUSE", &pause_ms, "WRITE"]);
 }
 
 /// The code of the refused write; an error when nothing proves that the member refuses writes.

@@ -256,7 +256,7 @@ pub(crate) fn accept_greeting(replies: &[Value]) -> Result<(), DialError> {
 /// Sends the greeting on a new connection and waits for the answers.
 ///
 /// A server with too many clients says so in one line and closes the connection. The error then names that reason.
-pub(crate) async fn greet(
+pub(super) async fn greet(
     stream: &mut dyn primacy_runtime::Stream,
     access: &Access,
     name: &str,

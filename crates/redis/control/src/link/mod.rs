@@ -17,7 +17,7 @@ mod requests;
 mod session;
 mod shard;
 
-pub(crate) use dial::{DialError, accept_greeting, greet, greeting};
+pub(crate) use dial::{DialError, accept_greeting, greeting};
 pub(crate) use record::Ending;
 #[cfg(test)]
 pub(crate) use record::Recording;

@@ -14,7 +14,6 @@ use primacy_redis::{CommandTables, Tail, TailAccess, TailServer, inspect};
 use primacy_testbed::{RedisCluster, key_slot, redis_8_server, report_missing, valkey_server, wait_for};
 use scene::{KEYS, PASSWORD, Scene};
 use std::path::PathBuf;
-use std::time::Duration;
 
 const A: usize = 0;
 const B: usize = 1;
@@ -53,7 +52,6 @@ async fn where_installed(program: Option<PathBuf>, tls: Option<Party>) {
 async fn all_situations(program: Option<PathBuf>, tls: Option<Party>) {
     let mut scene = Box::pin(Scene::start(program, tls)).await;
     Box::pin(members_look_like_plain_ones(&scene)).await;
-    Box::pin(a_switchover_waits_for_the_messages_on_the_bus(&scene)).await;
     Box::pin(a_switchover_needs_slots_at_rest_and_no_full_copy(&mut scene)).await;
     Box::pin(a_standby_is_detached_in_a_handshake(&scene)).await;
     Box::pin(an_empty_primary_wipes_no_standby_and_hinders_no_rescue(&mut scene)).await;
@@ -113,20 +111,6 @@ async fn members_look_like_plain_ones(s: &Scene) {
     s.status(B, |status, _| matches!(status.role, MemberRole::Replica { link_up: false, .. })).await;
     s.perform(A, fence(vec![standby.name.clone()], vec![])).await;
     s.follow(&[B], A).await;
-}
-
-async fn a_switchover_waits_for_the_messages_on_the_bus(s: &Scene) {
-    // This is the type of the packets of SPUBLISH. Without a subscriber they do not matter.
-    s.tell(B, "DEBUG DROP-CLUSTER-PACKET-FILTER 10").await;
-    drain(s, A, B).await;
-    s.perform(A, LIFT).await;
-    let mut subscriber = s.servers[A].connection().await.unwrap();
-    redis::cmd("SSUBSCRIBE").arg("news").exec_async(&mut subscriber).await.unwrap();
-    let fence = s.action(A, s.fence(B));
-    assert!(s.executor.perform(&fence, Duration::from_millis(600)).await.is_err());
-    s.tell(B, "DEBUG DROP-CLUSTER-PACKET-FILTER -1").await;
-    drain(s, A, B).await;
-    s.perform(A, LIFT).await;
 }
 
 async fn a_switchover_needs_slots_at_rest_and_no_full_copy(s: &mut Scene) {
@@ -218,6 +202,8 @@ async fn a_former_primary_with_another_slot_gets_all_keys_again(s: &mut Scene) {
     }
     s.tell(A, &format!("CLUSTER DELSLOTS {}", key_slot("k0"))).await;
     s.promote(A).await;
+    let links: Vec<Vec<String>> = s.servers[A].query("CLUSTER LINKS").await.unwrap();
+    assert!(links.iter().all(|link| link[..2] == ["direction", "to"]), "a message may come late: {links:?}");
     for member in [B, C] {
         s.servers[member].thaw().unwrap();
     }

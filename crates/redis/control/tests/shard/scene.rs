@@ -63,7 +63,6 @@ impl Scene {
                 options.port = Some(member.address.port);
             }
             options.config.push(format!("cluster-port {}", ports::free().unwrap()));
-            options.config.push("enable-debug-command yes".to_owned());
             options.config.push(redis_conf(&spec, &member.name, &secrets).unwrap());
             servers.push(RedisServer::start(options).await.unwrap());
         }

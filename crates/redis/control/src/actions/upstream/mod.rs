@@ -7,7 +7,6 @@
 mod gossip;
 mod join;
 mod login;
-mod messages;
 mod takeover;
 
 pub(super) use takeover::raise_epoch;
@@ -15,7 +14,7 @@ pub(super) use takeover::raise_epoch;
 use super::settings::{Answers, Commands};
 use super::{Attempt, Fault, applications};
 use crate::cluster::Mode;
-use crate::link::{Link, Session};
+use crate::link::Session;
 use primacy_core::view::MemberRole;
 use primacy_core::{Address, Promotion};
 use std::sync::Arc;
@@ -35,23 +34,16 @@ pub(super) fn ask(attempt: &Attempt<'_>, commands: &mut Commands) {
     match attempt.mode {
         Mode::Plain => {}
         Mode::Cluster => {
-            commands.add(&gossip::NODES).add(&takeover::STATE).info("stats");
+            commands.add(&gossip::NODES).add(&takeover::STATE);
         }
     }
 }
 
 /// Checks that a standby with the whole stream of this fenced primary can take its place.
-pub(super) async fn check_handover(
-    attempt: &Attempt<'_>,
-    found: &Answers,
-    candidate: &Link,
-) -> Result<(), Fault> {
+pub(super) fn check_handover(attempt: &Attempt<'_>, found: &Answers) -> Result<(), Fault> {
     match attempt.mode {
         Mode::Plain => Ok(()),
-        Mode::Cluster => {
-            takeover::check_no_move(found)?;
-            Box::pin(messages::drain(attempt, found, candidate)).await
-        }
+        Mode::Cluster => takeover::check_no_move(found),
     }
 }
 

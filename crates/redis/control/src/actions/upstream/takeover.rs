@@ -8,7 +8,7 @@ use crate::actions::settings::{Answers, BACKLOG_TTL, Commands, MIN_REPLICAS};
 use crate::actions::{Attempt, Fault, is_promoted};
 use crate::cluster::{ClusterNode, Topology, bus};
 use crate::{info, reply};
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use primacy_core::view::FENCED_MIN_REPLICAS;
 use primacy_core::{Epoch, MemberSpec, Outcome, Promotion};
 use primacy_runtime::now;
@@ -36,7 +36,9 @@ pub(super) async fn prepare(
         let what = format!("it would claim the slots [{}] and not [{slots}]", owner.slots);
         return Err(Fault::passing(what, "nothing: the leader decides anew"));
     }
-    if let Err(fault) = leap_to(attempt, &topology, next_leap(attempt.action.epoch, found)).await {
+    let leap = leap_to(attempt, &topology, next_leap(attempt.action.epoch, found));
+    let (leapt, closed) = join(leap, close_bus_links(attempt, &topology)).await;
+    if let Err(fault) = leapt.and(closed) {
         tracing::warn!(group = %attempt.action.group, member = %attempt.action.member, "{}; {}", fault.what, fault.remedy);
     }
     // Without a login it keeps its data, if gossip ever demotes it.
@@ -142,6 +144,19 @@ async fn leap_to(attempt: &Attempt<'_>, topology: &Topology, leap: u64) -> Resul
     };
     let epoch = leap.saturating_mul(LEAP).saturating_add(own_number(&topology.myself));
     gossip::send(attempt, topology, bus::raise_epoch(sender, epoch)).await
+}
+
+/// Has the member close the connections from the other servers of its shard. They may still hold sharded messages, which
+/// its subscribers would get twice or behind later ones. A packet in a server's name displaces that server's connection.
+async fn close_bus_links(attempt: &Attempt<'_>, topology: &Topology) -> Result<(), Fault> {
+    let members = attempt.links.shards().members(&attempt.action.group).to_vec();
+    let packets: Vec<_> = topology
+        .others
+        .iter()
+        .filter(|node| node.id == topology.slot_owner().id || members.iter().any(|m| m.status.id == node.id))
+        .map(|node| gossip::send(attempt, topology, bus::raise_epoch(node, 0)))
+        .collect();
+    join_all(packets).await.into_iter().collect()
 }
 
 fn state(answers: &Answers, name: &str) -> u64 {
