@@ -2,17 +2,17 @@
 
 use super::{CLUSTER, options};
 use crate::harness::PATIENCE;
-use anyhow::ensure;
-use primacy_testbed::{Process, ShardedDeployment, on_loopback, programs, wait_for};
+use anyhow::{Context, Result, ensure};
+use primacy_testbed::{Process, ShardedDeployment, key_slot, on_loopback, programs, wait_for};
 use redis::TypedCommands;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
 use std::path::PathBuf;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 const PROGRAMS: [&str; 5] =
     ["cluster-redis-py", "cluster-ioredis", "cluster-go-redis", "cluster-jedis", "cluster-lettuce"];
@@ -20,6 +20,8 @@ const PROGRAMS: [&str; 5] =
 const ROUND: usize = 15;
 const PAUSE: Duration = Duration::from_millis(5);
 const WRITES_MAX: u64 = 100_000;
+/// A client that keeps the address of a lost server stalls for 40 s or more.
+const STALL_MS: u64 = 30_000;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn long_heavy_six_libraries_notice_no_switchover_and_outlive_a_site() {
@@ -49,6 +51,11 @@ async fn long_heavy_six_libraries_notice_no_switchover_and_outlive_a_site() {
     let lost_at_ms = programs::now_ms();
     d.kill_site("east").unwrap();
     go_on(&all, PATIENCE).await;
+    let serving_at_ms =
+        wait_for("the failovers", PATIENCE, async || all_serving_at_ms(&d, lost_at_ms).await).await.unwrap();
+    eprintln!("all new primaries serve {} ms after the loss of the site", serving_at_ms - lost_at_ms);
+    // This round begins after that moment for certain.
+    go_on(&all, PATIENCE).await;
 
     let (written, mut keys) = (all.iter().map(Application::output).collect::<Vec<_>>(), BTreeSet::new());
     for (index, shard) in d.redis.shards.iter().enumerate() {
@@ -66,7 +73,39 @@ async fn long_heavy_six_libraries_notice_no_switchover_and_outlive_a_site() {
             .filter(|pair| pair[1].at_ms > lost_at_ms)
             .map(|pair| pair[1].at_ms.saturating_sub(pair[0].at_ms));
         eprintln!("{name}: {} writes, none for {:?} ms; {errors:?}", acks.len(), pauses.max());
+        let delays_ms = first_acks_ms(&d, name, &acks, serving_at_ms);
+        let (next_ms, all_ms) = (delays_ms.iter().min().unwrap(), delays_ms.iter().max().unwrap());
+        eprintln!("{name}: back {next_ms} ms after the new primaries, at every shard after {all_ms} ms");
+        assert!(*all_ms < STALL_MS, "{name} stalled: {delays_ms:?} ms");
     }
+}
+
+/// When the last shard opened its new primary. An application sends one write at a time, so any shard holds it up.
+async fn all_serving_at_ms(d: &ShardedDeployment, lost_at_ms: u64) -> Result<u64> {
+    let mut last_ms = lost_at_ms;
+    for shard in &d.redis.shards {
+        let history = d.cli(["history", shard.group.name(), "-o", "json"]).await?.success()?.stdout;
+        let since_loss = history.lines().filter_map(opened_at_ms).filter(|at_ms| *at_ms >= lost_at_ms).min();
+        last_ms = last_ms.max(since_loss.context(history)?);
+    }
+    Ok(last_ms)
+}
+
+/// When the transition in a line of `history` opened a new primary, if it did.
+fn opened_at_ms(line: &str) -> Option<u64> {
+    let transition: Value = serde_json::from_str(line).unwrap();
+    let at = humantime::parse_rfc3339(transition["opened_at"].as_str()?).unwrap();
+    let at_ms = at.duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
+    (transition["outcome"] != "rolled_back").then_some(at_ms)
+}
+
+/// For each shard, the time from `since_ms` until it next acknowledged a write of that application.
+fn first_acks_ms(d: &ShardedDeployment, name: &str, acks: &[Ack], since_ms: u64) -> Vec<u64> {
+    let delays = d.redis.shards.iter().map(|shard| {
+        let is_here = |ack: &&Ack| shard.slots.contains(&key_slot(&format!("{name}:{}", ack.n)));
+        acks.iter().filter(is_here).find_map(|ack| ack.at_ms.checked_sub(since_ms)).unwrap()
+    });
+    delays.collect()
 }
 
 /// Waits until each application has written a round without a failure, which began after this call.
