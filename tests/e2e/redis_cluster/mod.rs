@@ -6,6 +6,7 @@ mod gossip;
 mod libraries;
 mod restore;
 mod slots;
+mod upgrade;
 mod versions;
 
 use crate::harness::{BINARY, PATIENCE};
