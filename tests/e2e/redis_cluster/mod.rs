@@ -4,6 +4,7 @@ mod adoption;
 mod changes;
 mod gossip;
 mod libraries;
+mod page;
 mod restore;
 mod slots;
 mod upgrade;
