@@ -74,16 +74,17 @@ async fn another_directory_a_lost_store_and_old_objects_are_noticed() {
     b.edit_node(other, "/copy'", "/store'").await;
     remedy::gone(d, "backup_nodes_differ").await;
 
+    // The new base also restores the moments since the last write, so its window may begin before the store returns.
+    let lost_at = wall().to_string();
     fs::rename(b.store(), b.dir.path().join("unmounted")).unwrap();
     b.write("SET meanwhile 1").await;
     remedy::finding(d, "backup_behind").await;
-    let emptied_at = wall().to_string();
     fs::create_dir(b.store()).unwrap();
     remedy::finding(d, "backup_gap").await;
     let begins_after =
         |backup: &Value, at: &str| windows(backup).first().and_then(|one| one["from"].as_str()) > Some(at);
     b.wait("a new backup, and its test", |backup| {
-        begins_after(backup, &emptied_at) && backup["proven"] == true && backup["last_test"]["keys"] == 1
+        begins_after(backup, &lost_at) && backup["proven"] == true && backup["last_test"]["keys"] == 1
     })
     .await;
     b.wait_says("report", "cannot restore the time").await;
