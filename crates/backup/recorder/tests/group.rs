@@ -81,10 +81,13 @@ impl Group {
         }
     }
 
-    /// Blocks the only thread, and so the recorder. Returns when the standbys had the writes, and an offset in the last.
+    /// Blocks the only thread, and so the recorder of m1. Returns when the standbys had the writes, and an offset in the last.
     pub(crate) fn write_in_a_stall(&self, count: usize, value: &str) -> (WallTime, u64) {
-        let client = redis::Client::open(on_loopback(format!("redis://{}", self.primary().address())));
-        let (mut client, mut pipeline) = (client.unwrap().get_connection().unwrap(), redis::pipe());
+        let [mut client, mut source] = [self.primary(), &self.servers[1]].map(|server| {
+            let client = redis::Client::open(on_loopback(format!("redis://{}", server.address())));
+            client.unwrap().get_connection().unwrap()
+        });
+        let mut pipeline = redis::pipe();
         for _ in 1..count {
             pipeline.set("stalled", value).ignore();
         }
@@ -92,6 +95,8 @@ impl Group {
         let ((_, before, _), standbys): ((String, u64, redis::Value), u8) =
             pipeline.query(&mut client).unwrap();
         assert_eq!(standbys, 2);
+        // A standby may acknowledge a write before it passes that on. It answers the next command only afterwards.
+        assert_eq!(redis::cmd("PING").query::<String>(&mut source).unwrap(), "PONG");
         let written = primacy_runtime::wall();
         std::thread::sleep(Duration::from_millis(30));
         (written, before + value.len() as u64)
