@@ -1,6 +1,6 @@
 //! All servers and nodes are killed at once, and restart with the data on their disks.
 
-use crate::harness::{GROUP, PATIENCE, at_rest, last_transition, manual_placement, ok, options};
+use crate::harness::{GROUP, PATIENCE, at_rest, can_go_to, last_transition, manual_placement, ok, options};
 use crate::leader_faults::arm;
 use crate::remedy;
 use primacy_testbed::{Deployment, RedisAddress, wait_for};
@@ -19,7 +19,7 @@ async fn logging(appendfsync: &str) -> Deployment {
     let mut options = options();
     options.member_lines = vec!["appendonly yes".to_owned(), format!("appendfsync {appendfsync}")];
     let d = Deployment::start_serving(options).await.unwrap();
-    at_rest(&d).await;
+    can_go_to(&d, "north-a").await;
     ok(&d, &format!("switchover {GROUP} --to north-a")).await;
     marked(&d).await;
     d
@@ -51,6 +51,17 @@ async fn write(d: &Deployment) {
     for key in 0..KEYS {
         redis::cmd("SET").arg(key).arg("kept").query_async::<()>(&mut primary).await.unwrap();
     }
+}
+
+/// With `everysec` a server keeps acknowledged writes in its memory while an earlier fsync runs.
+async fn file_has_all(d: &Deployment, member: &str) {
+    wait_for(&format!("{member} to write its append-only file"), PATIENCE, async || {
+        let bytes = d.group.member(member)?.info_field("aof_buffer_length").await?;
+        anyhow::ensure!(bytes == "0", "{bytes} bytes wait");
+        Ok(())
+    })
+    .await
+    .unwrap();
 }
 
 async fn found(d: &Deployment, member: &str) -> usize {
@@ -89,7 +100,7 @@ async fn the_remedy_for_a_group_with_only_snapshots_outlasts_a_power_cut() {
     let mut options = options();
     options.member_lines = vec!["save 3600 1".to_owned(), "appendfsync always".to_owned()];
     let mut d = Deployment::start_serving(options).await.unwrap();
-    at_rest(&d).await;
+    can_go_to(&d, "north-a").await;
     ok(&d, &format!("switchover {GROUP} --to north-a")).await;
     at_rest(&d).await;
     write(&d).await;
@@ -177,12 +188,16 @@ async fn long_a_group_serves_again_after_a_power_cut_around_a_promotion() {
 #[tokio::test(flavor = "multi_thread")]
 async fn long_a_power_cut_right_after_function_flush_brings_no_old_data_back() {
     let mut d = logging("everysec").await;
+    file_has_all(&d, "east-a").await;
+    // Without that standby the primary needs its witness.
+    wait_for("the witness", PATIENCE, async || d.fence_is_whole(2).await).await.unwrap();
     // The leader does not mark the data of a paused group.
     ok(&d, &format!("pause {GROUP} --reason test")).await;
     d.group.member("east-a").unwrap().kill().unwrap();
     write(&d).await;
     let mut primary = application(&d, "north-a").await;
     redis::cmd("FUNCTION").arg("FLUSH").exec_async(&mut primary).await.unwrap();
+    file_has_all(&d, "north-a").await;
     cut_power(&mut d);
     for member in ["east-a", "west-a", "north-a"] {
         d.group.member_mut(member).unwrap().restart().await.unwrap();
@@ -200,6 +215,7 @@ async fn long_a_power_cut_right_after_function_flush_brings_no_old_data_back() {
 async fn after_a_power_cut_a_primary_with_everysec_waits_for_all_members() {
     let mut d = logging("everysec").await;
     write(&d).await;
+    file_has_all(&d, "north-a").await;
     cut_power(&mut d);
     for member in ["north-a", "west-a"] {
         d.group.member_mut(member).unwrap().restart().await.unwrap();
@@ -214,6 +230,6 @@ async fn after_a_power_cut_a_primary_with_everysec_waits_for_all_members() {
     .unwrap();
     d.group.member_mut("east-a").unwrap().restart().await.unwrap();
     let primary = d.wait_settled(PATIENCE).await.unwrap().member.unwrap();
-    // A killed process loses none of its writes. Only a host without power does.
+    // A killed process loses nothing of its file. Only a host without power does.
     assert_eq!(found(&d, &primary).await, KEYS, "{primary}");
 }
