@@ -184,6 +184,8 @@ async fn long_alone_a_stalled_host_sends_its_requests_to_the_next_primary_and_ne
         let mut client = connect(gate(&d, 1)).await.unwrap();
         redis::cmd("INCR").arg("count").exec_async(&mut client).await.unwrap();
         signal_host(&d, 1, Signal::SIGSTOP);
+        // The gate runs on until a thread has taken the signal, and would send the request to the frozen server.
+        d.cluster.node(1).unwrap().freeze().unwrap();
         let count =
             tokio::spawn(
                 async move { redis::cmd("INCR").arg("count").query_async::<u64>(&mut client).await },
