@@ -9,6 +9,8 @@ use primacy_testbed::{RedisCluster, RedisServer, ShardedDeployment, ShardedOptio
 use serde_json::Value;
 
 const KEYS: usize = 20;
+const SOURCE_SLOTS: u64 = 16_384 / 3;
+const RESHARDED_SLOTS: u64 = 3;
 
 pub async fn shards_do_not_switch_while_a_slot_moves_and_keep_it_afterwards(options: ShardedOptions) {
     let mut d = ShardedDeployment::start_serving(options).await.unwrap();
@@ -20,6 +22,7 @@ pub async fn shards_do_not_switch_while_a_slot_moves_and_keep_it_afterwards(opti
     }
     when_possible(&d, &format!("switchover {CLUSTER}-3")).await;
     goes_on(&d, &load, &SITES).await;
+    stranded_keys_show_until_the_remedy_reopens_their_slot(&d).await;
 
     let (source, target) = (primary(&d, 0).await, primary(&d, 1).await);
     d.redis.wait_whole(PATIENCE).await.unwrap();
@@ -27,8 +30,13 @@ pub async fn shards_do_not_switch_while_a_slot_moves_and_keep_it_afterwards(opti
     d.redis.wait_whole(PATIENCE).await.unwrap();
     let ends =
         format!("{} --cluster-from {} --cluster-to {}", source.address(), id(source).await, id(target).await);
-    let words = format!("--cluster reshard {ends} --cluster-slots 3 --cluster-yes");
+    let words = format!("--cluster reshard {ends} --cluster-slots {RESHARDED_SLOTS} --cluster-yes");
     d.redis.redis_cli(&words.split(' ').collect::<Vec<_>>()).await.unwrap();
+    // A status from before the resharding may show no move either.
+    status_when(&d, 0, "the resharding to show", |status| {
+        status["shard"]["slot_count"].as_u64().is_some_and(|left| left + RESHARDED_SLOTS <= SOURCE_SLOTS)
+    })
+    .await;
 
     // A successor of the source that still claimed these slots would make the target delete their keys.
     for shard in [0, 1] {
@@ -77,6 +85,24 @@ async fn long_alone_a_failover_in_a_move_needs_consent_and_the_remedy_finds_all_
     assert_eq!(source.or(target).unwrap(), KEYS);
 }
 
+/// The target forgets that it imports slot 0, as its successor would.
+async fn stranded_keys_show_until_the_remedy_reopens_their_slot(d: &ShardedDeployment) {
+    let (code, target) = ("keys_stranded", primary(d, 1).await);
+    // Redis 8 hides such keys from the probes.
+    if target.info_field("redis_version").await.unwrap().starts_with("8.") {
+        return;
+    }
+    set_slot(target, "CLUSTER SETSLOT 0 STABLE").await;
+    let reopen = format!("CLUSTER SETSLOT 0 IMPORTING {}", id(primary(d, 0).await).await);
+    let remedy = format!("`{reopen}` to {}", target.name());
+    status_when(d, 1, code, |status| {
+        finding(status, code).is_some_and(|stranded| stranded["remedies"].to_string().contains(&remedy))
+    })
+    .await;
+    set_slot(target, &reopen).await;
+    status_when(d, 1, "the finding to go", |status| finding(status, code).is_none()).await;
+}
+
 /// Writes keys of a slot of the first shard.
 async fn fill(d: &ShardedDeployment, slot: u16) -> Vec<String> {
     let tag = (0..u32::MAX).map(|n| format!("{{{n}}}")).find(|tag| key_slot(tag) == slot).unwrap();
@@ -89,8 +115,10 @@ async fn fill(d: &ShardedDeployment, slot: u16) -> Vec<String> {
 /// Opens the slot of these keys, moves half of them, and waits until the status of both shards says so.
 async fn move_half(d: &ShardedDeployment, keys: &[String]) {
     let (source, target, slot) = (primary(d, 0).await, primary(d, 1).await, key_slot(&keys[0]));
-    target.query::<()>(&format!("CLUSTER SETSLOT {slot} IMPORTING {}", id(source).await)).await.unwrap();
-    source.query::<()>(&format!("CLUSTER SETSLOT {slot} MIGRATING {}", id(target).await)).await.unwrap();
+    set_slot(target, &format!("CLUSTER SETSLOT {slot} IMPORTING {}", id(source).await)).await;
+    // So far only a probe of the target can show the move.
+    status_when(d, 1, "the import to show", |status| !status["shard"]["moves"][0].is_null()).await;
+    set_slot(source, &format!("CLUSTER SETSLOT {slot} MIGRATING {}", id(target).await)).await;
     for key in &keys[..KEYS / 2] {
         let words = format!("MIGRATE 127.0.0.1 {} {key} 0 5000 REPLACE", target.port());
         wait_for("a key to move", PATIENCE, || source.query::<()>(&words)).await.unwrap();
@@ -98,6 +126,11 @@ async fn move_half(d: &ShardedDeployment, keys: &[String]) {
     for shard in [0, 1] {
         status_when(d, shard, "the move to show", |status| finding(status, "slots_moving").is_some()).await;
     }
+}
+
+/// Valkey waits for its standbys, and may give up.
+async fn set_slot(server: &RedisServer, words: &str) {
+    wait_for(words, PATIENCE, || server.query::<()>(words)).await.unwrap();
 }
 
 async fn id(server: &RedisServer) -> String {
