@@ -194,6 +194,8 @@ async fn a_primary_outbids_a_takeover_that_it_has_not_heard_of(s: &mut Scene) {
 
 /// The successor has not heard of one slot.
 async fn a_former_primary_with_another_slot_gets_all_keys_again(s: &mut Scene) {
+    // A probe repairs a lost link of Valkey by a connection that would be among the links below.
+    table_lacks(s, A, &["handshake", "disconnected"]).await;
     drain(s, C, A).await;
     // Only a failover gets here, and that pauses no primary.
     s.tell(C, "CLIENT UNPAUSE").await;
@@ -212,6 +214,10 @@ async fn a_former_primary_with_another_slot_gets_all_keys_again(s: &mut Scene) {
 }
 
 async fn servers_without_nodes_conf_join_again(s: &mut Scene) {
+    // A handshake of the last action would introduce a restarted server.
+    for member in [A, B, C] {
+        table_lacks(s, member, &["handshake"]).await;
+    }
     for member in [B, C] {
         s.restart_without(member, "nodes.conf").await;
         s.status(member, |status, shard| is_detached(status) && shard.known_nodes == 1).await;
@@ -246,6 +252,17 @@ async fn has_refused(s: &Scene, member: usize, user: &str) {
     wait_for("a refused login", DEADLINE, async || {
         let log: Vec<Vec<String>> = s.servers[member].query("ACL LOG").await?;
         ensure!(log.iter().flatten().any(|word| word == user), "{log:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+}
+
+/// Waits until the table of a server has none of these words.
+async fn table_lacks(s: &Scene, member: usize, words: &[&str]) {
+    wait_for("the bus to be at rest", DEADLINE, async || {
+        let table: String = s.servers[member].query("CLUSTER NODES").await?;
+        ensure!(!words.iter().any(|word| table.contains(word)), "{table}");
         Ok(())
     })
     .await
