@@ -103,6 +103,7 @@ impl Engine {
         let access = latest.clone();
         let links = Links::new(move |group| access_for(&access.borrow().redis, group));
         let (stop, stopping) = watch::channel(false);
+        let probe_requests = Arc::new(ProbeRequests::default());
         let services = SiteServices::new(SiteDependencies {
             me,
             latest: latest.clone(),
@@ -110,6 +111,7 @@ impl Engine {
             links: links.clone(),
             cluster_view: cluster_view.clone(),
             news: news.clone(),
+            probe_requests: probe_requests.clone(),
             peers: peers.clone(),
             announce,
             gates,
@@ -119,7 +121,6 @@ impl Engine {
         let archivist =
             Arc::new(Archivist::new(&config, consensus.clone(), peers.clone(), neighbours.clone()));
         let executor = ActionExecutor::new(links.clone());
-        let probe_requests = Arc::new(ProbeRequests::default());
         let observer = Observer {
             site: config.node.site.clone(),
             consensus: consensus.clone(),

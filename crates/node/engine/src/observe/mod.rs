@@ -80,7 +80,7 @@ pub(crate) struct ProbeRequests {
 }
 
 impl ProbeRequests {
-    /// Probes all members of a group now, after an action on one of them.
+    /// Probes all members of a group now, because one of them has probably changed.
     pub(crate) fn ask(&self, group: &GroupName) {
         self.groups.lock().insert(group.clone());
         self.wake.notify_one();

@@ -26,6 +26,7 @@ mod kill;
 mod leases;
 mod mirrors;
 pub(crate) mod orphans;
+mod pauses;
 mod remote_copy;
 mod sentinel_gates;
 mod spares;
@@ -42,8 +43,7 @@ pub use sentinel_gates::GateNaming;
 pub use tails::{RescueRequest, TailError, send};
 
 use crate::changes::Changes;
-use crate::observe::ClusterView;
-use crate::observe::{News, until};
+use crate::observe::{ClusterView, News, ProbeRequests, until};
 use crate::peers::Peers;
 use crate::reload::LatestConfig;
 use crate::telemetry::Gauges;
@@ -82,6 +82,7 @@ pub struct SiteServices {
     /// What the nodes observe.
     pub cluster_view: Arc<ClusterView>,
     pub(crate) news: Arc<News>,
+    probe_requests: Arc<ProbeRequests>,
     /// The channels to the other nodes.
     pub peers: Arc<Peers>,
     pub(crate) tails: TailServer,
@@ -118,6 +119,7 @@ pub(crate) struct SiteDependencies {
     pub(crate) links: Links,
     pub(crate) cluster_view: Arc<ClusterView>,
     pub(crate) news: Arc<News>,
+    pub(crate) probe_requests: Arc<ProbeRequests>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) announce: (String, u16),
     pub(crate) gates: Gates,
@@ -125,8 +127,18 @@ pub(crate) struct SiteDependencies {
 
 impl SiteServices {
     pub(crate) fn new(parts: SiteDependencies) -> Arc<SiteServices> {
-        let SiteDependencies { me, latest, consensus, links, cluster_view, news, peers, announce, gates } =
-            parts;
+        let SiteDependencies {
+            me,
+            latest,
+            consensus,
+            links,
+            cluster_view,
+            news,
+            probe_requests,
+            peers,
+            announce,
+            gates,
+        } = parts;
         let config = latest.borrow().clone();
         let (changed, _) = watch::channel(0);
         links.show_store(consensus.store_id());
@@ -138,6 +150,7 @@ impl SiteServices {
             links,
             cluster_view,
             news,
+            probe_requests,
             peers,
             tails: TailServer::new(),
             announce,

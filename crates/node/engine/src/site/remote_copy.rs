@@ -10,6 +10,7 @@
 //!
 //! The remote copy must not count as a witness: it does not keep the primary open.
 
+use super::pauses::{PAUSE_MAX, Pauses};
 use super::tails::{SIGN_OF_LIFE_EVERY, SealedTail};
 use super::{Intent, SiteServices, intent};
 use futures::future::BoxFuture;
@@ -23,8 +24,8 @@ use primacy_wire::v1::site_client::SiteClient;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tokio::sync::Notify;
 
-const AGAIN_AFTER: Duration = Duration::from_millis(50);
 /// A witness that sends nothing for this long is asked again. It sends a sign of life six times as often.
 const SILENT_AFTER: Duration = Duration::from_millis(1_500);
 /// How often the leader is told how far the copy reaches.
@@ -46,6 +47,8 @@ struct Copy {
     /// a task that is dropped may still be running.
     sealed_for: Mutex<Option<Epoch>>,
     tail: Mutex<Option<Tail>>,
+    /// Notified when a tail has begun.
+    begun: Notify,
     /// When the witness last sent something.
     fed_at: Mutex<Moment>,
     /// Whether this node acknowledges the copy, and since when that is so.
@@ -59,6 +62,7 @@ impl Copy {
         Copy {
             sealed_for: Mutex::default(),
             tail: Mutex::default(),
+            begun: Notify::new(),
             fed_at: Mutex::default(),
             covers: Mutex::new((false, at)),
             acknowledged,
@@ -277,10 +281,14 @@ struct Stream {
 impl Follower {
     /// Copies from the witness, and connects again after each failure.
     async fn fill(&self) {
-        let mut gap = false;
+        let (mut gap, mut pauses) = (false, Pauses::new());
         loop {
             let Some(services) = self.services.upgrade() else { return };
             let source = self.source(&services, gap);
+            // The copy begins at a candidate that follows the new primary, which the next regular probe would show late.
+            if source.is_none() && pauses.are_short() {
+                services.probe_requests.ask(&self.group);
+            }
             drop(services);
             if let Some((witness, client, from)) = source {
                 let taken = self.take_in(witness, client, from).await;
@@ -289,7 +297,7 @@ impl Follower {
                     tracing::debug!(group = %self.group, witness = witness.0, why, "the witness's tail cannot be followed");
                 }
             }
-            sleep(AGAIN_AFTER).await;
+            sleep(pauses.take()).await;
         }
     }
 
@@ -365,6 +373,7 @@ impl Follower {
             if let Some((replid, bytes_max)) = anew.take() {
                 self.copy
                     .unless_sealed(|| *self.copy.tail.lock() = Some(Tail::new(replid, from.at, bytes_max)));
+                self.copy.begun.notify_one();
             }
             let Some(tail) = self.copy.tail() else { return Ok(()) };
             tail.append(chunk.at_bytes, &chunk.data).map_err(|gap| gap.to_string())?;
@@ -404,11 +413,14 @@ impl Follower {
             }
             drop(services);
             match tail {
-                None => sleep(AGAIN_AFTER).await,
+                None => {
+                    let _ = timeout(PAUSE_MAX, self.copy.begun.notified()).await;
+                    judged = CopyCheck::default();
+                }
                 Some(tail) => {
                     let mut progress = tail.progress();
                     if *progress.borrow_and_update() == *self.copy.acknowledged.borrow() || !covers {
-                        let _ = timeout(AGAIN_AFTER, progress.changed()).await;
+                        let _ = timeout(PAUSE_MAX, progress.changed()).await;
                     }
                 }
             }

@@ -1,6 +1,7 @@
 //! Follows the copy of a Redis primary's stream that held replies wait for, on this node or on another.
 
 use crate::site::covered::DurableOffset;
+use crate::site::pauses::Pauses;
 use crate::site::{SiteServices, tails};
 use primacy_core::{Epoch, GroupName, NodeId, RepliesOn};
 use primacy_redis::Tail;
@@ -11,7 +12,6 @@ use primacy_wire::v1::site_client::SiteClient;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-const AGAIN_AFTER: Duration = Duration::from_millis(50);
 /// A followed node that sends nothing for this long is asked again. It sends a sign of life six times as
 /// often.
 const SILENT_AFTER: Duration = Duration::from_millis(1_500);
@@ -30,6 +30,7 @@ pub(super) struct Source {
 impl Source {
     /// Raises `covered` as the copy of this epoch's stream grows, until the epoch is over.
     pub(super) async fn follow(self, covered: Arc<DurableOffset>) {
+        let mut pauses = Pauses::new();
         loop {
             let Some(services) = self.services.upgrade() else { return };
             let mut changed = services.changed.subscribe();
@@ -40,7 +41,7 @@ impl Source {
                     drop(services);
                     let following = async {
                         follow_own(own, &covered).await;
-                        sleep(AGAIN_AFTER).await;
+                        sleep(pauses.take()).await;
                     };
                     tokio::select! {
                         () = following => {}
@@ -60,12 +61,12 @@ impl Source {
                         self.other(node, SiteClient::new(channel), &covered).await;
                     }
                     if covered.is_needed() {
-                        sleep(AGAIN_AFTER).await;
+                        sleep(pauses.take()).await;
                     }
                 }
                 None => {
                     drop(services);
-                    sleep(AGAIN_AFTER).await;
+                    sleep(pauses.take()).await;
                 }
             }
         }
