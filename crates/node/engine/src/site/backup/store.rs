@@ -140,9 +140,11 @@ fn exchange_marks(
     me: u64,
     known: Option<&str>,
 ) -> io::Result<(String, Vec<String>)> {
-    let directory = root.join(".nodes").join(group.as_str());
-    fs::read_dir(root)?;
-    fs::create_dir_all(&directory)?;
+    let mut directory = root.to_owned();
+    for name in [".nodes", group.as_str()] {
+        directory.push(name);
+        fs::create_dir(&directory).or_else(|error| if directory.is_dir() { Ok(()) } else { Err(error) })?;
+    }
     let read = |file: &Path| fs::read_to_string(file).ok().filter(|mark| mark.len() == MARK_DIGITS);
     let file = directory.join(format!("{me:016x}"));
     let mark = read(&file).filter(|found| known.is_some_and(|known| known.ends_with(found)));
