@@ -142,7 +142,6 @@ async fn long_a_restore_that_has_failed_midway_is_shown_until_it_is_undone_or_re
     // The backup reads a standby, so it stands still now.
     let primary = wait_for("a primary", PATIENCE, async || d.primary().await).await.unwrap().member.unwrap();
     d.group.servers().filter(|server| server.name() != primary).for_each(|server| server.kill().unwrap());
-    // The lag omits the time that a report takes. One slow report would make a backup that has just stopped look current.
     group.wait("the backup to fall behind", |backup| backup["lag_ms"].as_f64() > Some(5_000.0)).await;
     assert!(refused(d, RESTORE, 3).await.contains("it may lack the FLUSHALL that you mean"));
 }
