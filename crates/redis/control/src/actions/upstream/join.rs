@@ -88,7 +88,8 @@ pub(super) async fn introduce(
 /// Has all servers forget the ids that were lost with a nodes.conf. Clients would go on trying them.
 ///
 /// A member that is forgotten by mistake is introduced again when it is told to follow.
-pub(super) async fn forget_former_ids(attempt: &Attempt<'_>, primary: &ShardPrimary, member: &ClusterNode) {
+pub(super) async fn forget_former_ids(attempt: &Attempt<'_>, primary: &ShardPrimary, own: &Topology) {
+    let member = &own.myself;
     let present = primary.topology.node(&member.id).unwrap_or(member);
     let has_no_address = |node: &ClusterNode| {
         node.ip.is_empty()
@@ -103,7 +104,9 @@ pub(super) async fn forget_former_ids(attempt: &Attempt<'_>, primary: &ShardPrim
                 .any(|(_, other)| other.status.id == id && other.spec.address != attempt.action.address)
     };
     let mut forget = redis::pipe();
-    for node in &primary.topology.others {
+    // A server refuses to forget its upstream, so the member may be the last one that knows an id.
+    let only_here = own.others.iter().filter(|node| primary.topology.node(&node.id).is_none());
+    for node in primary.topology.others.iter().chain(only_here) {
         if node.slots.is_empty() && has_no_address(node) && !is_in_use(&node.id) {
             forget.cmd("CLUSTER").arg("FORGET").arg(&node.id);
         }

@@ -125,7 +125,7 @@ pub(super) async fn confirm_following(
         }
         Upstream::Cluster(primary) => {
             login::confirm_given(attempt, primary, answers).await?;
-            join::forget_former_ids(attempt, primary, &gossip::topology(answers)?.myself).await;
+            join::forget_former_ids(attempt, primary, &gossip::topology(answers)?).await;
             Ok(())
         }
     }
