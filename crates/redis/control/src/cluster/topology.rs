@@ -50,7 +50,7 @@ impl Topology {
     pub fn parse(text: &str) -> Option<Topology> {
         let (mut myself, mut others, mut handshakes) = (None, Vec::new(), Vec::new());
         for line in text.lines().filter(|line| !line.is_empty()) {
-            let words: Vec<&str> = line.split_whitespace().collect();
+            let words: Vec<&str> = line.split_ascii_whitespace().collect();
             if has_flag(&words, "myself") {
                 myself = Some(ClusterNode::parse(&words)?);
             } else if has_flag(&words, "handshake") {

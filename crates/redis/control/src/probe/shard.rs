@@ -60,7 +60,8 @@ impl ShardProbe {
     /// The questions that follow those of `scope`.
     pub(super) fn questions(&mut self, scope: Scope) -> PackedCommands {
         let mut questions = redis::pipe();
-        questions.cmd("INFO").arg("commandstats");
+        // The statistics are costly, and only a primary takes `CLUSTER SETSLOT`.
+        questions.cmd("INFO").arg(if self.status.primary_id.is_none() { "commandstats" } else { "cluster" });
         questions.cmd("CONFIG").arg(&["GET", "masteruser", "repl-backlog-ttl"]);
         if std::mem::take(&mut self.is_requested) || scope != Scope::Brief {
             questions.arg(&FORBIDDEN.map(|(name, ..)| name));
@@ -134,6 +135,9 @@ impl ShardProbe {
                     },
                     ..of_table(&topology)
                 };
+                if self.read_in.as_ref().is_some_and(|before| before.slot_commands != key.slot_commands) {
+                    self.stranded.doubt();
+                }
                 self.status = Arc::new(ShardStatus { stranded: self.stranded.update(&read), ..read });
                 // During a rescue the id of the old primary has the address of a node.
                 let is_real = topology.upstream().is_some_and(|upstream| upstream.bus_port != NO_PORT);

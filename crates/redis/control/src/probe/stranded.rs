@@ -1,7 +1,7 @@
 //! Finds the keys that a primary has of slots that it neither owns nor imports.
 //!
 //! A standby gets the keys of a move, but not the open slot. No command lists the slots that have keys. So the probes
-//! count the keys of each foreign slot once after a promotion, a few slots at a time.
+//! count the keys of each foreign slot once after a promotion or a move, a few slots at a time.
 
 use primacy_core::Slots;
 use primacy_core::view::ShardStatus;
@@ -15,6 +15,8 @@ const SLOTS_MAX: usize = 128;
 pub(super) struct StrandedSearch {
     /// The foreign slots that have been counted since they became foreign.
     counted: Slots,
+    /// Those of them that may have been imported and closed between two probes.
+    doubted: Slots,
     found: Slots,
     asked: Vec<u16>,
 }
@@ -24,10 +26,16 @@ impl StrandedSearch {
     pub(super) fn ask(&mut self, status: &ShardStatus, questions: &mut Pipeline) {
         let due = foreign(status).without(&self.counted);
         let again = self.found.ranges().flatten().take(SLOTS_MAX);
-        self.asked = again.chain(due.ranges().flatten()).take(2 * SLOTS_MAX).collect();
+        self.asked =
+            again.chain(due.ranges().chain(self.doubted.ranges()).flatten()).take(2 * SLOTS_MAX).collect();
         for slot in &self.asked {
             questions.cmd("CLUSTER").arg("COUNTKEYSINSLOT").arg(*slot);
         }
+    }
+
+    /// Has all slots counted again, after those that are due.
+    pub(super) fn doubt(&mut self) {
+        self.doubted = self.counted.clone();
     }
 
     /// Forgets the questions of a probe that had no usable answer.
@@ -50,6 +58,7 @@ impl StrandedSearch {
             let answered = with_keys(0);
             self.found = self.found.without(&answered).union(&with_keys(1));
             self.counted = self.counted.union(&answered);
+            self.doubted = self.doubted.without(&answered);
         }
         others
     }
@@ -58,6 +67,7 @@ impl StrandedSearch {
     pub(super) fn update(&mut self, status: &ShardStatus) -> Slots {
         let slots = foreign(status);
         self.counted = self.counted.common(&slots);
+        self.doubted = self.doubted.common(&slots);
         self.found = self.found.common(&slots);
         self.found.clone()
     }
@@ -82,13 +92,16 @@ mod tests {
             ..ShardStatus::default()
         };
         let mut search = StrandedSearch::default();
-        let probes = [7, 7, 7, 0, 0].map(|keys| {
+        let probe = |search: &mut StrandedSearch, keys| {
             search.ask(&status, &mut redis::pipe());
             let replies: Vec<Value> =
                 search.asked.iter().map(|&slot| Value::Int(if slot == 299 { keys } else { 0 })).collect();
             assert!(search.read(&replies).is_empty());
             (replies.len(), search.update(&status).count())
-        });
+        };
+        let probes = [7, 7, 7, 0, 0].map(|keys| probe(&mut search, keys));
         assert_eq!(probes, [(256, 0), (44, 1), (1, 1), (1, 0), (0, 0)]);
+        search.doubt();
+        assert_eq!([7, 7, 7].map(|keys| probe(&mut search, keys)), [(256, 0), (44, 1), (1, 1)]);
     }
 }
