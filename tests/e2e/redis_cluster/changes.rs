@@ -13,7 +13,7 @@ const SMALL_VALUE_BYTES: usize = 100;
 const LARGE_VALUE_BYTES: usize = 100_000;
 
 /// Takeovers at the same moment give epochs that collide, and gossip may undo them seconds later.
-pub async fn switchovers_of_all_shards_a_drill_and_an_evacuation_go_unnoticed(options: ShardedOptions) {
+pub async fn alone_switchovers_of_all_shards_a_drill_and_an_evacuation_go_unnoticed(options: ShardedOptions) {
     let d = ShardedDeployment::start_serving(options).await.unwrap();
     let load = load(&d).await;
     for site in ["west", "north", "east"].repeat(2) {

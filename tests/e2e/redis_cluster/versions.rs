@@ -39,7 +39,7 @@ on_each_server! {
     adoption::a_cluster_is_adopted_from_one_address_named_as_a_whole_and_given_back_as_it_was,
     restore::keys_come_back_into_their_shards_or_into_files_unless_their_slots_have_moved,
     adoption::long_a_shard_comes_and_goes_and_redis_fails_over_by_itself_after_a_release,
-    changes::switchovers_of_all_shards_a_drill_and_an_evacuation_go_unnoticed,
+    changes::alone_switchovers_of_all_shards_a_drill_and_an_evacuation_go_unnoticed,
     changes::the_loss_of_the_site_with_most_primaries_loses_no_write,
     changes::a_tail_is_rescued_with_tls_on_the_bus,
     gossip::a_higher_epoch_and_a_takeover_by_hand_move_no_data,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frozen_node_delays_a_switchover_only_shortly() {
+async fn alone_a_frozen_node_delays_a_switchover_only_shortly() {
     let d = deployment(|_| {}).await;
     let mut client = connect(gate(&d, 0)).await;
     assert_eq!(client.incr("count", 1).await.unwrap(), 1);
@@ -26,7 +26,7 @@ async fn a_frozen_node_delays_a_switchover_only_shortly() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_does_not_end_rolls_a_switchover_back_and_runs_once() {
+async fn alone_a_request_that_does_not_end_rolls_a_switchover_back_and_runs_once() {
     let d = deployment(|_| {}).await;
     let (primary, mut client) = (d.group.member("east-a").unwrap(), connect(gate(&d, 2)).await);
     client.set("count", 0).await.unwrap();
@@ -67,7 +67,7 @@ async fn a_request_that_does_not_end_rolls_a_switchover_back_and_runs_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_expired_event_arrives_once_across_switchovers() {
+async fn alone_each_expired_event_arrives_once_across_switchovers() {
     const CHANNEL: &str = "__keyevent@0__:expired";
     let d = deployment(|_| {}).await;
     for server in d.group.servers() {
@@ -106,7 +106,7 @@ async fn each_expired_event_arrives_once_across_switchovers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn on_missed_messages_closes_a_subscriber_in_a_failover_and_not_in_a_switchover() {
+async fn alone_on_missed_messages_closes_a_subscriber_in_a_failover_and_not_in_a_switchover() {
     let d =
         deployment(|options| options.cluster.gate_lines = vec!["on_missed_messages = 'close'".to_owned()])
             .await;
