@@ -244,10 +244,11 @@ impl Commands {
         let mut table = Commands(FnvHashMap::default());
         let own =
             || KINDS.iter().flat_map(|(kind, names)| names.split_whitespace().map(|name| (name, *kind)));
+        let harmless: HashSet<&str> =
+            own().filter(|(_, kind)| !kind.has_effect()).map(|(name, _)| name).collect();
         for info in of_server {
             let container = info.name.split('|').next().unwrap_or_default();
-            let is_harmless = |(name, kind): (&str, Kind)| name == container && !kind.has_effect();
-            if !own().any(is_harmless) {
+            if !harmless.contains(container) {
                 let kind = match (info.is_of_module, info.is_read_only) {
                     (_, true) if Defect::TrustsReadOnlyFlag.is_on() => Kind::Read,
                     (true, _) => Kind::Script,
@@ -293,6 +294,11 @@ impl Commands {
             class.is_plain = !class.blocks && matches!(class.kind, Kind::Read | Kind::Write);
         }
         table
+    }
+
+    /// Only the table of a server does.
+    pub(crate) fn knows_reads(&self) -> bool {
+        self.0.values().any(|entry| entry.class.kind == Kind::Read)
     }
 
     /// Whether a standby may answer the command of this name.

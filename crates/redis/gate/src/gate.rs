@@ -26,6 +26,8 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 const READY_WITHIN: Duration = Duration::from_secs(2);
 /// The pause between two questions for that, at first and later.
 const READY_PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
+/// For so long the table of commands of the previous primary stays. Reading one would delay the requests that have waited.
+const TABLE_KEPT_FOR: Duration = Duration::from_secs(1);
 /// The first and the longest pause after the table of commands could not be read.
 const TABLE_PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
 
@@ -291,6 +293,9 @@ async fn serve(shared: Arc<Shared>, primary: Arc<Primary>, scripts: Option<watch
 }
 
 async fn read_commands(shared: &Shared, primary: &Server) {
+    if shared.view().commands.knows_reads() {
+        sleep(TABLE_KEPT_FOR).await;
+    }
     let (mut pause, pause_max) = TABLE_PAUSES;
     loop {
         match primary.commands().await {
