@@ -216,7 +216,9 @@ async fn meet(
     add_meet(&mut by_member, &ip.to_string(), &of_primary.myself);
     let ip = gossip::ip_of(&at_primary.link.source_for(at_member.link.address())).await?;
     add_meet(&mut by_primary, &ip.to_string(), &own.myself);
-    for node in &of_primary.others {
+    // An id that was lost with a nodes.conf looks connected for a moment. The server at its address is not admitted yet.
+    let members = at_member.links.shards().members_of_cluster(&at_member.action.group);
+    for node in of_primary.others.iter().filter(|node| members.iter().any(|(_, m)| m.status.id == node.id)) {
         if node.is_connected && node.bus_port > NO_PORT && own.node(&node.id).is_none() {
             add_meet(&mut by_member, &node.ip, node);
         }
