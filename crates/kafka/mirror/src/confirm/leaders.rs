@@ -4,6 +4,7 @@
 //! records that it has never seen. So each confirmation needs an answer that was requested after the gate asked.
 
 use super::copies::{LogId, Logs};
+use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use kafka_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
@@ -51,7 +52,7 @@ struct Leader {
     /// The topics for the next request.
     wanted: Mutex<BTreeSet<Arc<str>>>,
     /// The last answer, and when it was requested.
-    last: tokio::sync::Mutex<Option<(Instant, Topology)>>,
+    last: Arc<tokio::sync::Mutex<Option<(Instant, Topology)>>>,
 }
 
 impl Leaders {
@@ -63,23 +64,33 @@ impl Leaders {
     ) -> Logs {
         let asking = by_leader.into_iter().map(|(id, places)| {
             let leader = self.0.lock().entry(id).or_default().clone();
-            async move { timeout(WITHIN, leader.logs(source, id, places)).await.unwrap_or_default() }
+            let ask = move |topics| metadata(source.clone(), id, topics).boxed();
+            async move { timeout(WITHIN, leader.logs(places, ask)).await.unwrap_or_default() }
         });
         join_all(asking).await.into_iter().flatten().collect_ordered()
     }
 }
 
+/// Empty after a failure.
+async fn metadata(source: Cluster, id: Option<i32>, topics: BTreeSet<Arc<str>>) -> Topology {
+    let names: Vec<&str> = topics.iter().map(|name| &**name).collect();
+    let answer = match id {
+        Some(id) => source.topics_at(id, &names).await,
+        None => source.topology(TopicSelection::Named(&names)).await,
+    };
+    answer.unwrap_or_default()
+}
+
 impl Leader {
     async fn logs(
         &self,
-        source: &Cluster,
-        id: Option<i32>,
         places: Vec<TopicPartition>,
+        ask: impl FnOnce(BTreeSet<Arc<str>>) -> BoxFuture<'static, Topology>,
     ) -> Vec<(TopicPartition, LogId)> {
         let topics = || places.iter().map(|(topic, _)| topic.clone());
         self.wanted.lock().extend(topics());
         let asked_at = Instant::now();
-        let mut last = self.last.lock().await;
+        let mut last = self.last.clone().lock_owned().await;
         if last.as_ref().is_none_or(|(at, _)| *at <= asked_at) {
             if let Some(due) =
                 last.as_ref().map(|(at, _)| *at + ASK_EVERY).filter(|due| *due > Instant::now())
@@ -88,12 +99,14 @@ impl Leader {
             }
             let (at, mut wanted) = (Instant::now(), std::mem::take(&mut *self.wanted.lock()));
             wanted.extend(topics());
-            let names: Vec<&str> = wanted.iter().map(|name| &**name).collect();
-            let answer = match id {
-                Some(id) => source.topics_at(id, &names).await,
-                None => source.topology(TopicSelection::Named(&names)).await,
-            };
-            *last = Some((at, answer.unwrap_or_default()));
+            let request = timeout(WITHIN, ask(wanted));
+            let asking = primacy_runtime::spawn(async move {
+                *last = Some((at, request.await.unwrap_or_default()));
+                last
+            });
+            // The request outlives this caller. In a long queue, each caller gets its turn just before its own timeout.
+            let Ok(answer) = asking.unbound().await else { return Vec::new() };
+            last = answer;
         }
         let log = |place: TopicPartition| {
             let topic = last.as_ref()?.1.topics.get(&*place.0)?;
@@ -133,4 +146,45 @@ pub(super) async fn epoch_end(
     let answer = timeout(WITHIN, asking).await.ok()?.ok()?;
     let found = answer.topics.first()?.partitions.first().filter(|found| found.error_code == 0)?;
     Some(EpochEnd { epoch: found.leader_epoch, end: found.end_offset })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use primacy_kafka::link::{Partition, Topic};
+    use tokio::time::sleep;
+
+    fn one_partition() -> Topology {
+        let partition = Partition {
+            leader: Some(1),
+            leader_epoch: 7,
+            replicas: vec![1],
+            in_sync: vec![1],
+            offline: Vec::new(),
+        };
+        let topic = Topic { id: uuid::Uuid::nil(), internal: false, partitions: [(0, partition)].into() };
+        Topology { topics: [("orders".to_owned(), topic)].into(), ..Topology::default() }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_queue_is_served_after_a_pause_of_the_broker() {
+        let (leader, back_at) = (Leader::default(), Instant::now() + WITHIN * 3 / 2);
+        let ask = |_| {
+            let answers_at = back_at.max(Instant::now()) + Duration::from_millis(20);
+            sleep_until(answers_at).map(|()| one_partition()).boxed()
+        };
+        let served_at = async |number: u32| {
+            sleep(WITHIN * number / 250).await;
+            for _ in 0..10 {
+                let logs = timeout(WITHIN, leader.logs(vec![("orders".into(), 0)], ask)).await;
+                if logs.is_ok_and(|logs| logs.len() == 1) {
+                    break;
+                }
+            }
+            Instant::now()
+        };
+        for at in join_all((0..250).map(served_at)).await {
+            assert!((back_at..back_at + WITHIN / 10).contains(&at), "{:?} late", at - back_at);
+        }
+    }
 }
