@@ -6,6 +6,7 @@
 //! In an act with two versions the old release founds the cluster, and one node is upgraded before the first fault. A
 //! killed node comes back upgraded, unless it is the last old one.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -85,9 +86,7 @@ async fn act(wan: Wan, options: ActOptions<'_>, note: &mut impl FnMut(String)) -
         {
             note(format!("VIOLATION in round {round}: {violation:#}"));
             note(world.d.nodes.cli().run(["status", GROUP]).await?.stdout);
-            for node in world.d.nodes.nodes() {
-                std::fs::copy(node.process().log(), options.report.join(format!("node-{}.log", node.id())))?;
-            }
+            world.keep_logs(options.report)?;
             return Ok(false);
         }
     }
@@ -195,6 +194,24 @@ impl KafkaWorld {
             } else {
                 self.cluster(site).thaw()
             }?;
+        }
+        Ok(())
+    }
+
+    fn keep_logs(&self, report: &Path) -> Result<()> {
+        for node in self.d.nodes.nodes() {
+            std::fs::copy(node.process().log(), report.join(format!("node-{}.log", node.id())))?;
+        }
+        for Application { library, .. } in &self.applications {
+            for file in std::fs::read_dir(self.d.dir.path().join(library))? {
+                let file = file?;
+                if file.path().extension().is_some_and(|extension| extension == "log") {
+                    std::fs::copy(
+                        file.path(),
+                        report.join(format!("{library}-{}", file.file_name().display())),
+                    )?;
+                }
+            }
         }
         Ok(())
     }
