@@ -77,11 +77,15 @@ pub(crate) fn is_lost(group: &Group, member: &MemberName, view: &View, now: Mome
         && !host::server_runs(group, member, view, now)
 }
 
+/// Whether a member was declared lost, and its site has no node yet.
+pub(crate) fn lacks_a_node(group: &Group, member: &MemberSpec, view: &View) -> bool {
+    group.lost_sites.members.contains(&member.name) && !view.sites().contains(&member.site)
+}
+
 /// Whether a lost member is back with data, which may have acknowledged writes that the primary lacks. It is fenced,
 /// but gets no copy before an operator has given its site a node again.
 pub(crate) fn keeps_its_data(group: &Group, member: &MemberSpec, view: &View) -> bool {
-    group.lost_sites.members.contains(&member.name)
-        && !view.sites().contains(&member.site)
+    lacks_a_node(group, member, view)
         && view
             .freshest(&group.spec.name, &member.name)
             .is_some_and(|(_, status)| status.keys > 0 || status.loading)

@@ -80,6 +80,7 @@ async fn long_a_primary_serves_alone_until_another_site_has_its_writes() {
     refound::admit(&d, 2).await;
     remedy::gone(&d, "serves_alone").await;
     remedy::gone(&d, "lost_member_back").await;
+    assert_eq!(remedy::command(&d, "standby_down").await, "primacy site replace west");
     assert_eq!(count(&d, 1).await, ":4\r\n");
 
     d.group.member("north-a").unwrap().kill().unwrap();

@@ -4,6 +4,8 @@ use super::{Finding, FindingKind, Remedy};
 use crate::view::Facts;
 use crate::{Group, MemberSpec, SiteName, lost_sites};
 
+const WITH_A_HOST: &str = "when that site has a host again,";
+
 pub(super) fn findings(facts: &Facts<'_>, group: &Group) -> Vec<Finding> {
     let kept =
         group.spec.members.iter().filter(|member| lost_sites::keeps_its_data(group, member, facts.view));
@@ -24,10 +26,16 @@ fn serves_alone(facts: &Facts<'_>, group: &Group) -> Option<Finding> {
     let risk = if group.spec.has_data() { lost_sites::RISK } else { "no other site could take over" };
     let sites = facts.view.sites();
     let remedy = match group.spec.members.iter().find(|member| !sites.contains(&member.site)) {
-        Some(member) => rejoin(group, &member.site, "when that site has a host again,"),
+        Some(member) => rejoin(group, &member.site, WITH_A_HOST),
         None => Remedy::repair("start a standby at another site, and let it catch up"),
     };
     Some(Finding::new(FindingKind::ServesAlone, format!("it serves from one site: {risk}")).remedy(remedy))
+}
+
+/// The remedy for a member whose site was declared lost. Its host must stay off, because it has a node of the former cluster.
+pub(super) fn replacement(facts: &Facts<'_>, group: &Group, member: &MemberSpec) -> Option<Remedy> {
+    let is_lost = facts.state.refounding.is_some() && lost_sites::lacks_a_node(group, member, facts.view);
+    is_lost.then(|| rejoin(group, &member.site, WITH_A_HOST))
 }
 
 /// `init` sets up no Redis Cluster.

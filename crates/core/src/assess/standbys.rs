@@ -1,6 +1,6 @@
 //! Which standbys follow the primary and can be promoted.
 
-use super::{Finding, FindingKind, Remedy, Source, Surroundings, kafka};
+use super::{Finding, FindingKind, Remedy, Source, Surroundings, alone, kafka};
 use crate::detect::{self, Health};
 use crate::view::Facts;
 use crate::{Group, GroupKind, MemberSpec, confirmation};
@@ -58,7 +58,7 @@ pub(super) fn findings(
         let MemberSpec { name, address, .. } = standby;
         let down = |state: &str, remedy: String| {
             Finding::new(FindingKind::StandbyDown, format!("{name} at {address} {state}"))
-                .remedy(Remedy::Repair(remedy))
+                .remedy(alone::replacement(facts, group, standby).unwrap_or(Remedy::Repair(remedy)))
         };
         let finding = match health(facts, group, standby) {
             Health::Dead => down("is dead", format!("start {name}")),
