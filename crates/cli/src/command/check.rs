@@ -144,7 +144,7 @@ fn gates_without_group(node: &NodeConfig, groups: &[GroupSpec]) -> Vec<Problem> 
 
 /// A group can be observed only from sites that have a node.
 fn sites_without_node(groups: &[GroupSpec], node: &NodeConfig) -> Vec<Problem> {
-    let sites: Vec<_> = node.founding_sites().into_values().collect();
+    let sites: Vec<_> = node.founding_sites().into_values().chain([node.node.site.clone()]).collect();
     let members = groups.iter().flat_map(|group| group.members.iter().map(move |member| (group, member)));
     members
         .filter(|(_, member)| !sites.contains(&member.site))

@@ -328,7 +328,7 @@ fn late(forecast: &Forecast, rto_ms: u64) -> Option<Finding> {
     let time = |ms| humantime::format_duration(Duration::from_millis(ms)).to_string();
     let takes = forecast
         .ms
-        .map_or_else(|| "waits for an operator".to_owned(), |ms| format!("takes about {}", time(ms)));
+        .map_or_else(|| "would wait for an operator".to_owned(), |ms| format!("takes about {}", time(ms)));
     forecast.ms.is_none_or(|ms| ms > rto_ms).then(|| {
         let detail = format!("rto {} would be missed: {} {takes}", time(rto_ms), forecast.fault);
         Finding::new(FindingKind::WouldMiss, detail).remedies(forecast.remedies.clone())

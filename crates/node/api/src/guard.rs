@@ -125,7 +125,8 @@ impl Guard {
     pub(crate) fn check_open(&self, origin: &Origin) -> Result<(), Refusal> {
         if self.config.is_closed() {
             let message = "this cluster serves only callers with an identity; name its authority and your certificate or \
-                           token: --ca-file, with --cert-file and --key-file, or with --token-file; a certificate \
+                           token: --ca-file, with --cert-file and --key-file, or with --token-file; on the host of \
+                           a node, --as-node /etc/primacy/node.toml; a certificate \
                            needs a name that has no space at its ends, and does not begin with node: or token:";
             return Err(stranger(origin, message));
         }
