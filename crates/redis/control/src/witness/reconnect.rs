@@ -71,7 +71,7 @@ async fn over(socket: &Socket) {
 }
 
 async fn attach_for_ever(shared: &Shared, link: &Link) {
-    let mut pauses = Pauses::default();
+    let mut pause = Duration::ZERO;
     loop {
         let began = now();
         let outcome = attach_and_stream(shared, link).await;
@@ -80,7 +80,7 @@ async fn attach_for_ever(shared: &Shared, link: &Link) {
             Ok(end) => {
                 shared.ended(end);
                 if now().since(began) >= LASTING {
-                    pauses = Pauses::default();
+                    pause = Duration::ZERO;
                 }
             }
             Err(Off { detail, wait }) => {
@@ -90,22 +90,10 @@ async fn attach_for_ever(shared: &Shared, link: &Link) {
                 }
             }
         }
-        pauses.take().await;
-    }
-}
-
-/// The pauses between attempts: none at first, then 10 ms, doubling to 500 ms.
-#[derive(Default)]
-struct Pauses {
-    next: Duration,
-}
-
-impl Pauses {
-    async fn take(&mut self) {
-        if !self.next.is_zero() {
-            sleep(self.next).await;
+        if !pause.is_zero() {
+            sleep(pause).await;
         }
-        self.next = (self.next * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+        pause = (pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
     }
 }
 
