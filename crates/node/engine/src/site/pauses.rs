@@ -20,7 +20,7 @@ impl Pauses {
     }
 
     pub(super) fn take(&mut self) -> Duration {
-        let next = (self.0 * 2).min(PAUSE_MAX);
+        let next = (self.0 * 5 / 4).min(PAUSE_MAX);
         std::mem::replace(&mut self.0, next)
     }
 }
