@@ -453,6 +453,13 @@ async fn send_ends(
     }
 }
 
+/// A copy begins at the offset of a standby. That is ahead of the witness, which reads late unless a reader waits.
+async fn until_filled(tail: &Tail, offset: u64) {
+    let mut progress = tail.progress();
+    tail.want(offset);
+    while tail.end() < offset && !tail.sealed() && progress.changed().await.is_ok() {}
+}
+
 /// Sends the bytes of a tail after `from`. With `follow`, continues as the tail grows until it is sealed, and
 /// sends an empty chunk as a sign of life.
 pub fn send(
@@ -464,6 +471,9 @@ pub fn send(
     Box::pin(async move {
         if from == FROM_ITS_END {
             return send_ends(&tail, follow, chunks).await;
+        }
+        if follow {
+            let _ = timeout(SIGN_OF_LIFE_EVERY, until_filled(&tail, from)).await;
         }
         let mut progress = tail.progress();
         let mut at_bytes = from;
@@ -528,5 +538,17 @@ mod tests {
             assert_eq!(end, (9, 0));
         }
         sending.await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_follower_that_is_ahead_waits_for_the_tail() {
+        let tail = Tail::new("h".to_owned(), 3, 1 << 20);
+        let (chunks, mut sent) = tokio::sync::mpsc::channel(2);
+        let mut sending = send(tail.clone(), 5, true, &chunks);
+        assert!(futures::FutureExt::now_or_never(&mut sending).is_none());
+        tail.append(3, b"abcd").unwrap();
+        tail.seal();
+        sending.await;
+        assert_eq!(sent.recv().await.unwrap().unwrap(), v1::TailChunk { at_bytes: 5, data: "cd".into() });
     }
 }
