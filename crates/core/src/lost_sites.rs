@@ -30,7 +30,7 @@ pub enum SiteWaiver {
     NotGiven,
     /// It holds until another site has every write.
     InForce,
-    /// It has ended while the primary had this epoch.
+    /// It has ended while the primary had this epoch, or the keys then stopped to allow the same.
     Ended(Epoch),
 }
 
@@ -108,6 +108,18 @@ pub(crate) fn follow(group: &mut Group) {
         primary.sync_standby.as_ref().is_some_and(|standby| standby.stage == SyncStage::Complete);
     if lost.waiver == SiteWaiver::InForce && (has_remote_copy || has_standby || !waits_for_a_site(spec)) {
         lost.waiver = SiteWaiver::Ended(primary.epoch);
+    }
+}
+
+/// Notes that the former keys let gates acknowledge writes which no other site has.
+pub(crate) fn after_change(group: &mut Group, before: &GroupSpec) {
+    let always_waits = |spec: &GroupSpec| spec.is_redis() && waits_for_a_site(spec) && !spec.may_degrade();
+    if let Some(primary) = &group.primary
+        && always_waits(&group.spec)
+        && !always_waits(before)
+        && group.lost_sites.waiver != SiteWaiver::InForce
+    {
+        group.lost_sites.waiver = SiteWaiver::Ended(primary.epoch);
     }
 }
 

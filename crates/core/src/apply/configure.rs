@@ -45,6 +45,7 @@ pub(super) fn apply(
             note_new_members(group, &before);
             super::short_leases::after_change(group, &before);
             super::sync_standby::after_change(group, &before);
+            crate::lost_sites::after_change(group, &before);
             events.extend(count_new_members(group, &before));
         } else {
             let group = Group {

@@ -58,13 +58,20 @@ pub(crate) fn gates_lose_nothing(
     let has_ended = copy.sealed
         || matches!(until, Until::Gone(at) if copy.at >= at.after(ARRIVED_AFTER))
         || (!copy.covers && view.is_heard(node, now) && super::witness_is_silent(group, view, now));
-    // The last replies of a degraded group relied on the witness alone.
-    let since = view.copy_node_since.get(name).copied().unwrap_or(now);
-    let was_degraded =
-        group.may_have_degraded() && !group.is_fenced_by_gates() && now < view.times.lease_over(since);
     (has_ended || tail == Tail::At(node))
-        && !was_degraded
+        && has_degraded_writes(group, view, reach_bytes, now)
         && has_all_of(&|node| view.remote_copies.contains_key(&(name.clone(), node)))
+}
+
+/// Whether data up to `reach_bytes` has all that gates acknowledged without a remote copy. A gate that is cut off goes
+/// on in that way until its lease ends, so only a later sample of the primary proves it.
+fn has_degraded_writes(group: &Group, view: &View, reach_bytes: u64, now: Moment) -> bool {
+    if !group.may_have_degraded() || group.is_fenced_by_gates() {
+        return true;
+    }
+    let ended = view.times.lease_over(view.copy_node_since.get(&group.spec.name).copied().unwrap_or(now));
+    view.last_of_primary(group).is_some_and(|(at, _)| at >= ended)
+        && !is_behind_since(group, view, reach_bytes, ended)
 }
 
 /// Whether the last replies relied on this witness. A node that is appointed again has a tail from before, and the

@@ -66,6 +66,20 @@ fn a_survivor_serves_alone_only_by_the_word_of_an_operator_and_until_another_sit
 }
 
 #[test]
+fn stricter_keys_do_not_cover_the_earlier_writes_of_the_primary() {
+    let mut scene = redis();
+    let mut spec = scene.group.spec.clone();
+    spec.keys().durability = Durability::Site;
+    scene.commit(&Command::ConfigureGroups {
+        groups: vec![spec],
+        prune: false,
+        by: "ops".to_owned(),
+        at: WALL,
+    });
+    assert_eq!(scene.group.lost_sites.waiver, SiteWaiver::Ended(scene.group.epoch_last()));
+}
+
+#[test]
 fn a_lost_server_that_returns_with_data_is_admitted_only_when_its_site_has_a_node() {
     let mut scene = redis();
     scene.primary().fence.replicas.remove(&member("west"));

@@ -207,12 +207,13 @@ fn rescued(
     let wrote_on =
         lost != counted && tail_node == t.rescue && matches!(t.proof, Some(Proof::Acknowledged { .. }));
     let time = time.map(|time| if wrote_on { until_fenced(time, t, t.phase_since) } else { time });
+    let gates_lose_nothing = time.is_some_and(|time| time.gates_lose_nothing);
     let (lost, note) = if complete {
         (
             residue,
             format!("{} has read the tail to its end at {}: {fetched_bytes} bytes", t.to, end.offset_bytes),
         )
-    } else if relied_on && lost == counted {
+    } else if relied_on && lost == counted && (gates_lose_nothing || !group.may_have_degraded()) {
         let note = format!(
             "{} has read all that another site held: {fetched_bytes} bytes; no reply relied on more",
             t.to
@@ -223,7 +224,6 @@ fn rescued(
     };
     let (group, epoch, end) = (t.group.clone(), t.epoch, Some(end.clone()));
     let is_residue = complete && residue != t.lost;
-    let gates_lose_nothing = time.is_some_and(|time| time.gates_lose_nothing);
     let lost_time = if is_residue { Some(LossTime { gates_lose_nothing, ..last_turn_time() }) } else { time };
     Command::ConfirmRescue { group, epoch, end, fetched_bytes, lost, lost_time, note, at }
 }
