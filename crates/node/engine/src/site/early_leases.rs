@@ -72,7 +72,8 @@ impl EarlyLeaseRequests {
             message.set_timeout(EARLY_WAIT + EARLY_SLACK);
             let mut client = SiteClient::new(channel);
             let answered = timeout(EARLY_WAIT + EARLY_SLACK, client.renew(message)).await;
-            let granted = answered.ok().and_then(Result::ok).map(|response| read(response.into_inner()));
+            let granted =
+                answered.ok().and_then(Result::ok).map(|response| read(response.into_inner(), &asks));
             EarlyLease { asks, asked_at: at, granted: granted.unwrap_or_default() }
         }));
         None

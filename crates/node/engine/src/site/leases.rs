@@ -50,6 +50,8 @@ struct Lease {
     epoch: Epoch,
     until: Moment,
     replies_until: Moment,
+    /// The same by the leases that were requested with [`LeaseNeed::on_witness`].
+    on_witness_until: Moment,
     witness_until: Moment,
     /// Until when this node may run the mirror into each member.
     mirrors_until: BTreeMap<MemberName, Moment>,
@@ -109,6 +111,11 @@ impl Leases {
     /// Until when the primary of `epoch` stays the primary, so that its replies may pass. That time may be past.
     pub(super) fn replies(&self, group: &GroupName, epoch: Epoch) -> Option<Moment> {
         self.held(group, epoch).map(|lease| lease.replies_until)
+    }
+
+    /// The same for a degraded group. A node that lags may apply that state after its end, while it has a later lease.
+    pub(super) fn degraded_replies(&self, group: &GroupName, epoch: Epoch) -> Option<Moment> {
+        self.held(group, epoch).map(|lease| lease.on_witness_until)
     }
 
     /// Until when this node may be the witness.
@@ -182,6 +189,7 @@ impl Leases {
             epoch: grant.epoch,
             until,
             replies_until,
+            on_witness_until: Moment::default(),
             witness_until: Moment::default(),
             mirrors_until: BTreeMap::new(),
         };
@@ -194,6 +202,9 @@ impl Leases {
         }
         lease.until = lease.until.max(until);
         lease.replies_until = lease.replies_until.max(replies_until);
+        if grant.on_witness {
+            lease.on_witness_until = lease.on_witness_until.max(replies_until);
+        }
         if grant.witness {
             lease.witness_until = lease.witness_until.max(until);
         }
@@ -358,7 +369,7 @@ fn ask(
         let request = request(me, &asks, Duration::ZERO);
         let answered = timeout(within, first_answer(ways, &request, within)).await.ok().flatten();
         let (way, granted) =
-            answered.map(|(by, response)| (RequestRoute { by, leader }, read(response))).unzip();
+            answered.map(|(by, response)| (RequestRoute { by, leader }, read(response, &asks))).unzip();
         Answer { asked_at, granted, way }
     })
 }
@@ -426,13 +437,15 @@ async fn first_answer(
 }
 
 /// The granted leases. All of them last for the shortest time in the answer.
-pub(super) fn read(response: v1::RenewResponse) -> LeaseGrants {
+pub(super) fn read(response: v1::RenewResponse, asks: &[LeaseAsk]) -> LeaseGrants {
+    let on_witness: BTreeSet<_> =
+        asks.iter().filter(|ask| ask.on_witness).map(|ask| &ask.group).collect_ordered();
     let ttl_us = response.grants.iter().map(|grant| grant.ttl_us).min().unwrap_or_default();
     let leases = response.grants.into_iter().filter_map(|grant| {
         let group = GroupName::new(grant.group).ok()?;
         let mirrors = grant.mirrors.into_iter().map(MemberName::new).collect::<Result<_, _>>().ok()?;
         let (epoch, closed_before) = (Epoch(grant.epoch), Moment::default());
-        let (witness, on_witness) = (grant.witness, false);
+        let (witness, on_witness) = (grant.witness, on_witness.contains(&group));
         Some(LeaseAsk {
             group,
             epoch,
@@ -462,7 +475,7 @@ mod tests {
             ttl_us: ttl.as_micros() as u64,
             mirrors: vec![],
         });
-        leases.take_in(at, read(v1::RenewResponse { grants: grants.into() }), &[short.clone()].into());
+        leases.take_in(at, read(v1::RenewResponse { grants: grants.into() }, &[]), &[short.clone()].into());
         assert_eq!(leases.replies(&short, Epoch(7)), Some(at.after(short_leases::TTL)));
         let others = [
             leases.replies(&long, Epoch(7)),
@@ -470,5 +483,19 @@ mod tests {
             leases.witness(&short, Some(Epoch(7)), at),
         ];
         assert_eq!(others, [Some(at.after(ttl)); 3]);
+    }
+
+    #[test]
+    fn a_degraded_gate_relies_only_on_a_lease_that_it_requested_as_such() {
+        let (leases, group) = (Leases::new(Moment(0), WallTime(0)), GroupName::new("g").unwrap());
+        let grant = v1::LeaseGrant { group: group.to_string(), epoch: 7, ttl_us: 100, ..Default::default() };
+        let response = v1::RenewResponse { grants: vec![grant] };
+        let ask = read(response.clone(), &[]).leases.remove(0);
+        for (at, on_witness) in [(1, true), (50, false)] {
+            let granted = read(response.clone(), &[LeaseAsk { on_witness, ..ask.clone() }]);
+            leases.take_in(Moment(at), granted, &BTreeSet::new());
+        }
+        assert_eq!(leases.replies(&group, Epoch(7)), Some(Moment(150)));
+        assert_eq!(leases.degraded_replies(&group, Epoch(7)), Some(Moment(101)));
     }
 }

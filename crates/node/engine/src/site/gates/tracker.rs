@@ -95,7 +95,12 @@ impl Gates {
             followed.insert(name.clone(), follow(services, group, at)?);
         }
         let tracker = followed.get(name)?.tracker.clone();
-        if let Some(until) = services.leases.replies(name, epoch)
+        let leased_until = if group.primary.as_ref()?.degraded {
+            services.leases.degraded_replies(name, epoch)
+        } else {
+            services.leases.replies(name, epoch)
+        };
+        if let Some(until) = leased_until
             && tracker.leased_until_us.fetch_max(until.0, Ordering::SeqCst) < until.0
         {
             tracker.renewals.send(until);
