@@ -298,6 +298,7 @@ mod tests {
                 degraded: false,
                 short_leases: None,
                 new_members: std::collections::BTreeMap::new(),
+                was_async: false,
             }),
             transition: None,
             paused: None,

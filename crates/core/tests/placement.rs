@@ -58,6 +58,7 @@ fn add(
         degraded: false,
         short_leases: None,
         new_members: std::collections::BTreeMap::new(),
+        was_async: false,
     };
     let name = GroupName::new(name)?;
     let group = Group {

@@ -42,6 +42,9 @@ pub(super) fn apply(
             }
             let before = std::mem::replace(&mut group.spec, spec.clone());
             group.revision = revision;
+            if let Some(primary) = &mut group.primary {
+                primary.was_async |= spec.holds_replies() && !before.holds_replies();
+            }
             note_new_members(group, &before);
             super::short_leases::after_change(group, &before);
             super::sync_standby::after_change(group, &before);

@@ -303,6 +303,7 @@ pub(super) fn confirm_promotion(
         sync_standby: None,
         short_leases: None,
         new_members: std::collections::BTreeMap::new(),
+        was_async: false,
     });
     super::sync_standby::after_promotion(group, &transition);
     group.transition = Some(transition);

@@ -29,7 +29,8 @@ pub(crate) fn gates_lose_nothing(
         status.replid == *replid && !status.condition.from_disk && !primary.new_members.contains_key(to);
     let has_gates =
         group.is_fenced_by_gates() || of_group(&view.gates, name).any(|(_, report)| report.has_gates());
-    if !(group.spec.holds_replies() && has_gates && has_followed) || shards::slots_move(group, view) {
+    let all_held = group.spec.holds_replies() && (!primary.was_async || group.is_fenced_by_gates());
+    if !(all_held && has_gates && has_followed) || shards::slots_move(group, view) {
         return false;
     }
     let witness = view.witness(group);

@@ -117,6 +117,8 @@ pub struct Primary {
     /// The members that were added under this epoch and that a gate may not know of, each with the revision that
     /// added it. They are not promoted: see [`crate::confirmation`].
     pub new_members: BTreeMap<MemberName, Revision>,
+    /// Whether the group has left `durability = "async"` under this epoch. A gate that missed that holds no replies.
+    pub was_async: bool,
 }
 
 /// The group is paused: the rules start no transition.

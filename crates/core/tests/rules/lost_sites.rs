@@ -68,6 +68,7 @@ fn a_survivor_serves_alone_only_by_the_word_of_an_operator_and_until_another_sit
 #[test]
 fn stricter_keys_do_not_cover_the_earlier_writes_of_the_primary() {
     let mut scene = redis();
+    scene.group.spec.keys().durability = Durability::Async;
     let mut spec = scene.group.spec.clone();
     spec.keys().durability = Durability::Site;
     scene.commit(&Command::ConfigureGroups {
@@ -77,6 +78,7 @@ fn stricter_keys_do_not_cover_the_earlier_writes_of_the_primary() {
         at: WALL,
     });
     assert_eq!(scene.group.lost_sites.waiver, SiteWaiver::Ended(scene.group.epoch_last()));
+    assert!(scene.primary().was_async);
 }
 
 #[test]

@@ -97,6 +97,7 @@ pub(crate) fn of(kind: GroupKind) -> Scene {
         degraded: false,
         short_leases: None,
         new_members: std::collections::BTreeMap::new(),
+        was_async: false,
     };
     let group = Group {
         spec: common::group(GroupName::new("features").unwrap(), kind, members.collect()),

@@ -100,6 +100,7 @@ impl From<&Primary> for v1::PrimaryRecord {
                 in_force: leases.stage == LeaseStage::InForce,
             }),
             new_members: new_members_to_wire(&primary.new_members),
+            was_async: primary.was_async,
         }
     }
 }
@@ -123,6 +124,7 @@ impl TryFrom<v1::PrimaryRecord> for Primary {
                 stage: lease_stage(leases.in_force),
             }),
             new_members: new_members_of_wire(&primary.new_members, "new_members")?,
+            was_async: primary.was_async,
         })
     }
 }

@@ -363,6 +363,7 @@ fn primary() -> impl Strategy<Value = Primary> {
             witness,
             copy_node,
             degraded,
+            was_async: new_members.is_empty(),
             new_members,
         },
     )

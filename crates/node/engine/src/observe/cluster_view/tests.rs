@@ -242,6 +242,7 @@ fn a_node_that_knows_a_weaker_durability_than_committed_gets_no_lease() {
         degraded: false,
         short_leases: None,
         new_members: std::collections::BTreeMap::new(),
+        was_async: false,
     });
     cluster_view.begin_leading(Term(3), Moment(1), &state);
     let granted = |state: &State, on_witness| {
