@@ -99,7 +99,7 @@ pub(crate) trait FailoverSystem {
     /// Starts writers that find the primary in the usual way of this side.
     async fn workload(&self, writers: Writers, key_prefix: &str) -> Result<Workload>;
 
-    /// Waits until all members follow one primary other than `old`, and returns its name.
+    /// Waits until `old` was replaced and all members follow one primary, and returns its name.
     async fn settled(&mut self, old: &str) -> Result<String>;
 
     /// The loss that this side has reported since the last call, in bytes of the stream. `None` if it reports

@@ -1,6 +1,7 @@
 //! Redis Sentinel with a careful configuration: three Sentinels, two replicas, quorum 2 and
 //! `down-after-milliseconds 1000`.
 
+use std::collections::HashMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -19,6 +20,8 @@ const SITES: [&str; 3] = ["east", "north", "west"];
 pub(crate) struct SentinelDeployment {
     group: RedisGroup,
     sentinels: Vec<RedisSentinel>,
+    /// The config epoch before the last fault.
+    ready_epoch: u64,
     // The last field, so that the processes end before their data is removed.
     _workdir: Workdir,
 }
@@ -46,7 +49,7 @@ impl SentinelDeployment {
             options.host = wan.map(|wan| wan.host(site).cloned()).transpose()?;
             sentinels.push(RedisSentinel::start(options).await?);
         }
-        let deployment = Self { group, sentinels, _workdir: workdir };
+        let deployment = Self { group, sentinels, ready_epoch: 0, _workdir: workdir };
         deployment.wait_discovered().await?;
         Ok(deployment)
     }
@@ -56,6 +59,19 @@ impl SentinelDeployment {
             sentinel.wait_discovered(2, SITES.len() as u32 - 1, SETTLE_DEADLINE).await?;
         }
         Ok(())
+    }
+
+    /// The config epoch that all Sentinels have reached. Each promotion raises it.
+    async fn epoch(&self) -> Result<u64> {
+        let mut lowest = u64::MAX;
+        for sentinel in &self.sentinels {
+            let fields: HashMap<String, String> = redis::cmd("SENTINEL")
+                .arg(&["MASTER", GROUP])
+                .query_async(&mut sentinel.connection().await?)
+                .await?;
+            lowest = lowest.min(fields.get("config-epoch").context("Sentinel names no epoch")?.parse()?);
+        }
+        Ok(lowest)
     }
 
     /// The name of the member that all Sentinels call primary.
@@ -79,6 +95,7 @@ impl FailoverSystem for SentinelDeployment {
     async fn ready(&mut self) -> Result<String> {
         let primary = wait_for("the Sentinels to agree", SETTLE_DEADLINE, || self.primary()).await?;
         self.wait_discovered().await?;
+        self.ready_epoch = self.epoch().await?;
         Ok(primary)
     }
 
@@ -108,10 +125,10 @@ impl FailoverSystem for SentinelDeployment {
     }
 
     async fn settled(&mut self, old: &str) -> Result<String> {
-        // Asks again each time, because on a busy machine the Sentinels may fail over once more.
+        // Asks again each time, because the Sentinels may fail over once more, even back to `old`.
         wait_for("all to follow the primary of the Sentinels", SETTLE_DEADLINE, async || {
+            ensure!(self.epoch().await? > self.ready_epoch, "a Sentinel has not replaced {old}");
             let now = self.primary().await?;
-            ensure!(now != old, "the Sentinels still name {now}");
             self.group.wait_replicating(&now, Duration::from_millis(200)).await?;
             Ok(now)
         })
@@ -128,6 +145,7 @@ mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
     use super::super::{Fault, count, run_trial};
     use super::*;
+    use primacy_testbed::RedisAddress;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn long_sentinel_fails_over_twice() {
@@ -139,5 +157,25 @@ mod tests {
             crate::progress!("{outage:?}");
             assert!(outage > DOWN_AFTER && outage < Duration::from_secs(10), "{outage:?}");
         }
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn long_sentinel_settles_at_the_old_primary_after_a_second_failover() {
+        let mut peer = SentinelDeployment::start(None).await.unwrap();
+        let old = run_trial(&mut peer, Fault::Kill, Writers::steady(), "back").await.unwrap().old;
+        peer.settled(&old).await.unwrap();
+        let server = RedisAddress::new(peer.group.member(&old).unwrap().address());
+        let prefer = redis::cmd("CONFIG").arg(&["SET", "replica-priority", "1"]).clone();
+        prefer.exec_async(&mut server.connect().await.unwrap()).await.unwrap();
+        let back = wait_for("the old primary to be promoted", SETTLE_DEADLINE, async || {
+            if peer.primary().await? == old {
+                return Ok(());
+            }
+            let mut sentinel = peer.sentinels[0].connection().await?;
+            redis::cmd("SENTINEL").arg(&["FAILOVER", GROUP]).exec_async(&mut sentinel).await?;
+            Err(anyhow!("a failover has begun"))
+        });
+        back.await.unwrap();
+        assert_eq!(peer.settled(&old).await.unwrap(), old);
     }
 }
