@@ -118,8 +118,12 @@ async fn long_a_partition_without_a_leader_delays_a_commit_only_if_it_has_transa
         write(&pair.a, topic, 0, 30, 10, &[]).await;
         until_copied(&mirror, &pair.a, topic).await;
     }
-    let producer: FutureProducer = client(&pair.a).set("transactional.id", "billing").create().unwrap();
-    producer.init_transactions(DEADLINE).unwrap();
+    let start_producer = || {
+        let producer: FutureProducer = client(&pair.a).set("transactional.id", "billing").create().unwrap();
+        producer.init_transactions(DEADLINE).unwrap();
+        producer
+    };
+    let producer = start_producer();
     let listed = list_transactions(&Cluster::new(access(&pair.a)).unwrap(), &TransactionStage::ALL).await;
     let (id, producer_id) = listed.unwrap().into_iter().find(|(id, _)| id == "billing").unwrap();
     let consumer: BaseConsumer = client(&pair.a).set("group.id", "t-billing").create().unwrap();
@@ -127,7 +131,7 @@ async fn long_a_partition_without_a_leader_delays_a_commit_only_if_it_has_transa
     let obstacle = async |waiter, ends| {
         confirmer.confirm(CopyQuestion { waiter, ends }, Terms::default()).await.unwrap().obstacle
     };
-    let commit = async |offset| {
+    let commit = async |producer: &FutureProducer, offset| {
         let mut offsets = TopicPartitionList::new();
         offsets.add_partition_offset("t-results", 0, Offset::Offset(offset)).unwrap();
         producer.begin_transaction().unwrap();
@@ -143,15 +147,17 @@ async fn long_a_partition_without_a_leader_delays_a_commit_only_if_it_has_transa
         .await
     };
     tokio::time::timeout(DEADLINE, confirmer.has_everything()).await.unwrap();
-    assert_eq!(commit(1).await, None);
+    assert_eq!(commit(&producer, 1).await, None);
 
     pair.a.broker(3).unwrap().shut_down().await.unwrap();
-    assert_eq!(commit(2).await, None);
+    // librdkafka 2.12 can wait forever for a cached group coordinator that has left (its issue 5511).
+    let producer = start_producer();
+    assert_eq!(commit(&producer, 2).await, None);
     assert_eq!(group(&pair.b, "t-results", "t-billing").await[&0], 2);
 
     let announced = (0..3).map(|index| (("t-scratch".into(), index), IN_TRANSACTION)).collect();
     assert_eq!(obstacle(Waiter::Write, announced).await, None);
-    let why = commit(3).await.unwrap();
+    let why = commit(&producer, 3).await.unwrap();
     assert!(why.contains("the leader of t-scratch-"), "{why}");
     assert_eq!(group(&pair.b, "t-results", "t-billing").await[&0], 2);
 }
