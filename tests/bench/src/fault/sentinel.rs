@@ -9,12 +9,15 @@ use anyhow::{Context, Result, anyhow, ensure};
 use primacy_testbed::load::SentinelLocate;
 use primacy_testbed::{RedisGroup, RedisSentinel, SentinelOptions, Target, Workdir, wait_for};
 use primacy_wan::Wan;
+use redis::FromRedisValue;
 
 use super::{FailoverSystem, SETTLE_DEADLINE, Workload, Writers};
 
 const GROUP: &str = "features";
 const DOWN_AFTER: Duration = Duration::from_secs(1);
 const SITES: [&str; 3] = ["east", "north", "west"];
+
+type Fields = HashMap<String, String>;
 
 /// Three Redis servers and three Sentinels. Dropping it kills them and removes their data.
 pub(crate) struct SentinelDeployment {
@@ -61,30 +64,38 @@ impl SentinelDeployment {
         Ok(())
     }
 
+    /// The answer of each Sentinel to a question about the group.
+    async fn ask_all<T: FromRedisValue>(&self, question: &str) -> Result<Vec<T>> {
+        let mut answers = Vec::new();
+        for sentinel in &self.sentinels {
+            let mut connection = sentinel.connection().await?;
+            answers.push(redis::cmd("SENTINEL").arg(&[question, GROUP]).query_async(&mut connection).await?);
+        }
+        Ok(answers)
+    }
+
     /// The config epoch that all Sentinels have reached. Each promotion raises it.
     async fn epoch(&self) -> Result<u64> {
         let mut lowest = u64::MAX;
-        for sentinel in &self.sentinels {
-            let fields: HashMap<String, String> = redis::cmd("SENTINEL")
-                .arg(&["MASTER", GROUP])
-                .query_async(&mut sentinel.connection().await?)
-                .await?;
+        for fields in self.ask_all::<Fields>("MASTER").await? {
             lowest = lowest.min(fields.get("config-epoch").context("Sentinel names no epoch")?.parse()?);
         }
         Ok(lowest)
     }
 
+    /// A Sentinel that has last seen a replica as a primary would undo its promotion at once.
+    async fn check_replicas_seen(&self) -> Result<()> {
+        for replica in self.ask_all::<Vec<Fields>>("REPLICAS").await?.concat() {
+            let role = replica.get("role-reported").context("Sentinel names no role")?;
+            ensure!(role == "slave", "a Sentinel has last seen a replica as {role}");
+        }
+        Ok(())
+    }
+
     /// The name of the member that all Sentinels call primary.
     async fn primary(&self) -> Result<String> {
-        let mut known = Vec::new();
-        for sentinel in &self.sentinels {
-            let (host, port): (String, u16) = redis::cmd("SENTINEL")
-                .arg("get-master-addr-by-name")
-                .arg(GROUP)
-                .query_async(&mut sentinel.connection().await?)
-                .await?;
-            known.push(format!("{host}:{port}"));
-        }
+        let named = self.ask_all::<(String, u16)>("get-master-addr-by-name").await?;
+        let known: Vec<_> = named.iter().map(|(host, port)| format!("{host}:{port}")).collect();
         let agreed = known.iter().all(|address| Some(address) == known.first());
         let server = self.group.servers().find(|server| agreed && server.address() == known[0]);
         server.map(|server| server.name().to_owned()).ok_or_else(|| anyhow!("no common primary: {known:?}"))
@@ -93,6 +104,7 @@ impl SentinelDeployment {
 
 impl FailoverSystem for SentinelDeployment {
     async fn ready(&mut self) -> Result<String> {
+        wait_for("the Sentinels to see the replicas", SETTLE_DEADLINE, || self.check_replicas_seen()).await?;
         let primary = wait_for("the Sentinels to agree", SETTLE_DEADLINE, || self.primary()).await?;
         self.wait_discovered().await?;
         self.ready_epoch = self.epoch().await?;
@@ -164,6 +176,7 @@ mod tests {
         let mut peer = SentinelDeployment::start(None).await.unwrap();
         let old = run_trial(&mut peer, Fault::Kill, Writers::steady(), "back").await.unwrap().old;
         peer.settled(&old).await.unwrap();
+        peer.ready().await.unwrap();
         let server = RedisAddress::new(peer.group.member(&old).unwrap().address());
         let prefer = redis::cmd("CONFIG").arg(&["SET", "replica-priority", "1"]).clone();
         prefer.exec_async(&mut server.connect().await.unwrap()).await.unwrap();
