@@ -16,6 +16,14 @@ pub(super) struct Record {
 }
 
 impl Record {
+    /// The records of a whole batch.
+    pub(super) fn all_of(header: &Header, bytes: &Bytes) -> Result<Vec<Record>, ReadError> {
+        let records =
+            batch::positioned(header, bytes).map_err(|bad| ReadError::Bad(bad, header.base_offset))?;
+        let is_stamped_by_broker = header.is_stamped_by_broker();
+        Ok(records.into_iter().map(|positioned| Record { positioned, is_stamped_by_broker }).collect())
+    }
+
     pub(super) fn offset(&self) -> i64 {
         self.positioned.offset
     }
@@ -71,11 +79,7 @@ impl<'a> Records<'a> {
     pub(super) async fn next_before(&mut self, end: i64) -> Result<Option<Record>, ReadError> {
         while self.rest.is_empty() && self.next < end {
             let Some((header, bytes)) = self.batch().await? else { break };
-            let records =
-                batch::positioned(&header, &bytes).map_err(|bad| ReadError::Bad(bad, header.base_offset))?;
-            let is_stamped_by_broker = header.is_stamped_by_broker();
-            self.rest
-                .extend(records.into_iter().map(|positioned| Record { positioned, is_stamped_by_broker }));
+            self.rest.extend(Record::all_of(&header, &bytes)?);
         }
         Ok(self.rest.pop_front_if(|record| record.offset() < end))
     }

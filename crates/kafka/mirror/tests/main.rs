@@ -17,5 +17,6 @@ mod security;
 mod settings;
 mod sites;
 mod ties;
+mod translated;
 mod unaligned;
 mod versions;

@@ -30,7 +30,7 @@ async fn write_at(cluster: &KafkaCluster, topic: &str, from_now_ms: i64) {
 }
 
 /// Deletes the records of partition 0 before an offset.
-async fn delete_before(cluster: &KafkaCluster, topic: &str, offset: i64) {
+pub(crate) async fn delete_before(cluster: &KafkaCluster, topic: &str, offset: i64) {
     let mut before = TopicPartitionList::new();
     before.add_partition_offset(topic, 0, Offset::Offset(offset)).unwrap();
     common::admin(cluster).delete_records(&before, &AdminOptions::new()).await.unwrap();

@@ -2,10 +2,10 @@
 
 use crate::decisions::{self, BatchDecision, RejoinRange};
 use crate::fencing::producers::Producers;
-use crate::records::Records;
+use crate::records::{Record, Records};
 use crate::{Gaps, Unaligned};
-use bytes::{Bytes, BytesMut};
-use primacy_kafka::batch::{self, Header, PositionedRecord};
+use bytes::Bytes;
+use primacy_kafka::batch::{self, Header};
 use primacy_kafka::calls::{ReadError, Reader};
 use primacy_kafka::progress::translation::Translation;
 use std::collections::VecDeque;
@@ -108,9 +108,9 @@ pub(super) struct ResumePoint {
 }
 
 /// Compares both clusters up to the target's end, without the gaps of the source. Before the first gap both
-/// must be equal. Behind it, the target must hold only batches of this mirror. Where such a batch does not
-/// match the source, the source is copied again from there. A batch that matches is one of this mirror,
-/// whatever its producer id.
+/// must be equal. Behind it, the target must hold only batches of this mirror. The source may have deleted some of
+/// them since. It is copied again from its first batch that the target lacks. A batch that matches is one of this
+/// mirror, whatever its producer id.
 pub(super) async fn rejoin(
     source: &mut Reader<'_>,
     target: &mut Reader<'_>,
@@ -171,36 +171,28 @@ pub(super) async fn rejoin(
             target.advance();
             continue;
         };
-        let thinned = !original.is_dense();
-        // Compressing the same records again may give other bytes, so compare them uncompressed.
-        let plain = |header: &Header, bytes: Bytes| {
-            let plain =
-                if thinned { batch::condense(header, &bytes).map(BytesMut::freeze) } else { Ok(bytes) };
-            plain.map_err(|bad| ReadError::Bad(bad, header.base_offset))
-        };
-        if !alike(&original, &plain(&original, bytes)?, &copy, &plain(&copy, copied)?) {
+        if !has_same_records(&original, &bytes, &copy, &copied)? {
             if is_foreign {
                 return Err(other_producer());
             }
-            tracing::warn!(
-                partition,
-                source = original.base_offset,
-                target = at,
-                to,
-                "the batch on the standby does not match the source, which is copied again from there"
-            );
-            break;
+            at = copy.end();
+            target.advance();
+            if at >= to {
+                tracing::warn!(
+                    partition,
+                    source = original.base_offset,
+                    to,
+                    "no batch on the standby matches the source, which is copied again from there"
+                );
+            }
+            continue;
         }
         producers.note_copy(&copy);
-        if thinned {
-            known.note_thinned(
-                original.base_offset,
-                original.end(),
-                copy.base_offset,
-                i64::from(original.count),
-            );
+        let count = i64::from(original.count);
+        if original.is_dense() {
+            known.note(original.base_offset, copy.base_offset, count);
         } else {
-            known.note(original.base_offset, copy.base_offset, i64::from(original.count));
+            known.note_thinned(original.base_offset, original.end(), copy.base_offset, count);
         }
         (next, at) = (original.end(), copy.end());
         source.advance();
@@ -263,13 +255,18 @@ async fn behind_gap(
     (copy, copied): &(Header, Bytes),
     producers: &Producers,
 ) -> Result<GapContent, ReadError> {
-    if alike(original, bytes, copy, copied) {
+    if has_same_records(original, bytes, copy, copied)? {
         return Ok(GapContent::Moved);
     }
     let mut by_mirror = true;
     skip_before(target, original.base_offset, |passed| by_mirror &= producers.wrote(passed)).await?;
     Ok(match target.peek().await? {
-        Some(next) if same(original, bytes, next) => GapContent::Equal,
+        Some((next, copied))
+            if next.base_offset == original.base_offset
+                && has_same_records(original, bytes, next, copied)? =>
+        {
+            GapContent::Equal
+        }
         Some((next, _)) if by_mirror && producers.wrote(next) => GapContent::OldCopy,
         // Compaction has removed all of it.
         None if by_mirror => GapContent::Equal,
@@ -293,11 +290,28 @@ async fn skip_before(
 /// Whether two batches are equal and at the same offsets.
 fn same(original: &Header, bytes: &[u8], (copy, copied): &(Header, Bytes)) -> bool {
     (copy.base_offset, copy.end()) == (original.base_offset, original.end())
-        && alike(original, bytes, copy, copied)
+        && has_same_digest(original, bytes, copy, copied)
 }
 
-/// Whether two batches hold the same records, according to a checksum over all of them.
-fn alike(original: &Header, bytes: &[u8], copy: &Header, copied: &[u8]) -> bool {
+/// Whether two batches hold the same records, at any offsets. Their bytes may differ: a broker compresses a batch
+/// as its topic demands, and corrects the latest timestamp in its header.
+fn has_same_records(
+    original: &Header,
+    bytes: &Bytes,
+    copy: &Header,
+    copied: &Bytes,
+) -> Result<bool, ReadError> {
+    if original.count != copy.count {
+        return Ok(false);
+    }
+    if has_same_digest(original, bytes, copy, copied) {
+        return Ok(true);
+    }
+    let (originals, copies) = (Record::all_of(original, bytes)?, Record::all_of(copy, copied)?);
+    Ok(originals.iter().zip(&copies).all(|(a, b)| a.is_like(b)))
+}
+
+fn has_same_digest(original: &Header, bytes: &[u8], copy: &Header, copied: &[u8]) -> bool {
     let timestamps = !copy.is_stamped_by_broker() && !original.is_stamped_by_broker();
     batch::digest(bytes, timestamps) == batch::digest(copied, timestamps)
 }
@@ -305,19 +319,15 @@ fn alike(original: &Header, bytes: &[u8], copy: &Header, copied: &[u8]) -> bool 
 /// Records of one cluster that the other one's reader has not reached yet.
 #[derive(Default)]
 struct UnmatchedRecords {
-    records: VecDeque<PositionedRecord>,
-    stamped: bool,
+    records: VecDeque<Record>,
 }
 
 impl UnmatchedRecords {
     /// Takes the records of the next batch from `next` on. Returns false at the end of the log.
     async fn refill(&mut self, reader: &mut Reader<'_>, next: i64) -> Result<bool, ReadError> {
         let Some((header, bytes)) = reader.peek().await?.cloned() else { return Ok(false) };
-        let positioned =
-            batch::positioned(&header, &bytes).map_err(|bad| ReadError::Bad(bad, header.base_offset))?;
-        let visible = positioned.into_iter().filter(|record| record.offset >= next && !header.is_control());
-        self.records.extend(visible);
-        self.stamped = header.is_stamped_by_broker();
+        let records = Record::all_of(&header, &bytes)?.into_iter();
+        self.records.extend(records.filter(|record| record.offset() >= next && !header.is_control()));
         reader.advance();
         Ok(true)
     }
@@ -343,11 +353,10 @@ async fn by_record(
             return Err(differs(next, "the source holds nothing there"));
         }
         while let (Some(a), Some(b)) = (original.records.front(), copy.records.front()) {
-            let timestamps = !copy.stamped && !original.stamped;
-            if a.offset != b.offset || a.body != b.body || (timestamps && a.timestamp != b.timestamp) {
-                return Err(differs(a.offset.min(b.offset), "its records differ"));
+            if a.offset() != b.offset() || !a.is_like(b) {
+                return Err(differs(a.offset().min(b.offset()), "its records differ"));
             }
-            next = a.offset + 1;
+            next = a.offset() + 1;
             original.records.pop_front();
             copy.records.pop_front();
         }
