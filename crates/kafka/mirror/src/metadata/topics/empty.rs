@@ -13,7 +13,8 @@ use std::time::Duration;
 /// Brokers apply a change a moment after the controller has accepted it.
 const APPLIED_AFTER: Duration = Duration::from_millis(250);
 
-/// How often to compare at most. A default of the standby shows only after the topic's own value is removed.
+/// How often to compare before the other topics go on. A default of the standby shows only after the topic's own
+/// value is removed.
 const ROUNDS_MAX: usize = 4;
 
 /// Copies the settings of those topics that have no records on the standby. Returns the topics that must wait.
@@ -38,9 +39,12 @@ pub(crate) async fn settle<'a>(
         .filter(|name| places(name).all(may_be_empty))
         .partition(|name| places(name).all(|place| ends.contains_key(&place)));
     let empty: Vec<&str> = empty.into_iter().collect();
-    for _ in 0..ROUNDS_MAX {
+    for round in 1..=ROUNDS_MAX {
         match copy_settings(context, survey, &empty).await {
             Ok(compared) if compared.is_settled => break,
+            Ok(compared) if round == ROUNDS_MAX => {
+                waiting.extend(empty.iter().filter(|name| !compared.ready.contains(**name)));
+            }
             Ok(_) => tokio::time::sleep(APPLIED_AFTER).await,
             Err(e) => {
                 // The status names an error that lasts, such as a missing right. The records are copied anyway.

@@ -263,6 +263,7 @@ async fn add_partitions(context: &Context, grown: &BTreeMap<String, i32>) -> Res
 }
 
 /// The result of a comparison of settings.
+#[derive(Default)]
 struct SettingsComparison {
     /// Topics, and how each of them still differs.
     differing: Vec<(String, String)>,
@@ -270,6 +271,8 @@ struct SettingsComparison {
     stamped: BTreeSet<String>,
     /// Whether the standby knew every topic, and had nothing to change that it accepts.
     is_settled: bool,
+    /// The topics that need not wait: the standby keeps the same records, or refuses every change.
+    ready: BTreeSet<String>,
 }
 
 /// Copies the settings of topics.
@@ -279,7 +282,7 @@ async fn copy_settings(
     names: &[&str],
 ) -> Result<SettingsComparison, LinkError> {
     if names.is_empty() {
-        return Ok(SettingsComparison { differing: Vec::new(), stamped: BTreeSet::new(), is_settled: true });
+        return Ok(SettingsComparison { is_settled: true, ..SettingsComparison::default() });
     }
     let (source, standby) = tokio::try_join!(
         configs::describe(&context.source, SOURCE, names),
@@ -287,19 +290,29 @@ async fn copy_settings(
     )?;
     let lifted = lifted(context);
     let (mut differing, mut changes) = (Vec::new(), BTreeMap::new());
+    // How many changes each topic waits for.
+    let mut awaited = BTreeMap::new();
     for (name, theirs) in source {
         let Some((ours, topic)) = standby.get(&name).zip(survey.target.topics.get(&name)) else { continue };
         let (wanted, differences) =
             settings::adapt(&theirs, ours, ReplicaCounts::of(topic), lifted.contains(&*name));
         differing.extend(differences.into_iter().map(|difference| (name.clone(), difference)));
-        changes.insert(name, settings::changes(&wanted, &settings::own(ours)));
+        let needed = settings::changes(&wanted, &settings::own(ours));
+        let is_harmless = settings::keep_same_records(&theirs, ours);
+        awaited.insert(name.clone(), if is_harmless { 0 } else { needed.len() });
+        changes.insert(name, needed);
     }
     let (are_known, count) = (changes.len() == names.len(), changes.values().map(BTreeMap::len).sum());
     let refused = configs::alter(context, changes).await?;
     let is_settled = are_known && refused.len() == count;
+    for (name, _) in &refused {
+        awaited.entry(name.clone()).and_modify(|count| *count = count.saturating_sub(1));
+    }
+    let ready = awaited.into_iter().filter(|(_, count)| *count == 0).map(|(name, _)| name).collect_ordered();
     differing.extend(refused);
     let stamped = standby.into_iter().filter(|(_, ours)| settings::is_stamped_by_broker(ours));
-    Ok(SettingsComparison { differing, stamped: stamped.map(|(name, _)| name).collect_ordered(), is_settled })
+    let stamped = stamped.map(|(name, _)| name).collect_ordered();
+    Ok(SettingsComparison { differing, stamped, is_settled, ready })
 }
 
 /// Names the topics with partitions that only the standby has. Kafka cannot remove those.

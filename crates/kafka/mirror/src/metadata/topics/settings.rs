@@ -95,6 +95,13 @@ pub(super) fn is_stamped_by_broker(settings: &Settings) -> bool {
     settings.get(TIMESTAMP_TYPE).is_some_and(|setting| setting.value == "LogAppendTime")
 }
 
+/// Whether both topics delete the same records, and give them the same timestamps.
+pub(super) fn keep_same_records(source: &Settings, standby: &Settings) -> bool {
+    OF_DELETION.into_iter().chain([TIMESTAMP_TYPE]).all(|name| {
+        source.get(name).zip(standby.get(name)).is_none_or(|(theirs, ours)| theirs.value == ours.value)
+    })
+}
+
 /// What is set on a topic itself, without the settings that belong to its cluster.
 pub(super) fn own(settings: &Settings) -> TopicOverrides {
     let own = settings.iter().filter(|(name, setting)| setting.is_own && !OF_CLUSTER.contains(&&***name));
