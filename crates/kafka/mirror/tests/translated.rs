@@ -1,6 +1,7 @@
-//! A new owner finds its place in a topic whose offsets are translated.
+//! Topics whose offsets are translated.
 
-use crate::common::{DEADLINE, Pair, access, client, create_topic, read, set_on_topic, until_copied};
+use crate::common::{DEADLINE, Pair, access, client, create_topic, read, set_on_topic, until, until_copied};
+use crate::findings::finding;
 use crate::settings::delete_before;
 use futures::future::join_all;
 use primacy_kafka::calls::{commit, committed};
@@ -77,4 +78,20 @@ async fn a_new_owner_doubles_no_record_although_brokers_rewrite_and_delete_batch
     // The standby deletes these too, a little later.
     found[2].retain(|number| *number >= 3);
     assert_eq!(found, [0..6, 0..6, 3..6].map(Vec::from_iter));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn timestamps_that_brokers_set_earlier_are_reported() {
+    let pair = Pair::start().await;
+    for (topic, kind) in [("t-kept", "CreateTime"), ("t-stamped", "LogAppendTime")] {
+        create_topic(&pair.a, topic, 1, &[("message.timestamp.type", kind)]).await;
+        write_transactions(&pair.a, topic, 0..2).await;
+    }
+    set_on_topic(&pair.a, "t-stamped", "message.timestamp.type", "CreateTime").await;
+
+    let mirror = Mirror::start(pair.plan("t-"));
+    let words = "have other timestamps";
+    let status = until(&mirror, words, |status| finding(status, words).is_some()).await;
+    let told = finding(&status, words).unwrap();
+    assert!(told.contains("t-stamped") && !told.contains("t-kept"), "{told}");
 }

@@ -68,8 +68,7 @@ impl Samples {
         let sampled_at = |name: &str| self.0.get(name).map(|sample| sample.at);
         let mut due: Vec<(&String, &TopicStatus)> = status.topics.iter().collect();
         due.retain(|(name, topic)| {
-            topic.state == TopicState::Aligned
-                && sampled_at(name).is_none_or(|at| at.elapsed() >= SAMPLE_GOOD_FOR)
+            topic.state.is_copied() && sampled_at(name).is_none_or(|at| at.elapsed() >= SAMPLE_GOOD_FOR)
         });
         due.sort_by_key(|(name, _)| sampled_at(name));
         let places = due.into_iter().filter_map(|(name, topic)| {
@@ -82,12 +81,21 @@ impl Samples {
 }
 
 async fn shift_ms(context: &Context, survey: &Survey, place: &TopicPartition) -> Option<u64> {
-    let starts =
-        ends(&context.source, &survey.source, std::slice::from_ref(place), OffsetSpec::Start).await.ok()?;
-    let original = batch_at(&context.source, &survey.source, place, *starts.get(place)?).await?;
-    let copy = batch_at(&context.target, &survey.target, place, original.end() - 1).await?;
+    let is_aligned = context.status.borrow().topics.get(&*place.0)?.state == TopicState::Aligned;
+    let original = oldest_batch(&context.source, &survey.source, place).await?;
+    let copy = if is_aligned {
+        batch_at(&context.target, &survey.target, place, original.end() - 1).await?
+    } else {
+        oldest_batch(&context.target, &survey.target, place).await?
+    };
     let is_stamped = original.is_stamped_by_broker() || copy.is_stamped_by_broker();
-    is_stamped.then(|| original.max_timestamp.abs_diff(copy.max_timestamp))
+    // With other offsets the two batches may hold other records, so the finding names no amount.
+    is_stamped.then(|| if is_aligned { original.max_timestamp.abs_diff(copy.max_timestamp) } else { 0 })
+}
+
+async fn oldest_batch(cluster: &Cluster, topology: &Topology, place: &TopicPartition) -> Option<Header> {
+    let starts = ends(cluster, topology, std::slice::from_ref(place), OffsetSpec::Start).await.ok()?;
+    batch_at(cluster, topology, place, *starts.get(place)?).await
 }
 
 async fn batch_at(
