@@ -80,6 +80,7 @@ async fn a_cluster_that_has_lost_its_data_is_closed_and_its_standby_stays_whole(
         acknowledged.extend(send_all(&producer, TOPIC, lost, 30).await);
         tokio::join!(records_of_both(&d, TOPIC), records_of_both(&d, lost));
         d.wait_checks(standby).await.unwrap();
+        until_sampled(&d, &acknowledged).await;
         let cluster = if lost == "east" { &mut d.east } else { &mut d.west };
         cluster.kill().unwrap();
         let data = cluster.brokers()[0].data();
@@ -117,6 +118,24 @@ async fn a_cluster_that_has_lost_its_data_is_closed_and_its_standby_stays_whole(
         d.wait_checks(lost).await.unwrap();
     }
     assert_eq!(missing(&acknowledged, &records_of_both(&d, TOPIC).await), Vec::<&Seen>::new());
+}
+
+/// Waits until each node has noted the end offsets behind these records. A node samples them every two seconds, and
+/// cannot tell a backup that is younger than its last sample from the cluster itself.
+async fn until_sampled(d: &KafkaDeployment, records: &[Seen]) {
+    let ends: BTreeSet<(i32, i64)> = records.iter().map(|seen| (seen.partition, seen.offset + 1)).collect();
+    let last_ends = BTreeMap::from_iter(ends);
+    wait_for("the nodes to sample the end offsets", PATIENCE, async || {
+        for node in d.nodes.nodes() {
+            let noted = std::fs::read_to_string(node.dir().join(format!("data/kafka/{GROUP}.ends")))?;
+            for (partition, end) in &last_ends {
+                ensure!(noted.contains(&format!(" {partition} {end} ")), "{last_ends:?} are not in {noted}");
+            }
+        }
+        Ok(())
+    })
+    .await
+    .unwrap();
 }
 
 fn copy(from: &Path, to: &Path) {
