@@ -13,6 +13,15 @@ pub(super) fn certain(group: &Group, member: &MemberName, view: &View, now: Mome
     dead(group, member, view, now).or_else(|| alive(group, member, view, now))
 }
 
+/// Whether a quorum of sites saw the process end after its answer at `answered`. A node that dies with the process
+/// leaves such an answer behind. It proves no life, also while the link of a standby keeps the death in doubt.
+pub(super) fn has_ended_since(group: &Group, member: &MemberName, view: &View, answered: Moment) -> bool {
+    let later = view.of(&group.spec.name, member).filter(|(_, _, o)| down_since(o) >= Some(answered));
+    let sites: BTreeSet<&SiteName> =
+        later.filter(|(_, _, o)| ended(o) || exited(o)).map(|(_, site, _)| site).collect_ordered();
+    sites.len() >= view.site_quorum()
+}
+
 fn alive(group: &Group, member: &MemberName, view: &View, now: Moment) -> Option<Verdict> {
     let is_primary = group.primary.as_ref().is_some_and(|p| p.member == *member);
     let is_open = group.transition.as_ref().is_none_or(|t| !t.phase.refuses_writes());

@@ -133,7 +133,8 @@ pub fn verdict(group: &Group, member: &MemberName, view: &View, now: Moment) -> 
         let health = if silence.excused { Health::Suspected } else { Health::Silent };
         return Verdict { health, evidence: silence.evidence, since: silence.since };
     }
-    match (answer, redis_primary) {
+    let is_outdated = |at| redis_primary.is_some() && death::has_ended_since(group, member, view, at);
+    match (answer.filter(|(at, _)| !is_outdated(*at)), redis_primary) {
         (Some((at, status)), Some(primary)) => {
             as_primary(primary, known_since(group, view), status, at, silence)
         }

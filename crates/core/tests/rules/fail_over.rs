@@ -279,3 +279,21 @@ fn a_new_leader_that_knows_only_an_old_answer_waits_for_the_other_nodes() {
     assert!(!starts(20_000, 100, Some(3)));
     assert!(starts(20_000, 100, None) && starts(20_000, 500, Some(3)) && starts(3_000, 100, Some(3)));
 }
+
+#[test]
+fn the_last_report_of_a_node_that_died_with_the_primary_ends_no_block() {
+    let mut scene = redis();
+    scene.group.blocked =
+        Some(Block { reason: BlockReason::NoCandidate { detail: String::new() }, since: WALL });
+    let linked = scene.status("north");
+    scene.dead("east", ago(100));
+    // A standby that was frozen has not noticed the end of its link yet.
+    scene.answers("north", NOW, |status| *status = linked);
+    let mut answers_at = |at| {
+        let answer = Observation::new(at, Reach::Up(scene.status("east").into()));
+        scene.view.seen.get_mut(&(scene.name(), member("east"))).unwrap().insert(NodeId(1), answer);
+        scene.steps()
+    };
+    assert_eq!(answers_at(ago(110)), Vec::<String>::new());
+    assert_eq!(answers_at(ago(90)), ["unblock"]);
+}
