@@ -1,9 +1,9 @@
 //! After a restart of the primary: which member takes over, and what the leader waits for.
 
 use crate::common::RedisKeys;
-use crate::rules::scene::{EPOCH, NOW, Scene, ago, member, reads_to, redis, replica_of};
+use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, member, reads_to, redis, replica_of};
 use primacy_core::view::{Condition, DataMark, MemberStatus, Persistence};
-use primacy_core::{Epoch, Loss, MaxLoss, NodeId};
+use primacy_core::{Block, Cause, Command, Epoch, Loss, MaxLoss, NodeId, Phase};
 
 const GOES_ON: [&str; 1] = ["start east -> east (death)"];
 
@@ -284,4 +284,19 @@ fn the_data_of_a_primary_that_accepts_writes_is_marked() {
     assert_eq!(scene.steps(), ["mark east"], "a dump has its mark");
     scene.answers("east", NOW, |s| s.condition = marked(EPOCH, Persistence::Log));
     assert!(scene.steps().is_empty());
+}
+
+#[test]
+fn a_rollback_to_a_primary_that_loads_its_data_leaves_the_group_blocked() {
+    let mut scene = after_a_power_cut();
+    scene.in_phase(Phase::RollBack, Cause::Death);
+    scene.all(Persistence::Log);
+    assert_eq!(scene.steps(), ["rolled back"], "the next transition starts at once");
+    scene.answers("east", NOW, |s| {
+        restarted(EPOCH, Persistence::Log)(s);
+        s.loading = true;
+    });
+    let Command::Block { reason, .. } = scene.proposed() else { panic!("{:?}", scene.steps()) };
+    scene.group.blocked = Some(Block { reason, since: WALL });
+    assert_eq!(scene.steps(), ["rolled back"]);
 }

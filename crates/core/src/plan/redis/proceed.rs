@@ -4,17 +4,17 @@ mod gates;
 mod host_off;
 mod loss;
 mod recover_tail;
+mod roll_back;
 
 use self::gates::BeforeFence;
 use self::loss::{lost_at_last, lost_by_now};
 use super::fail_over::{self, busy};
 use super::fence_quorum;
 use super::maintain::followers;
-use super::write_access::{answers, may_open, may_reopen};
+use super::write_access::{answers, may_open};
 use crate::ActionVerb;
 use crate::detect::{self, Health, Tail, Until, Verdict};
 use crate::lost_sites::keeps_its_data;
-use crate::plan::acknowledgements::at_roll_back;
 use crate::plan::block::block;
 use crate::plan::{Context, Step, repeated};
 use crate::view::{MemberRole, MemberStatus};
@@ -52,7 +52,7 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
         Phase::Promote => promote(c, t),
         Phase::Redirect => redirect(c, t),
         Phase::Settle => settle(c, t),
-        Phase::RollBack => roll_back(c, t),
+        Phase::RollBack => roll_back::steps(c, t),
     }
 }
 
@@ -437,35 +437,6 @@ fn settle(c: &Context<'_>, t: &Transition) -> Vec<Step> {
     };
     let command = Command::Settle { group: t.group.clone(), epoch: t.epoch, note, at: c.wall };
     Context::propose(RULE, command)
-}
-
-fn roll_back(c: &Context<'_>, t: &Transition) -> Vec<Step> {
-    const RULE: &str = "roll_back";
-    let confirm = || {
-        let command = Command::ConfirmRollBack {
-            group: t.group.clone(),
-            epoch: t.epoch,
-            acknowledgements: at_roll_back(c.group, t),
-            at: c.wall,
-        };
-        Context::propose(RULE, command)
-    };
-    let Some(from) = old_primary(c, t) else { return confirm() };
-    if answer_of(c, t, from).is_some_and(|s| !is_itself(c, s)) {
-        return confirm();
-    }
-    match detect::verdict(c.group, &from.name, c.view, c.now).health {
-        // It cannot accept writes, or is not the process that was fenced. The next plan deals with it.
-        Health::Dead | Health::Restarted | Health::Demoted => return confirm(),
-        Health::Silent | Health::Busy if c.now.since(phase_since(c)) >= PROMOTE_WITHIN => return confirm(),
-        Health::Up | Health::Suspected | Health::Silent | Health::Busy | Health::Unseen => {}
-    }
-    if !may_reopen(c) {
-        // It stays the primary, and accepts writes once the other members are fenced.
-        return confirm();
-    }
-    let min_replicas = c.group.primary.as_ref().map_or(0, |p| p.fence.min_replicas);
-    c.perform(RULE, t.epoch, from, ActionKind::Lift { min_replicas }).into_iter().collect()
 }
 
 pub(super) fn give_up(c: &Context<'_>, t: &Transition, rule: &'static str, failure: String) -> Vec<Step> {
