@@ -5,6 +5,7 @@
 use super::Remedy;
 use crate::check::host_off::{self, WayOut};
 use crate::check::{self, Request};
+use crate::detect::{self, Health};
 use crate::view::{ConnectFailure, Facts, Reach};
 use crate::{BlockReason, Cause, Group, MemberName};
 use std::cmp::Reverse;
@@ -24,6 +25,14 @@ pub fn block_remedies(facts: &Facts<'_>, group: &Group, reason: &BlockReason) ->
             let is_possible = loss_flag(facts, group, None).is_some();
             let commands = if is_possible { vec![accept] } else { failovers(facts, group) };
             ("bring the old primary back".to_owned(), commands)
+        }
+        BlockReason::ClusterDown { member, is_reset: true, .. } => {
+            let is_up = detect::verdict(group, member, view, now).health == Health::Up;
+            let repair = match detect::kafka::doubting_node(group, view).filter(|_| is_up) {
+                Some(node) => format!("let n{node} run and reach {member}, or remove that node"),
+                None => format!("bring {member} back with all its data"),
+            };
+            (repair, failovers(facts, group))
         }
         BlockReason::ManualFailover { member } | BlockReason::ClusterDown { member, .. } => {
             (format!("bring {member} back"), failovers(facts, group))

@@ -4,7 +4,7 @@
 use super::{Health, Verdict, candidates, current, of_primary, verdict};
 use crate::assess::{self, FindingKind, Remedy};
 use crate::view::{
-    ClusterStatus, ConnectFailure, MirrorEnding, MirrorMode, MirrorReport, Reach, View, of_group,
+    ClusterStatus, ConnectFailure, MirrorEnding, MirrorMode, MirrorReport, Observation, Reach, View, of_group,
 };
 use crate::{
     CollectOrdered, Entrance, Epoch, Estimate, Finding, Group, LagBudget, Loss, LossTime, MemberName,
@@ -114,6 +114,19 @@ pub(super) fn reset(group: &Group, primary: &Primary, view: &View, now: Moment) 
         found.iter().map(|(_, at, status, reset)| (at.before(Duration::from_millis(reset.age_ms)), status));
     let (since, status) = all.max_by_key(|(since, _)| *since).filter(|_| is_proven)?;
     Some(of_primary(primary, Health::Restarted, Finding::Restarted { run_id: status.run_id.clone() }, since))
+}
+
+/// While the gates are closed for lost data: a node that has not found the active cluster whole. It alone may know of the
+/// lost records. A node whose addresses lead to another cluster knows of none.
+pub(crate) fn doubting_node(group: &Group, view: &View) -> Option<NodeId> {
+    let member = &group.reset_since().and(group.primary.as_ref())?.member;
+    let agrees = |seen: &Observation| {
+        let cluster = seen.last_answer().and_then(|(_, status)| status.as_cluster());
+        cluster.is_some_and(|cluster| cluster.reset.as_ref().is_none_or(|reset| reset.is_other_cluster))
+    };
+    let doubts =
+        |node: &NodeId| !view.of(&group.spec.name, member).any(|(by, _, seen)| by == *node && agrees(seen));
+    view.nodes.keys().copied().find(doubts)
 }
 
 /// What a node was told by a cluster that runs and refuses it. Such a cluster may serve its clients.

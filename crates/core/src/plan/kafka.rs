@@ -123,21 +123,33 @@ fn record_export(c: &Context<'_>) -> Option<Command> {
 /// Replaces an active cluster that is down, or says why not.
 fn watch(c: &Context<'_>, primary: &Primary) -> Option<(&'static str, Command)> {
     let verdict = detect::verdict(c.group, &primary.member, c.view, c.now);
+    let is_reset = verdict.health == Health::Restarted || c.group.reset_since().is_some();
     let command = match verdict.health {
-        Health::Up if !kafka::is_unavailable(c.group, &primary.member, c.view, c.now) => unblock(c),
+        Health::Up if !kafka::is_unavailable(c.group, &primary.member, c.view, c.now) => reopen(c, primary),
         Health::Suspected | Health::Unseen => None,
         Health::Up | Health::Silent | Health::Busy | Health::Dead | Health::Restarted | Health::Demoted => {
             match fail_over(c, primary) {
+                Ok(_) if is_reset && repeated::must_wait(c) => down(c, primary, is_reset),
                 Ok(_) if repeated::must_wait(c) => unblock(c),
                 Ok(start) => return Some(("fail_over", Command::StartTransition(Box::new(start)))),
                 Err(why) => {
                     c.wait(why, verdict.since.unwrap_or(c.now), None);
-                    down(c, primary, verdict.health == Health::Restarted)
+                    down(c, primary, is_reset)
                 }
             }
         }
     };
     Some(("watch_cluster", command?))
+}
+
+/// Ends the block, unless a node still misses data.
+fn reopen(c: &Context<'_>, primary: &Primary) -> Option<Command> {
+    let Some((node, since)) = kafka::doubting_node(c.group, c.view).zip(c.group.reset_since()) else {
+        return unblock(c);
+    };
+    let reason = format!("n{node} has not confirmed that {} has its data back", primary.member);
+    c.wait(reason, c.now.before(c.wall.since(since)), None);
+    None
 }
 
 /// The intent of an automatic failover, or what prevents it.

@@ -8,8 +8,8 @@ use primacy_core::view::{
     OrphanExport, Reach, Reset,
 };
 use primacy_core::{
-    Cause, Command, Entrance, Epoch, FailoverMode, LagBudget, Loss, MirrorEngine, MirrorSpec, NodeId,
-    OrphanedPartition, Phase,
+    Block, BlockReason, Cause, Command, Entrance, Epoch, FailoverMode, LagBudget, Loss, MirrorEngine,
+    MirrorSpec, NodeId, OrphanedPartition, Phase,
 };
 use std::time::Duration;
 
@@ -143,6 +143,27 @@ fn a_cluster_that_has_lost_its_data_is_closed_or_replaced() {
     assert!(reset(LagBudget::Records(0), true, 2).starts_with(closed));
     assert_eq!(reset(LagBudget::Any, true, 1), "", "an address may lead one node astray");
     assert!(reset(LagBudget::Any, true, 2).starts_with("start east -> north"));
+}
+
+#[test]
+fn a_cluster_stays_closed_while_the_node_that_knows_of_its_loss_is_away() {
+    let mut scene = kafka(LagBudget::Records(0));
+    let reason = BlockReason::ClusterDown { member: member("east"), standbys: vec![], is_reset: true };
+    scene.group.blocked = Some(Block { reason, since: WALL });
+    assert_eq!(scene.steps(), ["unblock"]);
+
+    let key = (scene.name(), member("east"));
+    let mut last = scene.view.seen.get_mut(&key).unwrap().remove(&NodeId(3)).unwrap();
+    assert!(scene.steps().is_empty() && scene.why().starts_with("n3 has not confirmed"), "a new leader");
+
+    let mut status = last.status().unwrap().clone();
+    cluster(&mut status).reset = Some(Reset { is_other_cluster: false, reason: String::new(), age_ms: 0 });
+    (last.at, last.reach) = (ago(5_000), Reach::Up(status.into()));
+    scene.view.seen.get_mut(&key).unwrap().insert(NodeId(3), last);
+    assert!(scene.steps().is_empty() && scene.why().starts_with("n3 has not confirmed"), "an old report");
+
+    scene.misses(3, "east", 20_000);
+    assert!(scene.steps().is_empty(), "n3 has restarted, and has had no answer yet");
 }
 
 #[test]
