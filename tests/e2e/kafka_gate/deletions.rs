@@ -68,6 +68,7 @@ async fn a_cluster_that_has_lost_its_data_is_closed_and_its_standby_stays_whole(
     let producer: FutureProducer = client(&gates).set("enable.idempotence", "true").create().unwrap();
     let mut acknowledged = send_all(&producer, TOPIC, "before-the-backup", 30).await;
     d.wait_checks("west").await.unwrap();
+    until_sampled(&d, &acknowledged).await;
     let (data, backup) = (d.east.brokers()[0].data(), d.dir.path().join("backup"));
     d.east.freeze().unwrap();
     copy(&data, &backup);
@@ -80,7 +81,6 @@ async fn a_cluster_that_has_lost_its_data_is_closed_and_its_standby_stays_whole(
         acknowledged.extend(send_all(&producer, TOPIC, lost, 30).await);
         tokio::join!(records_of_both(&d, TOPIC), records_of_both(&d, lost));
         d.wait_checks(standby).await.unwrap();
-        until_sampled(&d, &acknowledged).await;
         let cluster = if lost == "east" { &mut d.east } else { &mut d.west };
         cluster.kill().unwrap();
         let data = cluster.brokers()[0].data();
@@ -120,8 +120,41 @@ async fn a_cluster_that_has_lost_its_data_is_closed_and_its_standby_stays_whole(
     assert_eq!(missing(&acknowledged, &records_of_both(&d, TOPIC).await), Vec::<&Seen>::new());
 }
 
-/// Waits until each node has noted the end offsets behind these records. A node samples them every two seconds, and
-/// cannot tell a backup that is younger than its last sample from the cluster itself.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_has_lost_only_its_last_moment_is_closed() {
+    let mut d = deployment(|_| {}).await;
+    let producer: FutureProducer = client(&d.gates(&[2]).unwrap()).create().unwrap();
+    let before = send_all(&producer, TOPIC, "before-the-backup", 30).await;
+    d.wait_checks("west").await.unwrap();
+    until_sampled(&d, &before).await;
+    let (data, backup) = (d.east.brokers()[0].data(), d.dir.path().join("backup"));
+    d.east.freeze().unwrap();
+    copy(&data, &backup);
+    d.east.thaw().unwrap();
+    let last = send_all(&producer, TOPIC, "last", 30).await;
+    d.east.kill().unwrap();
+    let original = d.dir.path().join("original");
+    std::fs::rename(&data, &original).unwrap();
+    std::fs::rename(&backup, &data).unwrap();
+    let waiting = tokio::spawn(async move { send(&producer, TOPIC, "waiting".to_owned()).await });
+    d.east.restart().await.unwrap();
+    let is_closed = |group: &serde_json::Value| {
+        ensure!(group["blocked"].to_string().contains("has lost what it had"), "not yet");
+        Ok(())
+    };
+    d.wait_status("the gates to close", is_closed).await.unwrap();
+    assert_eq!(records(&d.east, TOPIC).await.len(), before.len(), "the gate has passed a write");
+    waiting.abort();
+
+    d.east.kill().unwrap();
+    std::fs::rename(&data, &backup).unwrap();
+    std::fs::rename(&original, &data).unwrap();
+    d.east.restart().await.unwrap();
+    d.wait_checks("west").await.unwrap();
+    assert_eq!(missing(&last, &read_all(&d.gates(&[1]).unwrap(), TOPIC).await), Vec::<&Seen>::new());
+}
+
+/// Waits until each node has sampled the end offsets behind these records. The next sample is two seconds later.
 async fn until_sampled(d: &KafkaDeployment, records: &[Seen]) {
     let ends: BTreeSet<(i32, i64)> = records.iter().map(|seen| (seen.partition, seen.offset + 1)).collect();
     let last_ends = BTreeMap::from_iter(ends);

@@ -59,7 +59,8 @@ pub(crate) fn is_transactional(header: &[u8; MARK_BYTES]) -> bool {
 /// What the gate must remember of a Produce request that it has passed on.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ProduceSummary {
-    pub(crate) is_answered: bool,
+    /// As the broker gets it: 0 for no answer, -1 for all in-sync replicas.
+    pub(crate) acks: i16,
     /// Whether its transactional producer began in another epoch. The broker refuses its batches.
     pub(crate) is_stale: bool,
 }
@@ -113,7 +114,7 @@ pub(crate) async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         pipe.tags(flexible).await?;
     }
     pipe.pass_rest().await?;
-    Ok(ProduceSummary { is_answered: acks != 0, is_stale })
+    Ok(ProduceSummary { acks, is_stale })
 }
 
 /// Returns false for a stale producer.
@@ -166,7 +167,7 @@ mod tests {
             piece in 7..9_000_usize,
         ) {
             let passed = walked(&request(version, acks, crate::ids::tag(epoch, id), bytes), piece, async |pipe| {
-                assert_eq!(pass(pipe, version, epoch, &mut ProduceEdits::default(), &mut HeldWrite::default()).await?, ProduceSummary { is_answered: acks != 0, is_stale: false });
+                assert_eq!(pass(pipe, version, epoch, &mut ProduceEdits::default(), &mut HeldWrite::default()).await?, ProduceSummary { acks, is_stale: false });
                 Ok(())
             });
             prop_assert!(passed.unwrap() == request(version, acks, producer_id_in(epoch, id), bytes));

@@ -113,6 +113,8 @@ pub(crate) struct Request {
     /// Whether it has batches with the tag of another epoch.
     pub(crate) is_stale: bool,
     pub(crate) write: HeldWrite,
+    /// When it began to pass, if it writes with `acks=all`. An election may take any other write back.
+    pub(crate) durable_write_at: Option<Moment>,
     /// What the answer waits for, if the request commits a transaction.
     pub(crate) commit: Option<Box<HeldCommit>>,
     pub(crate) end: Option<TransactionEnd>,
@@ -198,6 +200,7 @@ fn header(frame: &mut [u8; 12]) -> io::Result<Request> {
             is_tagged: false,
             is_stale: false,
             write: HeldWrite::default(),
+            durable_write_at: None,
             commit: None,
             end: None,
             may_commit_by_marker: false,
@@ -238,12 +241,14 @@ async fn pass<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
                 Some(_) | None => Arrival::InOrder,
             };
             request.write = HeldWrite::new(hold, session.sequences.clone(), connection.port, arrival);
+            let began = now();
             let produced =
                 produce::pass(pipe, version, session.epoch, &mut edits, &mut request.write).await?;
             request.write.note_transaction(&session.transactions);
             request.question = edits.question();
             request.is_stale = produced.is_stale;
-            return Ok(produced.is_answered);
+            request.durable_write_at = (produced.acks == -1 && version >= 3).then_some(began);
+            return Ok(produced.acks != 0);
         }
         (ApiKey::Fetch, fetch::EPOCH_VERSION_MIN..) => fetch::pass_request(pipe).await?,
         _ if request.peer.is_some() && peers::is_listing(key) => {

@@ -103,7 +103,7 @@ pub(crate) fn changes_answer(request: &Request) -> bool {
         ApiKey::EndTxn => request.is_tagged && request.version >= 5,
         ApiKey::ListGroups => request.scope.is_some(),
         ApiKey::Produce if request.question == Question::DeniedWrite => true,
-        ApiKey::Produce => request.is_stale || request.version >= 10,
+        ApiKey::Produce => request.is_stale || request.durable_write_at.is_some() || request.version >= 10,
         ApiKey::ListOffsets => request.version >= 4,
         ApiKey::OffsetFetch => request.version >= 5,
         ApiKey::OffsetCommit => request.version >= 9,
@@ -149,6 +149,9 @@ pub(crate) async fn answer(frame: Bytes, mut request: Request, session: &Session
         }),
         ApiKey::InitProducerId | ApiKey::EndTxn => transactions::answer(message, &request, session),
         ApiKey::Produce => message.change(|body: &mut ProduceResponse| {
+            if let (Some(at), Some(continuity)) = (request.durable_write_at, &session.access().continuity) {
+                continuity.note_acknowledged(body, at);
+            }
             body.node_endpoints.clear();
             if request.question == Question::DeniedWrite {
                 scope::denied_writes(body);

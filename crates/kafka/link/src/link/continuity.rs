@@ -17,6 +17,7 @@ use crate::ClusterAccess;
 use crate::calls::{OffsetSpec, ends_at, metadata_end};
 use baseline::Baseline;
 use futures::future::BoxFuture;
+use kafka_protocol::messages::ProduceResponse;
 use parking_lot::Mutex;
 use primacy_base::Reset;
 use primacy_base::{Epoch, Moment, WallTime};
@@ -26,6 +27,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use uuid::Uuid;
 
 /// How long a client waits for a controller's answer. Brokers serve without a controller too.
 const CONTROLLER_WITHIN: Duration = Duration::from_secs(1);
@@ -91,6 +93,25 @@ impl Continuity {
     /// Set while the active cluster lacks data that it had.
     pub fn reset(&self) -> Option<Reset> {
         self.with(|baseline| baseline.reset(now()))?
+    }
+
+    /// Notes the high watermark of a partition, which its leader has just reported.
+    pub fn note_end(&self, topic_id: Uuid, partition: i32, end: i64) {
+        self.with(|baseline| baseline.note_end((topic_id, partition), end, now()));
+    }
+
+    /// Notes the batches that a broker has acknowledged. The request was sent after `sent_after`, with `acks=all`.
+    pub fn note_acknowledged(&self, answer: &ProduceResponse, sent_after: Moment) {
+        let now = now();
+        self.with(|baseline| {
+            for topic in &answer.responses {
+                let Some(id) = baseline.topic_id(&topic.name, sent_after) else { continue };
+                for result in topic.partition_responses.iter().filter(|result| result.error_code == 0) {
+                    // A log that has the first record of a batch has all of them.
+                    baseline.note_end((id, result.index), result.base_offset.saturating_add(1), now);
+                }
+            }
+        });
     }
 
     pub(crate) fn see_id(&self, cluster_id: &str) {

@@ -154,7 +154,11 @@ impl ClusterProbe {
         }
         let continuity = self.continuity.clone();
         Some(async move {
-            let topology = cluster.topology(TopicSelection::All).await.ok()?;
+            let Ok(topology) = cluster.topology(TopicSelection::All).await else {
+                // Gates and mirrors have noted ends until the cluster stopped.
+                continuity.save().await;
+                return None;
+            };
             let mut status = partitions(&topology);
             // Kafka's own topics too: a backup may lack only the offsets of groups.
             let mut places = topology.places(|_, _| true);
@@ -171,8 +175,8 @@ impl ClusterProbe {
                     ends: &ends,
                     metadata_end,
                 });
-                continuity.save().await;
             }
+            continuity.save().await;
             let is_of_users =
                 |(name, _): &TopicPartition| topology.topics.get(&**name).is_some_and(|t| !t.internal);
             places.retain(is_of_users);

@@ -25,6 +25,9 @@ impl Engine {
         let part = &mut self.parts[index];
         match ResponseError::try_from_code(fetched.error) {
             None => {
+                if let (Some(continuity), Some(saved)) = (&self.context.plan.source.continuity, &part.saved) {
+                    continuity.note_end(saved.source_id, part.place.1, fetched.end);
+                }
                 part.note_source_end(fetched.end, now);
                 part.source.note_stable_end(fetched.stable_end, fetched.end);
                 self.partition_problems.remove(&(READING, index));

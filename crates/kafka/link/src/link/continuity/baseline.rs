@@ -5,6 +5,8 @@
 //! back if its metadata log is shorter and a partition is missing or shorter. It also counts as set back if
 //! most of the partitions that were written last are shorter. One partition that loses its end, as in an
 //! unclean election, is left to the mirror.
+//!
+//! Samples are seconds apart. In between, the node's gates and mirrors note the ends that brokers tell them.
 
 use crate::calls::TopicPartition;
 use crate::link::Topology;
@@ -53,6 +55,10 @@ pub(super) struct Baseline {
     metadata: Option<(i64, Moment)>,
     is_metadata_shorter: bool,
     partitions: BTreeMap<(Uuid, i32), PartitionBaseline>,
+    /// The id of each topic, and since when it is known.
+    topic_ids: BTreeMap<String, (Uuid, Moment)>,
+    /// The ends that were noted after the last sample of their partitions, and when.
+    noted_ends: BTreeMap<(Uuid, i32), (i64, Moment)>,
     /// It stays set until every partition is back, because the metadata grows by itself.
     is_set_back: bool,
     /// When the cluster was last seen with all that it had.
@@ -84,6 +90,8 @@ impl Baseline {
             metadata: None,
             is_metadata_shorter: false,
             partitions: BTreeMap::new(),
+            topic_ids: BTreeMap::new(),
+            noted_ends: BTreeMap::new(),
             is_set_back: false,
             whole_at: now,
         }
@@ -103,6 +111,7 @@ impl Baseline {
             self.is_metadata_shorter = end < known && (self.is_metadata_shorter || at <= seen.asked_at);
         }
         self.compare_topics(seen);
+        self.compare_noted_ends(seen);
         self.compare_ends(seen);
         let lacks_any =
             self.partitions.values().any(|partition| partition.state != PartitionIntegrity::Whole);
@@ -112,6 +121,21 @@ impl Baseline {
         if !self.is_set_back {
             self.whole_at = now;
             self.learn(seen, now);
+        }
+    }
+
+    /// The id of a topic, if it was known at `at`. An earlier request may have reached a deleted topic of that name.
+    pub(super) fn topic_id(&self, name: &str, at: Moment) -> Option<Uuid> {
+        self.topic_ids.get(name).filter(|(_, since)| *since <= at).map(|(id, _)| *id)
+    }
+
+    /// Notes that the high watermark of a partition has reached `end`.
+    pub(super) fn note_end(&mut self, place: (Uuid, i32), end: i64, now: Moment) {
+        if self.partitions.get(&place).is_some_and(|known| end > known.end) {
+            let noted = self.noted_ends.entry(place).or_insert((end, now));
+            if end > noted.0 {
+                *noted = (end, now);
+            }
         }
     }
 
@@ -131,9 +155,11 @@ impl Baseline {
         let metadata = self.metadata.map(|(end, _)| (end - end % METADATA_STEP).to_string());
         let (mut text, last) = (metadata.unwrap_or_default(), self.last_growth());
         for ((id, number), known) in &self.partitions {
-            let is_recent = last.is_some() && known.is_recent(last);
+            let noted = self.noted_ends.get(&(*id, *number));
+            let end = noted.map_or(known.end, |(end, _)| known.end.max(*end));
+            let is_recent = last.is_some() && (noted.is_some() || known.is_recent(last));
             // A string takes every write.
-            let _ = write!(text, "\n{id} {number} {} {} {is_recent}", known.end, known.leader_epoch);
+            let _ = write!(text, "\n{id} {number} {end} {} {is_recent}", known.leader_epoch);
         }
         text
     }
@@ -200,6 +226,30 @@ impl Baseline {
         });
     }
 
+    /// Requires the noted ends that a later leader lacks, and forgets those that the sample replaces. A note has no leader
+    /// epoch, so the known leader may only be outdated. A broker that has restarted leads under a later epoch.
+    fn compare_noted_ends(&mut self, seen: &ClusterSample<'_>) {
+        self.noted_ends.retain(|place, _| self.partitions.contains_key(place));
+        let (mut replaced, mut lost_at) = (Vec::new(), None);
+        for (place, end, leader_epoch) in seen.partitions() {
+            let earlier = self.noted_ends.get(&place).copied().filter(|(_, at)| *at <= seen.asked_at);
+            let Some(((noted, at), known)) = earlier.zip(self.partitions.get_mut(&place)) else { continue };
+            replaced.push(place);
+            if end < noted && (leader_epoch > known.leader_epoch || self.is_metadata_shorter) {
+                (known.end, lost_at) = (known.end.max(noted), lost_at.max(Some(at)));
+            }
+        }
+        // All noted partitions were written last. Writes after the loss must not make the lost ones look old.
+        for (place, (_, at)) in self.noted_ends.iter().filter(|_| lost_at.is_some()) {
+            if let Some(known) = self.partitions.get_mut(place) {
+                known.grew_at = known.grew_at.max(lost_at.min(Some(*at)));
+            }
+        }
+        for place in replaced {
+            self.noted_ends.remove(&place);
+        }
+    }
+
     fn compare_ends(&mut self, seen: &ClusterSample<'_>) {
         for (place, end, leader_epoch) in seen.partitions() {
             let Some(known) = self.partitions.get_mut(&place) else { continue };
@@ -216,6 +266,11 @@ impl Baseline {
 
     fn learn(&mut self, seen: &ClusterSample<'_>, now: Moment) {
         self.metadata = self.metadata.max(seen.metadata_end.map(|end| (end, now)));
+        let topics = &seen.topology.topics;
+        self.topic_ids.retain(|name, (id, _)| topics.get(name).is_some_and(|topic| topic.id == *id));
+        for (name, topic) in topics {
+            self.topic_ids.entry(name.clone()).or_insert((topic.id, now));
+        }
         for (place, end, leader_epoch) in seen.partitions() {
             let new = |grew_at| PartitionBaseline {
                 end,
@@ -316,6 +371,41 @@ mod tests {
         looks.see(Some(110), &[(1, 60, 0), (2, 50, 0), (3, 50, 0)]);
         assert!(!looks.see(Some(120), &[(1, 55, -1), (2, 50, 0), (3, 50, 0)]), "a former leader answers");
         assert!(looks.see(Some(130), &[(1, 50, 1), (2, 50, 1), (3, 50, 1)]));
+    }
+
+    #[test]
+    fn an_end_that_was_noted_after_the_last_sample_must_survive_a_restart() {
+        let noted = |after_s| {
+            let mut looks = SampledCluster::new();
+            looks.see(Some(100), &[(1, 50, 0)]);
+            assert_eq!(looks.0.topic_id("1", Moment(0)), None, "that may have been another topic");
+            let id = looks.0.topic_id("1", looks.1).unwrap_or_default();
+            looks.0.note_end((id, 0), 60, looks.1.after(Duration::from_secs(after_s)));
+            looks
+        };
+        assert!(!noted(1).see(Some(110), &[(1, 60, 1)]));
+        assert!(!noted(1).see(Some(110), &[(1, 55, 0)]), "a former leader answers");
+        assert!(!noted(11).see(Some(110), &[(1, 55, 1)]), "the note is newer than the sample");
+        let mut restarted = SampledCluster::new();
+        restarted.0.recall(&noted(1).0.text());
+        for mut looks in [noted(1), restarted] {
+            assert!(looks.see(Some(110), &[(1, 55, 1)]) && looks.see(Some(120), &[(1, 55, 1)]));
+            assert!(!looks.see(Some(130), &[(1, 60, 1)]), "it has its disks back");
+        }
+    }
+
+    #[test]
+    fn noted_partitions_count_as_written_last() {
+        let is_reset = |noted: &[u128], ends_of_others| {
+            let mut looks = SampledCluster::new();
+            looks.see(Some(100), &[(1, 50, 0), (2, 50, 0), (3, 50, 0)]);
+            for id in noted {
+                looks.0.note_end((Uuid::from_u128(*id), 0), 60, looks.1);
+            }
+            looks.see(Some(110), &[(1, 50, 1), (2, ends_of_others, 0), (3, ends_of_others, 0)])
+        };
+        assert!(is_reset(&[1], 50), "the other partitions are idle");
+        assert!(!is_reset(&[1, 2, 3], 60), "one partition of three has lost its end");
     }
 
     #[test]
