@@ -13,6 +13,18 @@ import (
 	primacyv1 "example/primacy/v1"
 )
 
+// A node answers UNAVAILABLE while the leader changes.
+const serviceConfig = `{"methodConfig": [{
+	"name": [{"service": "primacy.v1.Directory"}],
+	"retryPolicy": {
+		"maxAttempts": 5,
+		"initialBackoff": "0.5s",
+		"maxBackoff": "4s",
+		"backoffMultiplier": 2,
+		"retryableStatusCodes": ["UNAVAILABLE"]
+	}
+}]}`
+
 func main() {
 	if len(os.Args) != 3 {
 		log.Fatal("arguments: ADDRESS GROUP")
@@ -21,7 +33,8 @@ func main() {
 }
 
 func follow(ctx context.Context, address, group string) error {
-	connection, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	connection, err := grpc.NewClient(address,
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultServiceConfig(serviceConfig))
 	if err != nil {
 		return err
 	}

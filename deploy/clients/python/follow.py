@@ -1,5 +1,6 @@
 """Prints the address of the primary of a group, and again at each change. Arguments: ADDRESS GROUP."""
 
+import json
 import sys
 
 import grpc
@@ -7,9 +8,21 @@ import grpc
 from primacy.v1.directory_pb2 import GetPrimaryRequest, WatchRequest
 from primacy.v1.directory_pb2_grpc import DirectoryStub
 
+# A node answers UNAVAILABLE while the leader changes.
+RETRY = {
+    "maxAttempts": 5,
+    "initialBackoff": "0.5s",
+    "maxBackoff": "4s",
+    "backoffMultiplier": 2,
+    "retryableStatusCodes": ["UNAVAILABLE"],
+}
+SERVICE_CONFIG = json.dumps(
+    {"methodConfig": [{"name": [{"service": "primacy.v1.Directory"}], "retryPolicy": RETRY}]}
+)
+
 
 def follow(address: str, group: str) -> None:
-    with grpc.insecure_channel(address) as channel:
+    with grpc.insecure_channel(address, [("grpc.service_config", SERVICE_CONFIG)]) as channel:
         directory = DirectoryStub(channel)
 
         primary = directory.GetPrimary(GetPrimaryRequest(group=group))

@@ -1,17 +1,31 @@
 import io.grpc.Grpc;
 import io.grpc.InsecureChannelCredentials;
+import java.util.List;
+import java.util.Map;
 import primacy.v1.DirectoryGrpc;
 import primacy.v1.DirectoryOuterClass.GetPrimaryRequest;
 import primacy.v1.DirectoryOuterClass.WatchRequest;
 
 /** Prints the address of the primary of a group, and again at each change. Arguments: ADDRESS GROUP. */
 public final class Follow {
+    /** A node answers UNAVAILABLE while the leader changes. */
+    private static final Map<String, ?> SERVICE_CONFIG = Map.of("methodConfig", List.of(Map.of(
+        "name", List.of(Map.of("service", "primacy.v1.Directory")),
+        "retryPolicy", Map.of(
+            "maxAttempts", 5.0,
+            "initialBackoff", "0.5s",
+            "maxBackoff", "4s",
+            "backoffMultiplier", 2.0,
+            "retryableStatusCodes", List.of("UNAVAILABLE")))));
+
     public static void main(String[] args) {
         if (args.length != 2) {
             System.err.println("arguments: ADDRESS GROUP");
             System.exit(1);
         }
-        var channel = Grpc.newChannelBuilder(args[0], InsecureChannelCredentials.create()).build();
+        var channel = Grpc.newChannelBuilder(args[0], InsecureChannelCredentials.create())
+            .defaultServiceConfig(SERVICE_CONFIG)
+            .build();
         var directory = DirectoryGrpc.newBlockingStub(channel);
         var group = args[1];
 
