@@ -25,12 +25,24 @@ impl SiteServices {
         let ActionKind::RecoverTail { tail_node, by, of, then, .. } = &action.kind else {
             return Err(failed(action, "the action is not a rescue"));
         };
+        let start = self.cluster_view.read(|view| {
+            let (_, status) = view.freshest(&action.group, &action.member)?;
+            Some(Position { replid: status.replid.clone(), offset_bytes: status.reach_bytes() })
+        });
+        let note_failure =
+            || self.rescue_starts.note_failure(&action.group, action.epoch, start.clone().flatten());
+        let outcome = |mut rescued: RescueResult| {
+            let in_all = self.rescue_starts.finish(&action.group, action.epoch, &rescued.end);
+            rescued.fetched_bytes = rescued.fetched_bytes.max(in_all);
+            rescued.outcome()
+        };
         let mut failures = Vec::new();
         if let Some(node) = by.filter(|node| *node != self.me) {
             match self.ask_rescue(action, node, within).await {
-                Ok(rescued) => return Ok(rescued.outcome()),
+                Ok(rescued) => return Ok(outcome(rescued)),
                 Err(why) => failures.push(format!("n{node}: {why}")),
             }
+            note_failure();
         }
         // The other node may have taken long, and there may be another leader by now.
         let rescued = if self.consensus.has_authority() {
@@ -40,7 +52,8 @@ impl SiteServices {
         } else {
             Err(LEADS_NO_MORE.to_owned())
         };
-        rescued.map(RescueResult::outcome).map_err(|why| {
+        rescued.map(outcome).map_err(|why| {
+            note_failure();
             failures.push(format!("n{}: {why}", self.me));
             failed(action, &failures.join("; "))
         })

@@ -28,6 +28,7 @@ mod mirrors;
 pub(crate) mod orphans;
 mod pauses;
 mod remote_copy;
+mod rescue_starts;
 mod sentinel_gates;
 mod spares;
 mod tails;
@@ -96,6 +97,8 @@ pub struct SiteServices {
     /// The remote copies: streams of primaries at other sites.
     remote_copies: Mutex<BTreeMap<GroupName, RemoteCopy>>,
     comparisons: comparisons::Comparisons,
+    /// Locked alone.
+    rescue_starts: rescue_starts::RescueStarts,
     leases: Leases,
     /// Locked before the cluster view.
     mirrors: Mirrors,
@@ -158,6 +161,7 @@ impl SiteServices {
             gate_offers: Mutex::default(),
             witness_sessions: Mutex::default(),
             remote_copies: Mutex::default(),
+            rescue_starts: rescue_starts::RescueStarts::default(),
             comparisons: comparisons::Comparisons::default(),
             leases: Leases::new(now(), wall()),
             mirrors: Mirrors::default(),
