@@ -38,6 +38,8 @@ pub struct BackupStore {
     pub pruner: Pruner,
     /// Whether the node only restores from it.
     pub is_read_only: bool,
+    /// Takes the place of `location`. No file sets it; a simulation does.
+    pub stand_in: Option<Store>,
 }
 
 /// Who deletes the objects that the retention no longer needs.
@@ -62,7 +64,7 @@ impl BackupStore {
         credentials_file: Option<&Path>,
         versions: Versions,
     ) -> primacy_backup_store::Result<Store> {
-        let store = Store::open(&self.location, credentials_file, versions)?;
+        let store = self.stand_in.clone().map_or_else(|| Store::open(&self.location, credentials_file, versions), Ok)?;
         Ok(if self.is_read_only { store.read_only() } else { store })
     }
 
@@ -202,7 +204,7 @@ fn read_store(section: &Section<'_>, base: &Path, warned: &Findings) -> Option<B
             section.required("credentials_file", "credentials_file = \"s3.toml\"", |_| Ok(()))?;
         }
     }
-    Some(BackupStore { location: location?, credentials_file, pruner, is_read_only })
+    Some(BackupStore { location: location?, credentials_file, pruner, is_read_only, stand_in: None })
 }
 
 fn read_scratch(section: Section<'_>, base: &Path, data_dir: &Path, warned: &Findings) -> Scratch {

@@ -4,8 +4,8 @@ use crate::connection::Connection;
 use crate::gate::GateOptions;
 use crate::stats::{Counters, add};
 use crate::upstream::UpstreamController;
+use primacy_runtime::Socket;
 use std::sync::Arc;
-use tokio::net::TcpStream;
 
 pub(crate) struct Acceptor {
     options: Arc<GateOptions>,
@@ -23,7 +23,7 @@ impl Acceptor {
     }
 
     /// Connects `client` to the target, or closes the connection at once.
-    pub(crate) fn admit(&self, client: TcpStream) {
+    pub(crate) fn admit(&self, client: Socket) {
         let slot = self.counters.slot(self.options.connections_max);
         let (Some(session), Some(slot)) = (self.controller.session(), slot) else {
             return add(&self.counters.refused, 1);

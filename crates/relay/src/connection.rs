@@ -5,14 +5,13 @@ use crate::proxy_protocol;
 use crate::relay;
 use crate::session::UpstreamSession;
 use crate::stats::{ConnectionSlot, add};
-use primacy_runtime::{connect_tcp, keep_alive, timeout};
+use primacy_runtime::{Socket, Unsent, open_socket, timeout};
 use std::io;
 use std::sync::Arc;
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 
 pub(crate) struct Connection {
-    pub(crate) client: TcpStream,
+    pub(crate) client: Socket,
     pub(crate) session: Arc<UpstreamSession>,
     /// Freed when both sockets are closed.
     pub(crate) slot: ConnectionSlot,
@@ -21,8 +20,10 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects to the target and relays until either side is done.
     pub(crate) async fn serve(self, options: Arc<GateOptions>) {
-        let Connection { client, session, slot } = self;
-        let connecting = timeout(options.connect_within, connect_tcp(&session.target().authority())).await;
+        let Connection { mut client, session, slot } = self;
+        // Bytes that the kernel still buffers for the target must not arrive after the end of the session or of this process.
+        let authority = session.target().authority();
+        let connecting = timeout(options.connect_within, open_socket(&authority, Unsent::Forgotten)).await;
         let connected = connecting.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         let mut target = match connected {
             Ok(target) => target,
@@ -32,7 +33,7 @@ impl Connection {
                 return;
             }
         };
-        if prepare(&client, &mut target, &session, options.proxy_protocol).await.is_ok() {
+        if prepare(&mut client, &mut target, &session, options.proxy_protocol).await.is_ok() {
             // The error needs no log: both peers see how the connection ends.
             let _ = relay::run(client, target, session, options.left_open_max).await;
         }
@@ -41,12 +42,12 @@ impl Connection {
 }
 
 async fn prepare(
-    client: &TcpStream,
-    target: &mut TcpStream,
+    client: &mut Socket,
+    target: &mut Socket,
     session: &UpstreamSession,
     proxy_protocol: bool,
 ) -> io::Result<()> {
-    keep_alive(client)?;
+    client.keep_alive()?;
     if proxy_protocol {
         let header = proxy_protocol::header(client.peer_addr()?, client.local_addr()?);
         session.check()?;

@@ -4,10 +4,9 @@ use crate::accept::Acceptor;
 use crate::port::Port;
 use crate::stats::{Counters, GateStats};
 use crate::upstream::{Upstream, UpstreamController};
-use primacy_runtime::{Task, spawn, watch};
+use primacy_runtime::{Listener, Task, spawn, watch};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpListener;
 
 /// How a gate is configured.
 #[derive(Clone, Debug)]
@@ -38,7 +37,7 @@ impl Gate {
     /// Accepts connections on `listener` and relays them to the current `upstream`. The gate closes a new
     /// connection at once while `upstream` is `None`, has expired, or has lost its sender.
     pub fn spawn(
-        listener: TcpListener,
+        listener: Listener,
         mut upstream: watch::Receiver<Option<Upstream>>,
         options: GateOptions,
     ) -> Gate {

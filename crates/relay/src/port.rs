@@ -5,24 +5,23 @@
 //! idea: the owner closes the listener itself. An aborted task would close it only when that task runs next.
 
 use parking_lot::Mutex;
-use primacy_runtime::{Task, sleep, spawn};
+use primacy_runtime::{Listener, Socket, Task, sleep, spawn};
 use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
 
 /// The pause after `accept` fails. While file descriptors are short, it would fail again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Linux queues no more connections for a listener by default.
 const QUEUED_MAX: usize = 4096;
 
-type Admit = Arc<dyn Fn(TcpStream) + Send + Sync>;
+type Admit = Arc<dyn Fn(Socket) + Send + Sync>;
 
 /// A listener and the task that accepts its connections. Dropping it closes the listener.
 pub struct Port {
-    listener: Arc<Mutex<Option<TcpListener>>>,
+    listener: Arc<Mutex<Option<Listener>>>,
     admit: Admit,
     _accepting: Task<()>,
 }
@@ -30,9 +29,9 @@ pub struct Port {
 impl Port {
     /// Gives each connection of `listener` to `admit`. `gate` is the name in the log.
     pub fn open(
-        listener: TcpListener,
+        listener: Listener,
         gate: String,
-        admit: impl Fn(TcpStream) + Send + Sync + 'static,
+        admit: impl Fn(Socket) + Send + Sync + 'static,
     ) -> Port {
         let admit: Admit = Arc::new(admit);
         let listener = Arc::new(Mutex::new(Some(listener)));
@@ -41,14 +40,10 @@ impl Port {
 
     /// Closes the listener, and admits the connections in its queue. The kernel would reset them.
     pub fn drain(&self) {
-        let Some(Ok(listener)) = self.listener.lock().take().map(TcpListener::into_std) else { return };
-        let queued: Vec<_> = listener.incoming().take(QUEUED_MAX).map_while(Result::ok).collect();
+        let Some(listener) = self.listener.lock().take() else { return };
+        let queued: Vec<_> = std::iter::from_fn(|| listener.take_queued()).take(QUEUED_MAX).collect();
         drop(listener);
-        for client in queued {
-            if let Ok(client) = client.set_nonblocking(true).and_then(|()| TcpStream::from_std(client)) {
-                (self.admit)(client);
-            }
-        }
+        queued.into_iter().for_each(&*self.admit);
     }
 
     /// The listener is closed when this returns.
@@ -63,7 +58,7 @@ impl Drop for Port {
     }
 }
 
-async fn accept(listener: Arc<Mutex<Option<TcpListener>>>, gate: String, admit: Admit) {
+async fn accept(listener: Arc<Mutex<Option<Listener>>>, gate: String, admit: Admit) {
     loop {
         match poll_fn(|cx| listener.lock().as_ref().map_or(Poll::Pending, |open| open.poll_accept(cx))).await
         {

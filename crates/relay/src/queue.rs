@@ -12,12 +12,12 @@ use crate::session::{Stage, UpstreamSession};
 use crate::stats::add;
 use bytes::{Buf, BytesMut};
 use parking_lot::{Mutex, MutexGuard};
+use primacy_runtime::WriteHalf;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use tokio::io::AsyncRead;
-use tokio::net::tcp::OwnedWriteHalf;
 
 /// The part of a connection that the gate's task sees.
 pub(crate) struct Queue {
@@ -27,7 +27,7 @@ pub(crate) struct Queue {
 #[derive(Default)]
 struct QueueState {
     /// `None` once nothing more is sent to the client.
-    to: Option<OwnedWriteHalf>,
+    to: Option<WriteHalf>,
     bytes: BytesMut,
     /// How many bytes at the front of `bytes` are released.
     released: usize,
@@ -119,7 +119,7 @@ impl QueueState {
     fn write(&mut self, hold: &HeldReplies, session: &UpstreamSession) {
         while self.released > 0
             && self.broken.is_none()
-            && let Some(to) = &self.to
+            && let Some(to) = &mut self.to
         {
             debug_assert!(self.released <= self.bytes.len(), "more bytes are released than were read");
             let outcome = session.check().and_then(|()| to.try_write(&self.bytes[..self.released]));
@@ -156,7 +156,7 @@ pub(crate) struct Replies {
 }
 
 impl Replies {
-    pub(crate) fn new(to: OwnedWriteHalf, hold: Arc<HeldReplies>, session: Arc<UpstreamSession>) -> Self {
+    pub(crate) fn new(to: WriteHalf, hold: Arc<HeldReplies>, session: Arc<UpstreamSession>) -> Self {
         let content = QueueState { to: Some(to), ..QueueState::default() };
         let queue = Arc::new(Queue { content: Mutex::new(content) });
         Self {
@@ -265,7 +265,7 @@ impl Replies {
             }
             let awaited = content.parts.front().is_some_and(|part| self.hold.awaits(part.generation));
             match &content.to {
-                Some(to) if content.released > 0 => ready!(to.as_ref().poll_write_ready(cx))?,
+                Some(to) if content.released > 0 => ready!(to.poll_write_ready(cx))?,
                 Some(_) if awaited => {
                     content.parked = true;
                     return Poll::Pending;
@@ -287,7 +287,7 @@ impl Replies {
             && content.broken.is_none()
             && let Some(to) = &content.to
         {
-            ready!(to.as_ref().poll_write_ready(cx))?;
+            ready!(to.poll_write_ready(cx))?;
             content.write(&self.hold, &self.session);
         }
         if let Some(error) = content.broken.take() {

@@ -13,8 +13,7 @@ use crate::scanner::Scanner;
 use crate::session::{Stage, UpstreamSession};
 use crate::stats::add;
 use bytes::{Buf, Bytes};
-use primacy_runtime::{Sleep, sleep, timeout};
-use rustix::net::sockopt::set_socket_linger;
+use primacy_runtime::{ReadHalf, Sleep, Socket, Unsent, sleep, timeout};
 use std::cell::RefCell;
 use std::error::Error;
 use std::fmt;
@@ -27,8 +26,6 @@ use std::sync::atomic::AtomicU64;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
-use tokio::net::tcp::OwnedReadHalf;
 
 /// The most bytes that one read takes, and so the most that is buffered for each direction.
 const READ_BYTES_MAX: usize = 64 * 1024;
@@ -38,17 +35,17 @@ thread_local! {
 }
 
 /// Relays until both directions have ended, one fails, or the session ends. After the target's end of stream,
-/// a client that sends nothing loses its connection after `left_open_max`.
+/// a client that sends nothing loses its connection after `left_open_max`. Only a relay that ends in order lets the
+/// kernel deliver what it still buffers for the target.
 ///
 /// # Errors
 /// The first error of either side.
 pub(crate) async fn run(
-    client: TcpStream,
-    target: TcpStream,
+    client: Socket,
+    mut target: Socket,
     session: Arc<UpstreamSession>,
     left_open_max: Duration,
 ) -> io::Result<()> {
-    let mut target = TargetSocket::new(target);
     let mut client = ClientSocket::new(client, &session);
     let mut requests = Direction::default();
     let counters = session.counters();
@@ -57,17 +54,15 @@ pub(crate) async fn run(
     let (mut follower, mut drain) = (session.follow(), Drain::default());
     let ended = poll_fn(|cx| {
         let stage = follower.stage(cx);
-        let (mut from_target, mut to_target) = target.0.split();
         let (forth, back) = match &mut client {
             ClientSocket::Plain { stream, replies } => {
-                let (mut from, mut to) = stream.split();
                 (
                     if drain.takes_requests() {
-                        requests.poll(cx, &mut from, &mut to_target, &session, sent)?
+                        requests.poll(cx, stream, &mut target, &session, sent)?
                     } else {
                         Poll::Pending
                     },
-                    replies.poll(cx, &mut from_target, &mut to, &session, received)?,
+                    replies.poll(cx, &mut target, stream, &session, received)?,
                 )
             }
             ClientSocket::Held { .. } if stage == Stage::Closing => {
@@ -76,12 +71,12 @@ pub(crate) async fn run(
             ClientSocket::Held { from, replies } => {
                 let forth = match stage {
                     Stage::Serving if drain.takes_requests() => {
-                        requests.poll_held(cx, from, &mut to_target, &session, sent)?
+                        requests.poll_held(cx, from, &mut target, &session, sent)?
                     }
                     Stage::Serving | Stage::Draining | Stage::Closing => Poll::Pending,
-                    Stage::Finishing => requests.poll_end(cx, &mut to_target),
+                    Stage::Finishing => requests.poll_end(cx, &mut target),
                 };
-                (forth, replies.poll(cx, &mut from_target, stage)?)
+                (forth, replies.poll(cx, &mut target, stage)?)
             }
         };
         let read = Reads { request: take(&mut requests.has_read), reply: client.take_has_read() };
@@ -97,7 +92,7 @@ pub(crate) async fn run(
     })
     .await?;
     match ended {
-        ExitReason::ByBoth if session.is_open() => target.has_all(),
+        ExitReason::ByBoth if session.is_open() => target.set_unsent(Unsent::Delivered)?,
         ExitReason::ByBoth => {}
         ExitReason::Replaced => {
             drop(target);
@@ -139,12 +134,12 @@ impl HalfClosedTimer {
 
 /// The client's socket. If replies are held, the queue owns its write half.
 enum ClientSocket {
-    Plain { stream: TcpStream, replies: Direction },
-    Held { from: OwnedReadHalf, replies: Replies },
+    Plain { stream: Socket, replies: Direction },
+    Held { from: ReadHalf, replies: Replies },
 }
 
 impl ClientSocket {
-    fn new(stream: TcpStream, session: &Arc<UpstreamSession>) -> ClientSocket {
+    fn new(stream: Socket, session: &Arc<UpstreamSession>) -> ClientSocket {
         let Some(hold) = session.hold() else {
             return ClientSocket::Plain {
                 stream,
@@ -190,26 +185,9 @@ impl ClientSocket {
     }
 }
 
-async fn discard(from: &mut OwnedReadHalf) -> io::Result<()> {
+async fn discard(from: &mut ReadHalf) -> io::Result<()> {
     while poll_fn(|cx| poll_read(cx, from, READ_BYTES_MAX, |_, read| !read.is_empty())).await? {}
     Ok(())
-}
-
-/// The target's socket. Bytes that the kernel still buffers for the target must not arrive after the end of
-/// the session or of this process. So the socket is reset when it is closed, which discards them, unless the
-/// relay ended in order.
-struct TargetSocket(TcpStream);
-
-impl TargetSocket {
-    fn new(stream: TcpStream) -> TargetSocket {
-        // Fails only on a socket that is closed already.
-        let _ = stream.set_zero_linger();
-        TargetSocket(stream)
-    }
-
-    fn has_all(&self) {
-        let _ = set_socket_linger(&self.0, None);
-    }
 }
 
 /// Reads at most `bytes_max` into this thread's buffer and gives the bytes to `take`; an empty slice at the
@@ -261,7 +239,7 @@ impl Direction {
     fn poll_held(
         &mut self,
         cx: &mut Context<'_>,
-        from: &mut OwnedReadHalf,
+        from: &mut ReadHalf,
         to: &mut (impl AsyncWrite + Unpin),
         session: &UpstreamSession,
         counter: &AtomicU64,

@@ -7,7 +7,7 @@ use crate::upstream::{RelayMode, Upstream};
 use parking_lot::{Mutex, MutexGuard};
 use primacy_base::{Address, Epoch, Moment};
 use primacy_runtime::{Task, now, spawn};
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -77,10 +77,10 @@ pub(crate) struct UpstreamSession {
 struct Tasks {
     ended: bool,
     next: u64,
-    connections: HashMap<u64, Task<()>>,
+    connections: BTreeMap<u64, Task<()>>,
     hold: Option<Task<()>>,
     /// Wake the relays when the stage changes.
-    wakers: HashMap<u64, Waker>,
+    wakers: BTreeMap<u64, Waker>,
     /// Whether this session's connections were added to the counter `cut`.
     counted: bool,
 }

@@ -10,7 +10,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use primacy_base::{Moment, WallTime};
 use primacy_relay::{StreamEnd, Upstream};
-use primacy_runtime::{Backend, Job, Stream, install};
+use primacy_runtime::{Backend, Job, Socket, install};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -47,8 +47,8 @@ impl Backend for ManualClock {
     fn sleep_until(&self, _: Moment) -> BoxFuture<'static, ()> {
         std::future::pending().boxed()
     }
-    fn connect(&self, _: &str) -> BoxFuture<'static, io::Result<Box<dyn Stream>>> {
-        async { Err(io::ErrorKind::Unsupported.into()) }.boxed()
+    fn connect(&self, authority: &str) -> BoxFuture<'static, io::Result<Socket>> {
+        TcpStream::connect(authority.to_owned()).map(|stream| stream.map(Socket::from)).boxed()
     }
 }
 

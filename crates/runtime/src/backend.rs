@@ -1,11 +1,12 @@
 //! The interface of a backend, and the backend that is installed on this thread.
 
-use crate::Stream;
+use crate::{Listener, Socket};
 use futures::future::BoxFuture;
 use primacy_base::{Moment, WallTime};
 use std::cell::RefCell;
 use std::io;
 use std::marker::PhantomData;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// A task that a backend runs.
@@ -24,7 +25,11 @@ pub trait Backend: Send + Sync {
     /// Completes once [`Backend::now`] has reached `at`.
     fn sleep_until(&self, at: Moment) -> BoxFuture<'static, ()>;
     /// Opens a connection to `authority` (`host:port`). The caller sets the time limit.
-    fn connect(&self, authority: &str) -> BoxFuture<'static, io::Result<Box<dyn Stream>>>;
+    fn connect(&self, authority: &str) -> BoxFuture<'static, io::Result<Socket>>;
+    /// Opens a port. A backend has none by default.
+    fn listen(&self, _address: SocketAddr) -> io::Result<Listener> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 thread_local! {

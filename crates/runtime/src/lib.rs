@@ -11,17 +11,21 @@
 
 mod backend;
 mod inbox;
+mod listener;
 pub mod names;
 mod network;
+mod socket;
 mod task;
 mod time;
 pub mod watch;
 
 pub use backend::{Backend, Installed, Job, install};
 pub use inbox::Inbox;
+pub use listener::{BackendListener, Listener, listen};
 pub use names::addresses_of;
-pub use network::{Stream, Unsent, connect, connect_tcp, connect_with_inbox, keep_alive};
-pub use task::{Cancelled, Task, blocking, spawn, yield_now};
+pub use network::{Stream, connect, connect_with_inbox, open_socket};
+pub use socket::{BackendSocket, DetachedSocket, ReadHalf, Socket, Unsent, WriteHalf};
+pub use task::{Cancelled, Task, blocking, cores, is_simulated, spawn, yield_now};
 pub use time::{
     Elapsed, FIRST_MOMENT, Interval, SLOT, Sleep, Timeout, interval, now, sleep, sleep_until, slot_within,
     tick_of, timeout, timeout_at, wall,

@@ -4,8 +4,10 @@ use crate::backend;
 use futures::FutureExt;
 use futures::future::{AbortHandle, Abortable, BoxFuture};
 use std::future::Future;
+use std::num::NonZero;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
+use std::sync::LazyLock;
 use std::task::{Context, Poll};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -65,9 +67,20 @@ fn spawn_boxed<T: Send + 'static>(future: BoxFuture<'static, T>) -> Task<T> {
     Task { run, aborts_on_drop: true }
 }
 
+/// Whether a backend is installed. It then runs all tasks on this thread, so the caller must start no other one.
+pub fn is_simulated() -> bool {
+    backend::with(|installed| installed.is_some())
+}
+
+/// The number of cores that this process may use. A simulation has one, so that a seed runs alike on every machine.
+pub fn cores() -> usize {
+    static CORES: LazyLock<usize> = LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get));
+    if is_simulated() { 1 } else { *CORES }
+}
+
 /// Lets the other tasks that are ready run first.
 pub async fn yield_now() {
-    if backend::with(|installed| installed.is_none()) {
+    if !is_simulated() {
         return tokio::task::yield_now().await;
     }
     let mut has_yielded = false;
@@ -87,7 +100,7 @@ pub async fn yield_now() {
 /// # Errors
 /// [`Cancelled`] when the work panicked or the runtime stopped.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Cancelled> {
-    if backend::with(|installed| installed.is_some()) {
+    if is_simulated() {
         return Ok(work());
     }
     tokio::task::spawn_blocking(work).await.map_err(|e| Cancelled { panicked: e.is_panic() })

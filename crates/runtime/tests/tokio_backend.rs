@@ -56,11 +56,3 @@ async fn connections_open_and_are_refused() {
     drop(listener);
     assert!(runtime::connect(&address, within, runtime::Unsent::Delivered).await.is_err());
 }
-
-#[tokio::test]
-async fn an_idle_connection_is_probed_before_a_firewall_forgets_it() {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let stream = runtime::connect_tcp(&listener.local_addr().unwrap().to_string()).await.unwrap();
-    assert!(rustix::net::sockopt::socket_keepalive(&stream).unwrap());
-    assert!(rustix::net::sockopt::tcp_keepidle(&stream).unwrap() < Duration::from_mins(4));
-}

@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use primacy_base::{Moment, WallTime};
-use primacy_runtime::{self as runtime, Backend, Job, Stream};
+use primacy_runtime::{self as runtime, Backend, Job, Socket};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use std::collections::{BTreeMap, VecDeque};
@@ -117,7 +117,7 @@ impl Backend for World {
         }))
     }
 
-    fn connect(&self, authority: &str) -> BoxFuture<'static, io::Result<Box<dyn Stream>>> {
+    fn connect(&self, authority: &str) -> BoxFuture<'static, io::Result<Socket>> {
         let refused = io::Error::new(io::ErrorKind::ConnectionRefused, authority.to_owned());
         Box::pin(async move { Err(refused) })
     }

@@ -3,7 +3,7 @@
 use futures::future::{BoxFuture, FutureExt};
 use primacy_core::{Address, GroupName, Lineage, MemberName, Moment, Position, WallTime};
 use primacy_redis::{Access, Links, Tail, TailAccess, TailServer, Witness, WitnessOptions, inspect};
-use primacy_runtime::{Backend, Job, Stream, install};
+use primacy_runtime::{Backend, BackendSocket, Job, Socket, Stream, install};
 use std::io::{self, Cursor};
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,9 +38,10 @@ impl Backend for Hostile {
         tokio::time::sleep_until(self.began + at.since(Moment(0))).boxed()
     }
 
-    fn connect(&self, _: &str) -> BoxFuture<'static, io::Result<Box<dyn Stream>>> {
-        let stream: Box<dyn Stream> = Box::new(says(self.said.clone()));
-        async move { Ok(stream) }.boxed()
+    fn connect(&self, _: &str) -> BoxFuture<'static, io::Result<Socket>> {
+        let (stream, address) = (Box::new(says(self.said.clone())), ([10, 0, 0, 1], 6379).into());
+        let socket = BackendSocket { stream, local: address, peer: address, forgets_unsent: Arc::default() };
+        async move { Ok(socket.into()) }.boxed()
     }
 }
 

@@ -6,7 +6,7 @@ use crate::{NAME, marks};
 use bytes::{Buf, BytesMut};
 use primacy_base::Address;
 use primacy_resp::{Decoder, Limits, Value, info};
-use primacy_runtime::{Stream, connect_tcp, timeout};
+use primacy_runtime::{Stream, Unsent, open_socket, timeout};
 use primacy_tls::{Pems, Unusable, pem};
 use rustls::pki_types::ServerName;
 use std::collections::{BTreeMap, BTreeSet};
@@ -121,9 +121,8 @@ impl Endpoint {
     }
 
     async fn dial(&self) -> io::Result<Connection> {
-        let plain = connect_tcp(&self.address.authority()).await?;
         // No command may arrive after its restore was given up.
-        plain.set_zero_linger()?;
+        let plain = open_socket(&self.address.authority(), Unsent::Forgotten).await?;
         let (name, local) = (self.address.to_string(), plain.local_addr()?.ip());
         if !self.address.tls {
             return Ok(Connection::over(Box::new(plain), name, local));

@@ -9,10 +9,9 @@ use crate::{NAME, Phase, Progress, Recipe, copy, fit, random_id};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
 use primacy_resp::{Decoder, Limits};
-use primacy_runtime::{now, sleep, timeout};
+use primacy_runtime::{Listener, Socket, listen, now, sleep, timeout};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
 
 const ATTACH_WITHIN: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(5);
@@ -29,7 +28,7 @@ const SETTINGS: [(&str, &str); 4] = [
 
 /// While it lives, the server is a replica with the restored data, and deletes no key that has expired.
 pub(crate) struct Feed {
-    _listener: TcpListener,
+    _listener: Listener,
     _replica: Connection,
 }
 
@@ -116,10 +115,10 @@ pub(crate) async fn erase(server: &mut Connection) -> Result<()> {
 }
 
 /// Returns when the server has asked for a copy.
-async fn attach(server: &mut Connection) -> Result<(TcpListener, Connection)> {
+async fn attach(server: &mut Connection) -> Result<(Listener, Connection)> {
     let ip = server.local;
     let no_port = |error| Error::Failed(format!("cannot listen at {ip}: {error}"));
-    let listener = TcpListener::bind((ip, 0)).await.map_err(no_port)?;
+    let listener = listen((ip, 0).into()).await.map_err(no_port)?;
     let (address, password) = (listener.local_addr().map_err(no_port)?, random_id());
     // The name of the user keeps the former settings, so that they outlive an interruption.
     let mut user = server.setting("masteruser").await?.unwrap_or_default();
@@ -142,7 +141,7 @@ async fn attach(server: &mut Connection) -> Result<(TcpListener, Connection)> {
     Ok((listener, Connection::over(Box::new(socket), server.name.clone(), ip)))
 }
 
-async fn accept(listener: &TcpListener, password: &str) -> TcpStream {
+async fn accept(listener: &Listener, password: &str) -> Socket {
     let mut handshakes = FuturesUnordered::new();
     loop {
         tokio::select! {
@@ -158,8 +157,8 @@ async fn accept(listener: &TcpListener, password: &str) -> TcpStream {
     }
 }
 
-async fn handshake(mut socket: TcpStream, password: &str) -> Option<TcpStream> {
-    socket.set_nodelay(true).ok()?;
+async fn handshake(mut socket: Socket, password: &str) -> Option<Socket> {
+    socket.keep_alive().ok()?;
     let (mut decoder, mut buffer, mut is_known) = (Decoder::new(&HANDSHAKE), [0; 512], false);
     loop {
         let length = socket.read(&mut buffer).await.ok().filter(|length| *length > 0)?;

@@ -9,7 +9,7 @@ use crate::feed::{self, Feed};
 use crate::fit::{self, Version};
 use crate::{Progress, Recipe};
 use futures::future::BoxFuture;
-use primacy_runtime::{sleep, spawn, timeout};
+use primacy_runtime::{is_simulated, sleep, spawn, timeout};
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::net::Ipv4Addr;
@@ -150,7 +150,7 @@ impl ScratchServer {
 
 impl Drop for ScratchServer {
     fn drop(&mut self) {
-        if !self.needs_erasing || tokio::runtime::Handle::try_current().is_err() {
+        if !self.needs_erasing || !(is_simulated() || tokio::runtime::Handle::try_current().is_ok()) {
             return;
         }
         let mut connection = self.take_connection();

@@ -39,6 +39,6 @@ pub use moment::Point;
 pub use prune::Pruned;
 pub use read::Pieces;
 pub use routes::Plan;
-pub use store::{Entry, Location, Store, Versions};
+pub use store::{Entry, Location, Medium, MediumResult, Store, Versions};
 pub use verify::Verified;
 pub use write::{BaseWriter, ChainWriter, Cut, Sealed, stamp};

@@ -7,12 +7,11 @@ use crate::session::{Session, Stage};
 use crate::{requests, responses};
 use primacy_kafka::LinkError;
 use primacy_kafka::link::secure;
-use primacy_runtime::{Stream, connect_tcp, keep_alive, now, sleep, timeout};
+use primacy_runtime::{Socket, Stream, Unsent, now, open_socket, sleep, timeout};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio_rustls::TlsAcceptor;
 
@@ -50,7 +49,7 @@ pub(crate) type BrokerConnection = (Box<dyn Stream>, String);
 
 /// Relays until either side is done.
 pub(crate) async fn serve(
-    client: TcpStream,
+    client: Socket,
     broker: BrokerConnection,
     port: Option<usize>,
     session: &Arc<Session>,
@@ -66,7 +65,7 @@ pub(crate) async fn serve(
 }
 
 async fn relay(
-    client: TcpStream,
+    client: Socket,
     (broker, address): BrokerConnection,
     port: Option<usize>,
     session: &Arc<Session>,
@@ -93,8 +92,8 @@ async fn relay(
     }
 }
 
-async fn client_handshake(client: TcpStream, session: &Arc<Session>) -> io::Result<Box<dyn Stream>> {
-    keep_alive(&client)?;
+async fn client_handshake(client: Socket, session: &Arc<Session>) -> io::Result<Box<dyn Stream>> {
+    client.keep_alive()?;
     let client = LeasedStream { stream: client, peer: Peer::Client, session: session.clone() };
     let Some(tls) = session.tls().clients else { return Ok(Box::new(client)) };
     let handshake =
@@ -120,9 +119,8 @@ pub(crate) async fn connect(port: Option<usize>, session: &Arc<Session>) -> Brok
 }
 
 async fn open(address: &str, session: &Arc<Session>) -> io::Result<Box<dyn Stream>> {
-    let stream = connect_tcp(address).await?;
     // What the kernel still buffers for the broker must not arrive after the end of the session.
-    stream.set_zero_linger()?;
+    let stream = open_socket(address, Unsent::Forgotten).await?;
     match session.access().confirm(address).await {
         // Clients log in themselves. A fault of the node's own login must not keep them out.
         Ok(())

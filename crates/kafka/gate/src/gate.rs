@@ -12,12 +12,11 @@ use primacy_base::ForeignPatterns;
 use primacy_base::{Epoch, MirrorSpec, Moment, NodeId};
 use primacy_kafka::ClusterAccess;
 use primacy_relay::{ConnectionSlot, Counters, GateStats, Port, add};
-use primacy_runtime::{now, spawn, timeout};
+use primacy_runtime::{Listener, Socket, now, spawn, timeout};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 /// How long a new connection waits for a closed gate to open. A client that is refused waits longer and longer
@@ -98,7 +97,7 @@ struct LastCluster {
 
 impl KafkaGate {
     /// Accepts connections. `brokers` has one listener for each of the `ports` of `options`, in their order.
-    pub fn spawn(bootstrap: TcpListener, brokers: Vec<TcpListener>, options: KafkaGateOptions) -> KafkaGate {
+    pub fn spawn(bootstrap: Listener, brokers: Vec<Listener>, options: KafkaGateOptions) -> KafkaGate {
         let (options, session) = (Arc::new(options), watch::Sender::new(None));
         let context = Arc::<GateContext>::default();
         *context.settings_changed_at.lock() = Some(now());
@@ -288,7 +287,7 @@ impl GateState {
         last.commits.clone()
     }
 
-    fn admit(self: &Arc<Self>, client: TcpStream, port: Option<usize>) {
+    fn admit(self: &Arc<Self>, client: Socket, port: Option<usize>) {
         match self.counters.slot(self.options.connections_max) {
             Some(slot) => spawn(self.clone().serve(client, port, slot)).detach(),
             None => add(&self.counters.refused, 1),
@@ -296,7 +295,7 @@ impl GateState {
     }
 
     /// Ends by itself: without a broker after [`CONNECTS_MAX`], else with the session at the latest.
-    async fn serve(self: Arc<Self>, client: TcpStream, port: Option<usize>, _slot: ConnectionSlot) {
+    async fn serve(self: Arc<Self>, client: Socket, port: Option<usize>, _slot: ConnectionSlot) {
         let connected = tokio::select! {
             biased;
             () = self.until_lost() => Ok(None),

@@ -69,11 +69,6 @@ const WATCHERS_MAX: usize = 1_024;
 const VIEW_WITHIN: Duration = Duration::from_millis(250);
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
-/// The gRPC services of an engine, without ports and without the admission of callers.
-pub fn routes(engine: &Engine) -> tonic::service::Routes {
-    grpc::routes(&Arc::new(Api::new(engine)))
-}
-
 /// What the handlers of requests use.
 pub(crate) struct Api {
     archivist: Opaque<Arc<Archivist>>,

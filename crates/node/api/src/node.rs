@@ -6,15 +6,17 @@
 use crate::grpc::{self, Audience};
 use crate::{Api, clients, health, http, sentinel};
 use futures::future::{self, BoxFuture, FutureExt};
+use futures::stream::{FuturesUnordered, StreamExt};
 use primacy_config::NodeConfig;
 use primacy_consensus::{Consensus, HaltReason};
 use primacy_core::NodeId;
-use primacy_node::{Engine, Reloader, StartError, listen};
+use primacy_node::{Engine, Reloader, StartError};
 use primacy_runtime::{Task, spawn, timeout, watch};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
+use tonic::service::Routes;
 use tracing::{debug, info};
 
 /// How long the current requests may take once the node stops. The report streams of other nodes end only
@@ -67,14 +69,10 @@ impl Node {
             let directory = listen_if("node.directory", config.node.directory).await?;
             let sentinel = listen_if("node.sentinel", config.node.sentinel).await?;
             let (mut engine, reloader) = Engine::open(config.clone()).await?;
-            let api = Arc::new(Api::new(&engine));
+            let api = start_api(&mut engine);
             let (consensus, stopping) = (api.consensus.clone(), api.stopping.clone());
             let (health, health_service) = tonic_health::server::health_reporter();
             engine.tasks.add("health", spawn(health::run(api.clone(), health)));
-            engine.tasks.add("clients", spawn(clients::follow(api.clone())));
-            engine.tasks.add("leaderless", spawn(crate::leaderless::keep_record(api.clone())));
-            engine.tasks.add_when_reached("restores", &consensus, crate::admin::keep_restores(api.clone()));
-            engine.tasks.add("audit", spawn(api.clone().keep_trail()));
             if let Some((section, listener)) = config.sentinel.clone().zip(sentinel) {
                 engine.tasks.add_when_reached(
                     "sentinel",
@@ -99,6 +97,13 @@ impl Node {
         })
     }
 
+    /// A node on an engine that is open already. The caller serves its gRPC services, which admit every caller.
+    pub fn without_ports(mut engine: Engine) -> (Node, Routes) {
+        let api = start_api(&mut engine);
+        let (me, consensus) = (engine.services.me, engine.services.consensus.clone());
+        (Node { me, consensus, services: Vec::new(), engine }, grpc::routes(&api))
+    }
+
     /// Runs until `shutdown` is done, then drains and stops. Every primary goes on serving.
     ///
     /// # Errors
@@ -107,7 +112,7 @@ impl Node {
         Box::pin(async move {
             let mut halted = self.consensus.halted();
             let services = self.services.iter_mut().map(|(name, task)| task.map(|ended| (*name, ended)));
-            let service_ended = future::select_all(services);
+            let mut services: FuturesUnordered<_> = services.collect();
             let result = tokio::select! {
                 biased;
                 () = shutdown => Ok(()),
@@ -115,7 +120,7 @@ impl Node {
                     Some(why) => Err(RunError::Halted(why)),
                     None => Ok(()),
                 },
-                ((service, ended), _, _) = service_ended => {
+                Some((service, ended)) = services.next() => {
                     let reason = match ended {
                         Ok(Ok(())) => "it was not asked to stop".to_owned(),
                         Ok(Err(reason)) => reason,
@@ -127,6 +132,7 @@ impl Node {
                     Err(RunError::Service { service, reason: panicked.to_string() })
                 }
             };
+            drop(services);
             if result.is_ok() {
                 info!(node = self.me.0, "node drains");
                 self.engine.drain().await;
@@ -152,6 +158,20 @@ impl Node {
         }
         info!(node = me.0, "node stopped");
     }
+}
+
+fn start_api(engine: &mut Engine) -> Arc<Api> {
+    let api = Arc::new(Api::new(engine));
+    engine.tasks.add("clients", spawn(clients::follow(api.clone())));
+    engine.tasks.add("leaderless", spawn(crate::leaderless::keep_record(api.clone())));
+    engine.tasks.add_when_reached("restores", &api.consensus, crate::admin::keep_restores(api.clone()));
+    engine.tasks.add("audit", spawn(api.clone().keep_trail()));
+    api
+}
+
+/// The servers behind these ports run only on tokio.
+async fn listen(key: &'static str, address: SocketAddr) -> Result<TcpListener, StartError> {
+    TcpListener::bind(address).await.map_err(|error| StartError::Listen { key, address, error })
 }
 
 async fn listen_if(

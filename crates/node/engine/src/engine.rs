@@ -1,15 +1,15 @@
 //! Everything that a node does except answering requests: the observers, the leader's loop and the site services.
 //!
-//! The problem: a simulation must run the shipped code, connected as it is shipped, but ports, telemetry and
-//! data directories belong to the machine. The idea: an [`Engine`] starts on a running consensus and on
-//! channels to the other nodes, whatever transport is below them. [`Engine::open`] adds the rest.
+//! The problem: a simulation must run the shipped code, connected as it is shipped, but tonic's connections run only on
+//! tokio. The idea: an [`Engine`] starts on a consensus and on channels to the other nodes, whatever transport is below
+//! them: see [`Engine::open_on`].
 
 use crate::archive::Archivist;
 use crate::credentials::access_for;
 use crate::latest_config::LatestConfig;
 use crate::lead::{Lead, Recovery, place_leader};
 use crate::observe::{
-    ActiveClusters, ClusterView, Neighbours, News, Observer, ProbeRequests, report_to_leader,
+    ActiveClusters, ClusterView, Neighbours, News, Observer, ProbeRequests, probe_threads, report_to_leader,
 };
 use crate::peers::Peers;
 use crate::site::{Gates, SiteDependencies, SiteServices};
@@ -19,7 +19,7 @@ use primacy_config::{LeaderPlacement, NodeConfig};
 use primacy_consensus::{Config, Consensus, Peer, Timings};
 use primacy_core::HostPort;
 use primacy_core::view::SafetyTimes;
-use primacy_redis::{ActionExecutor, Links, TailServer};
+use primacy_redis::{ActionExecutor, Links};
 use primacy_runtime::{Cancelled, Task, spawn, watch};
 use std::sync::Arc;
 use tokio::runtime::Handle;
@@ -78,27 +78,13 @@ impl Tasks {
 }
 
 impl Engine {
-    /// Starts everything except the gates, even if the configuration has some. Replicas read tails at
-    /// `announce`, where [`Engine::tails`] must answer.
-    pub fn start(config: NodeConfig, consensus: Consensus, peers: Peers, announce: HostPort) -> Engine {
-        Engine::with_gates(
-            &watch::channel(Arc::new(config)).1,
-            consensus,
-            peers,
-            announce,
-            Gates::default(),
-            None,
-        )
-    }
-
-    /// The probers run on the threads of `probes`, if there is one.
-    pub(crate) fn with_gates(
+    /// Starts the observers, the leader's loop and the site services. Replicas read tails at `announce`.
+    pub(crate) fn start(
         latest: &LatestConfig,
         consensus: Consensus,
         peers: Peers,
         announce: HostPort,
         gates: Gates,
-        probes: Option<&Handle>,
     ) -> Engine {
         let config = latest.borrow().clone();
         let me = config.node.id;
@@ -142,7 +128,7 @@ impl Engine {
             probe_requests: probe_requests.clone(),
         };
         let observer = {
-            let _entered = probes.map(Handle::enter);
+            let _entered = probe_threads::handle().map(Handle::enter);
             spawn(consensus.reached().then(|()| observer.run()))
         };
         let vouches =
@@ -190,11 +176,6 @@ impl Engine {
     /// For how many members this node relies on the node at their site.
     pub fn members_vouched(&self) -> usize {
         self.services.cluster_view.vouches.members()
-    }
-
-    /// The server from which candidates read tails.
-    pub fn tails(&self) -> &TailServer {
-        &self.services.tails
     }
 }
 

@@ -34,9 +34,10 @@ pub mod telemetry;
 mod timers;
 
 pub use engine::{Engine, Tasks, consensus_config};
+pub use open::Joining;
 pub use peers::{Channel, Peers};
 pub use primacy_consensus::{Consensus, HaltReason, is_unused, node_of, renumber};
 pub use reload::Reloader;
 pub use site::canary::find as find_canary;
 pub use site::exports;
-pub use start_error::{StartError, listen};
+pub use start_error::StartError;

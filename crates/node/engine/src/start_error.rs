@@ -1,8 +1,8 @@
 //! Why a node does not start, such as a port that it cannot listen on.
 
 use primacy_consensus::HaltReason;
+use primacy_runtime::Listener;
 use std::net::SocketAddr;
-use tokio::net::TcpListener;
 
 /// Why a node does not start.
 #[derive(Debug, thiserror::Error)]
@@ -30,6 +30,6 @@ impl StartError {
 }
 
 /// Opens the port that `key` of node.toml names.
-pub async fn listen(key: &'static str, address: SocketAddr) -> Result<TcpListener, StartError> {
-    TcpListener::bind(address).await.map_err(|error| StartError::Listen { key, address, error })
+pub(crate) async fn listen(key: &'static str, address: SocketAddr) -> Result<Listener, StartError> {
+    primacy_runtime::listen(address).await.map_err(|error| StartError::Listen { key, address, error })
 }

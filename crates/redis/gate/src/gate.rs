@@ -14,12 +14,11 @@ use parking_lot::Mutex;
 use primacy_core::Address;
 use primacy_redis::{Server, TrialWrite};
 use primacy_relay::{GateStats, Port, add};
-use primacy_runtime::{Task, now, sleep, spawn, timeout, watch};
+use primacy_runtime::{Listener, Socket, Task, now, sleep, spawn, timeout, watch};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 /// How long requests wait until a new primary has the scripts, and accepts writes.
@@ -58,7 +57,7 @@ struct Loading {
 
 impl RedisGate {
     /// Accepts connections on `listener`. Their requests wait until there is a route.
-    pub fn spawn(listener: TcpListener, options: RedisGateOptions, tls: GateTls) -> RedisGate {
+    pub fn spawn(listener: Listener, options: RedisGateOptions, tls: GateTls) -> RedisGate {
         let mut gate = RedisGate::without_port(options, tls, None);
         let (shared, name) = (gate.shared.clone(), gate.shared.options.name.clone());
         gate.port = Some(Port::open(listener, name, move |client| admit(&shared, client)));
@@ -219,13 +218,13 @@ impl Leading {
 }
 
 /// Serves a new client, or closes its connection at once.
-pub(crate) fn admit(gate: &Arc<Shared>, client: TcpStream) {
+pub(crate) fn admit(gate: &Arc<Shared>, client: Socket) {
     let is_serving = gate.may_serve(&gate.view(), now());
     let Some(slot) = gate.counters.slot(gate.options.connections_max).filter(|_| is_serving) else {
         return add(&gate.counters.refused, 1);
     };
     add(&gate.counters.accepted, 1);
-    let (Ok(client), id) = (client.into_std(), gate.next_id.fetch_add(1, Ordering::Relaxed)) else { return };
+    let (Ok(client), id) = (client.detach(), gate.next_id.fetch_add(1, Ordering::Relaxed)) else { return };
     gate.threads.thread_for_connection(id).spawn(Box::pin(sockets::serve(client, gate.clone(), id, slot)));
 }
 

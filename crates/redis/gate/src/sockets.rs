@@ -1,4 +1,4 @@
-//! Drives a [`Connection`] or a [`Multiplexer`] with real sockets and the clock.
+//! Drives a [`Connection`] or a [`Multiplexer`] with sockets and the clock.
 
 use crate::connection::{Connection, Next};
 use crate::link::{Link, LinkId};
@@ -8,7 +8,7 @@ use crate::traffic::OpenSource;
 use futures::future::BoxFuture;
 use primacy_core::{Address, Moment};
 use primacy_relay::ConnectionSlot;
-use primacy_runtime::{Sleep, Stream, connect_tcp, keep_alive, now, sleep_until, timeout, yield_now};
+use primacy_runtime::{DetachedSocket, Sleep, Stream, Unsent, now, open_socket, sleep_until, timeout, yield_now};
 use primacy_tls::explained;
 use rustls::pki_types::ServerName;
 use std::cell::RefCell;
@@ -20,7 +20,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
-use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 const READ_BYTES_MAX: usize = 64 << 10;
@@ -36,9 +35,9 @@ thread_local! {
 }
 
 /// Serves a client until either side ends the connection.
-pub(crate) async fn serve(socket: std::net::TcpStream, shared: Arc<Shared>, id: u64, _slot: ConnectionSlot) {
-    let Ok(socket) = TcpStream::from_std(socket) else { return };
-    let Ok(from) = keep_alive(&socket).and_then(|()| socket.peer_addr()) else { return };
+pub(crate) async fn serve(socket: DetachedSocket, shared: Arc<Shared>, id: u64, _slot: ConnectionSlot) {
+    let Ok(socket) = socket.attach() else { return };
+    let Ok(from) = socket.keep_alive().and_then(|()| socket.peer_addr()) else { return };
     let Ok(via) = socket.local_addr() else { return };
     let tls = shared.tls.lock().clients.clone();
     let mut client = Socket::new(match tls {
@@ -279,9 +278,8 @@ impl Socket {
 
 /// Returns the address of the gate's end too.
 async fn connect(address: Address, shared: Arc<Shared>) -> io::Result<(Socket, SocketAddr)> {
-    let socket = connect_tcp(&address.authority()).await?;
     // Requests that the kernel has not sent must not arrive after the gate has given the connection up.
-    socket.set_zero_linger()?;
+    let socket = open_socket(&address.authority(), Unsent::Forgotten).await?;
     let source = socket.local_addr()?;
     let open = shared.traffic.open(&address, source);
     let stream: Box<dyn Stream> = if address.tls {

@@ -42,6 +42,9 @@ pub(crate) struct Thread(usize);
 impl Thread {
     /// Runs `task` to its end. If the thread cannot be started, the caller's runtime does.
     pub(crate) fn spawn(self, task: BoxFuture<'static, ()>) {
+        if primacy_runtime::is_simulated() {
+            return primacy_runtime::spawn(task).detach();
+        }
         let mut all = ALL.lock();
         let handle = all.entry(self.0).or_insert_with(|| {
             start().inspect_err(|error| tracing::warn!(%error, "the gates get no thread of their own")).ok()

@@ -69,7 +69,7 @@ impl Scene {
         let addresses = listeners.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect();
         let options =
             ClusterGateOptions { name: "shop".to_owned(), first_port: 1, announce: Some("gate".to_owned()) };
-        let cluster = ClusterGate::spawn(listeners, options);
+        let cluster = ClusterGate::spawn(listeners.into_iter().map(Into::into).collect(), options);
         // Gossip knows the members by other addresses.
         let by_name = |of: &RedisServer| {
             let (links, address) = (Links::new(|_| Access::default()), format!("localhost:{}", of.port()));

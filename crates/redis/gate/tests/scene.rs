@@ -146,7 +146,7 @@ impl Scene {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let Setup { is_far, holds_replies, local_reads, .. } = setup;
-        let gate = RedisGate::spawn(listener, setup.options(), GateTls::default());
+        let gate = RedisGate::spawn(listener.into(), setup.options(), GateTls::default());
         wait_attached(&primary, &standby).await;
         let (route, tracker) = route_to(&links, &primary, &standby, Epoch(1)).await;
         let route = Route { is_far, holds_replies, ..route };

@@ -70,7 +70,7 @@ impl TestGate {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (sender, receiver) = watch::channel(upstream);
-        TestGate { gate: Gate::spawn(listener, receiver, options), address, upstream: sender }
+        TestGate { gate: Gate::spawn(listener.into(), receiver, options), address, upstream: sender }
     }
 
     pub async fn client(&self) -> TcpStream {

@@ -3,7 +3,7 @@
 //! Without credentials, `object_store` asks the metadata service of a cloud. So every way to log in must be named in
 //! the file and be complete, or the file is refused.
 
-use super::Outcome;
+use super::MediumResult;
 use async_trait::async_trait;
 use hyper::Uri;
 use object_store::CredentialProvider;
@@ -56,7 +56,7 @@ enum Role {
 }
 
 impl CredentialsFile {
-    pub(super) fn read(path: &Path) -> Outcome<CredentialsFile> {
+    pub(super) fn read(path: &Path) -> MediumResult<CredentialsFile> {
         let text = Zeroizing::new(primacy_base::text::decode(&Zeroizing::new(std::fs::read(path)?))?);
         // The parser's own message may quote a secret.
         toml::from_str(&text).map_err(|error| {
@@ -74,7 +74,7 @@ impl CredentialsFile {
         self.region.as_deref().unwrap_or("us-east-1")
     }
 
-    pub(super) fn url_of(&self, bucket: &str) -> Outcome<String> {
+    pub(super) fn url_of(&self, bucket: &str) -> MediumResult<String> {
         let endpoint = match (&self.endpoint, &self.region) {
             (Some(endpoint), _) => endpoint.clone(),
             (None, Some(region)) => format!("https://s3.{region}.amazonaws.com"),
@@ -97,7 +97,7 @@ impl CredentialsFile {
     }
 
     /// A builder that logs in as the file at `path` says.
-    pub(super) fn login(&self, path: &Path) -> Outcome<AmazonS3Builder> {
+    pub(super) fn login(&self, path: &Path) -> MediumResult<AmazonS3Builder> {
         let builder = match self.role {
             None => self
                 .access_key()
@@ -127,7 +127,7 @@ impl CredentialsFile {
         })
     }
 
-    fn access_key(&self) -> Outcome<AwsCredential> {
+    fn access_key(&self) -> MediumResult<AwsCredential> {
         let pair = self.access_key_id.clone().zip(self.secret_access_key.clone());
         let (key_id, secret_key) = pair.ok_or("it needs access_key_id and secret_access_key, or a role")?;
         let in_headers = [&key_id, self.region(), self.session_token.as_deref().unwrap_or_default()];
@@ -138,7 +138,7 @@ impl CredentialsFile {
     }
 }
 
-fn from_environment(variables: &[(Key, &str)]) -> Outcome<AmazonS3Builder> {
+fn from_environment(variables: &[(Key, &str)]) -> MediumResult<AmazonS3Builder> {
     variables.iter().try_fold(AmazonS3Builder::new(), |builder, (key, name)| {
         let value =
             std::env::var(name).map_err(|_| format!("its role needs the environment variable {name}"))?;

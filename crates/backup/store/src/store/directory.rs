@@ -1,6 +1,6 @@
 //! A store in a directory, which may be on a network and may hang.
 
-use super::{Entry, Medium, Outcome};
+use super::{Entry, Medium, MediumResult};
 use crate::OBJECT_BYTES_MAX;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -32,7 +32,7 @@ impl Directory {
     async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
-    ) -> Outcome<T> {
+    ) -> MediumResult<T> {
         let root = self.root.clone();
         let done = primacy_runtime::timeout(TIME_LIMIT, async {
             let thread = self.threads.clone().acquire_owned().await;
@@ -51,7 +51,7 @@ impl Directory {
 
 #[async_trait]
 impl Medium for Directory {
-    async fn put(&self, name: &str, bytes: Bytes) -> Outcome<()> {
+    async fn put(&self, name: &str, bytes: Bytes) -> MediumResult<()> {
         let path = self.root.join(name);
         self.run(move |root| {
             let folder = path.parent().unwrap_or(root);
@@ -65,7 +65,7 @@ impl Medium for Directory {
         .await
     }
 
-    async fn get(&self, name: &str) -> Outcome<Option<Bytes>> {
+    async fn get(&self, name: &str) -> MediumResult<Option<Bytes>> {
         let path = self.root.join(name);
         self.run(move |_| {
             let Some(file) = existing(File::open(path))? else { return Ok(None) };
@@ -77,7 +77,7 @@ impl Medium for Directory {
         .await
     }
 
-    async fn list(&self, folder: &str) -> Outcome<Vec<Entry>> {
+    async fn list(&self, folder: &str) -> MediumResult<Vec<Entry>> {
         let path = self.root.join(folder);
         self.run(move |_| {
             let mut entries = Vec::new();
@@ -95,7 +95,7 @@ impl Medium for Directory {
         .await
     }
 
-    async fn delete(&self, names: Vec<String>) -> Outcome<()> {
+    async fn delete(&self, names: Vec<String>) -> MediumResult<()> {
         self.run(move |root| {
             for name in &names {
                 existing(fs::remove_file(root.join(name)))?;

@@ -1,7 +1,7 @@
 //! HTTP/1.1 for `object_store`, over hyper and rustls. It keeps connections, follows no redirect, and bounds the time
 //! and the size of each answer.
 
-use super::Outcome;
+use super::MediumResult;
 use crate::OBJECT_BYTES_MAX;
 use async_trait::async_trait;
 use http_body_util::BodyExt;
@@ -52,7 +52,7 @@ struct Refusal {
 
 impl Http {
     /// Trusts the authorities in `ca_file`, or those of the system.
-    pub(super) fn new(ca_file: Option<&Path>) -> Outcome<Http> {
+    pub(super) fn new(ca_file: Option<&Path>) -> MediumResult<Http> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(match ca_file {
             Some(path) => {
@@ -78,7 +78,7 @@ impl Http {
         Some(idle.remove(at).1)
     }
 
-    async fn dial(&self, uri: &Uri) -> Outcome<Connection> {
+    async fn dial(&self, uri: &Uri) -> MediumResult<Connection> {
         let (host, has_tls) = (uri.host().unwrap_or_default(), uri.scheme_str() != Some("http"));
         let authority = format!("{host}:{}", uri.port_u16().unwrap_or(if has_tls { 443 } else { 80 }));
         let failed = |error| format!("{authority}: {error}");
@@ -93,7 +93,7 @@ impl Http {
         Ok(Connection { uri: uri.clone(), sender, _driver: primacy_runtime::spawn(driver) })
     }
 
-    async fn exchange(&self, mut request: HttpRequest) -> Outcome<HttpResponse> {
+    async fn exchange(&self, mut request: HttpRequest) -> MediumResult<HttpResponse> {
         let uri = request.uri().clone();
         let mut connection = match self.reuse(&uri) {
             Some(connection) => connection,

@@ -55,14 +55,20 @@ pub struct Store {
     is_read_only: bool,
 }
 
-type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+/// The answer of a [`Medium`].
+pub type MediumResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
+/// What keeps the objects of a store.
 #[async_trait]
-trait Medium: Send + Sync {
-    async fn put(&self, name: &str, bytes: Bytes) -> Outcome<()>;
-    async fn get(&self, name: &str) -> Outcome<Option<Bytes>>;
-    async fn list(&self, folder: &str) -> Outcome<Vec<Entry>>;
-    async fn delete(&self, names: Vec<String>) -> Outcome<()>;
+pub trait Medium: Send + Sync {
+    /// Stores an object durably and whole. If the name exists, that object stays.
+    async fn put(&self, name: &str, bytes: Bytes) -> MediumResult<()>;
+    /// An object, if it exists.
+    async fn get(&self, name: &str) -> MediumResult<Option<Bytes>>;
+    /// What lies directly in a folder, whose name has no slash at its end.
+    async fn list(&self, folder: &str) -> MediumResult<Vec<Entry>>;
+    /// Removes objects. A missing one is no error.
+    async fn delete(&self, names: Vec<String>) -> MediumResult<()>;
 }
 
 impl Store {
@@ -84,7 +90,12 @@ impl Store {
                 })?)
             }
         };
-        Ok(Store { location: location.clone(), medium, is_read_only: false })
+        Ok(Store::over(location.clone(), medium))
+    }
+
+    /// A store in any medium. Messages call it by `location`.
+    pub fn over(location: Location, medium: Arc<dyn Medium>) -> Store {
+        Store { location, medium, is_read_only: false }
     }
 
     /// Makes this store refuse every change.
@@ -129,7 +140,7 @@ impl Store {
         &'a self,
         verb: &'static str,
         checked: Result<()>,
-        request: BoxFuture<'a, Outcome<T>>,
+        request: BoxFuture<'a, MediumResult<T>>,
     ) -> BoxFuture<'a, Result<T>> {
         Box::pin(async move {
             checked?;
@@ -179,6 +190,14 @@ impl fmt::Display for Location {
         }
     }
 }
+
+impl PartialEq for Store {
+    fn eq(&self, other: &Store) -> bool {
+        Arc::ptr_eq(&self.medium, &other.medium) && self.is_read_only == other.is_read_only
+    }
+}
+
+impl Eq for Store {}
 
 impl fmt::Debug for Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -3,7 +3,7 @@
 use super::credentials::{CredentialsFile, Dialect};
 use super::http::Http;
 use super::versions::FirstVersions;
-use super::{Entry, Medium, Outcome, Versions};
+use super::{Entry, Medium, MediumResult, Versions};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -28,7 +28,7 @@ impl Bucket {
         prefix: &str,
         path: &std::path::Path,
         versions: Versions,
-    ) -> Outcome<Bucket> {
+    ) -> MediumResult<Bucket> {
         let file = CredentialsFile::read(path)?;
         let (login, url) = (file.login(path)?, file.url_of(bucket)?);
         let ca_file = file.ca_file.as_ref().map(|ca_file| path.with_file_name(ca_file));
@@ -68,7 +68,7 @@ impl Bucket {
 
 #[async_trait]
 impl Medium for Bucket {
-    async fn put(&self, name: &str, bytes: Bytes) -> Outcome<()> {
+    async fn put(&self, name: &str, bytes: Bytes) -> MediumResult<()> {
         let path = self.path(name);
         match self.client.put_opts(&path, bytes.into(), self.put_mode.clone().into()).await {
             // A conflict with an upload that may still fail gives the same error.
@@ -77,7 +77,7 @@ impl Medium for Bucket {
         }
     }
 
-    async fn get(&self, name: &str) -> Outcome<Option<Bytes>> {
+    async fn get(&self, name: &str) -> MediumResult<Option<Bytes>> {
         let path = self.path(name);
         if let Some(first_versions) = &self.first_versions {
             return first_versions.get(path.as_ref()).await;
@@ -89,7 +89,7 @@ impl Medium for Bucket {
         }
     }
 
-    async fn list(&self, folder: &str) -> Outcome<Vec<Entry>> {
+    async fn list(&self, folder: &str) -> MediumResult<Vec<Entry>> {
         let path = self.path(folder);
         if let Some(first_versions) = &self.first_versions {
             return first_versions.list(&format!("{path}/")).await;
@@ -102,7 +102,7 @@ impl Medium for Bucket {
         Ok(folders.chain(objects).collect())
     }
 
-    async fn delete(&self, names: Vec<String>) -> Outcome<()> {
+    async fn delete(&self, names: Vec<String>) -> MediumResult<()> {
         let paths: Vec<_> = names.iter().map(|name| self.path(name)).collect();
         self.client.delete_stream(stream::iter(paths).map(Ok).boxed()).try_collect::<Vec<_>>().await?;
         Ok(())

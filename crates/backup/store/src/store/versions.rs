@@ -5,7 +5,7 @@
 
 use super::http::Http;
 use super::s3::RETRIES_MAX;
-use super::{Entry, Outcome};
+use super::{Entry, MediumResult};
 use bytes::Bytes;
 use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
 use object_store::client::{HttpRequestBody, HttpService};
@@ -44,20 +44,20 @@ struct Listed {
 }
 
 impl FirstVersions {
-    pub(super) async fn list(&self, prefix: &str) -> Outcome<Vec<Entry>> {
+    pub(super) async fn list(&self, prefix: &str) -> MediumResult<Vec<Entry>> {
         let entry = |listed: Listed| {
             Some(Entry { name: listed.key.strip_prefix(prefix)?.into(), bytes: listed.size })
         };
         Ok(self.below(prefix).await?.into_values().filter_map(entry).collect())
     }
 
-    pub(super) async fn get(&self, key: &str) -> Outcome<Option<Bytes>> {
+    pub(super) async fn get(&self, key: &str) -> MediumResult<Option<Bytes>> {
         let Some(first) = self.below(key).await?.remove(key) else { return Ok(None) };
         let path = key.replace('=', "%3D");
         self.fetch(&format!("/{path}?versionId={}", encoded(&first.version_id))).await.map(Some)
     }
 
-    async fn below(&self, prefix: &str) -> Outcome<BTreeMap<String, Listed>> {
+    async fn below(&self, prefix: &str) -> MediumResult<BTreeMap<String, Listed>> {
         let (mut first, mut markers) = (BTreeMap::new(), String::new());
         loop {
             let body =
@@ -81,7 +81,7 @@ impl FirstVersions {
         }
     }
 
-    async fn fetch(&self, target: &str) -> Outcome<Bytes> {
+    async fn fetch(&self, target: &str) -> MediumResult<Bytes> {
         for _ in 0..RETRIES_MAX {
             if let Ok(body) = self.fetch_once(target).await {
                 return Ok(body);
@@ -91,7 +91,7 @@ impl FirstVersions {
         self.fetch_once(target).await
     }
 
-    async fn fetch_once(&self, target: &str) -> Outcome<Bytes> {
+    async fn fetch_once(&self, target: &str) -> MediumResult<Bytes> {
         let mut request =
             hyper::Request::get(format!("{}{target}", self.url)).body(HttpRequestBody::empty())?;
         let credential = self.credentials.get_credential().await?;

@@ -173,6 +173,7 @@ impl StoreArgs {
             }
         };
         Ok(BackupStore {
+            stand_in: None,
             location: absolute.parse().map_err(failure)?,
             credentials_file: None,
             pruner: Pruner::Operator,

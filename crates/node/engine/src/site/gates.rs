@@ -79,7 +79,7 @@ impl SiteServices {
     async fn refuse_clients_until_reached(&self) {
         while primacy_runtime::timeout(REFUSE_EVERY, self.consensus.reached()).await.is_err() {
             for listener in self.gates.all().iter().flat_map(|gate| gate.listeners().into_values()) {
-                while listener.accept().is_ok() {}
+                while listener.take_queued().is_some() {}
             }
         }
     }
@@ -106,13 +106,7 @@ impl Gates {
             new().flat_map(|gate| gate.further_addresses().chain([gate.listen])).collect();
         for address in addresses {
             if let Entry::Vacant(place) = listeners.entry(address) {
-                let key = "gate.listen";
-                let listener = listen(key, address).await?.into_std();
-                place.insert(Arc::new(listener.map_err(|error| StartError::Listen {
-                    key,
-                    address,
-                    error,
-                })?));
+                place.insert(Arc::new(listen("gate.listen", address).await?));
             }
         }
         if execution.is_dry() {

@@ -252,6 +252,7 @@ impl SiteServices {
         let (filling, judging) = (of(), of());
         spawn(async move {
             tokio::select! {
+                biased;
                 () = filling.fill() => {}
                 () = judging.judge() => {}
             }

@@ -194,6 +194,7 @@ impl SiteServices {
                 let failed = self.keep_offer(action, offer.clone(), fetching);
                 let from = self.tail_address(action);
                 let read = tokio::select! {
+                    biased;
                     read = executor.read_tail(action, &from, &end, deadline.since(now())) => {
                         read.map_err(|e| TailError::Candidate(e.message))
                     }

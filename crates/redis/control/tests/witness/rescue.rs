@@ -28,7 +28,7 @@ pub(crate) async fn serve(server: TailServer) -> Served {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let accepting = server.clone();
-    Served { server, port, task: tokio::spawn(async move { accepting.serve(listener).await }) }
+    Served { server, port, task: tokio::spawn(async move { accepting.serve(listener.into()).await }) }
 }
 
 pub(crate) async fn follow(replica: &RedisServer, port: u16) {

@@ -7,11 +7,10 @@ use crate::shared::Shared;
 use parking_lot::Mutex;
 use primacy_redis::Server;
 use primacy_relay::Port;
-use primacy_runtime::{Task, now, spawn};
+use primacy_runtime::{Listener, Task, now, spawn};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
-use tokio::net::TcpListener;
 
 /// Where clients find the shards.
 #[derive(Clone, Debug)]
@@ -44,13 +43,13 @@ pub struct ClusterGate {
 
 struct Ports {
     /// The ports that are not open yet, by the number of their shard. Clients wait in their queues.
-    unopened: BTreeMap<u16, TcpListener>,
+    unopened: BTreeMap<u16, Listener>,
     open: Vec<Port>,
 }
 
 impl ClusterGate {
     /// The first listener is the one that applications are given. Those of the shards follow, from the number 1 on.
-    pub fn spawn(listeners: Vec<TcpListener>, options: ClusterGateOptions) -> ClusterGate {
+    pub fn spawn(listeners: Vec<Listener>, options: ClusterGateOptions) -> ClusterGate {
         let directory = Arc::new(Directory::new(options));
         ClusterGate {
             directory: directory.clone(),

@@ -48,6 +48,7 @@ pub(crate) async fn run(services: Arc<SiteServices>) {
     let mut running: Option<Task<String>> = None;
     loop {
         tokio::select! {
+            biased;
             () = ticks.tick(), if has_news || !canaries.groups.is_empty() => {
                 let step = services.consensus.read(canary::step_of);
                 if std::mem::take(&mut has_news) || step != canaries.step || canaries.have_slots_moved() {

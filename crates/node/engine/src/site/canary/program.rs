@@ -53,6 +53,7 @@ pub(super) async fn run(
         return format!("{PROGRAM} has no pipes");
     };
     let Err(why) = tokio::select! {
+        biased;
         ended = write_targets(stdin, targets) => ended,
         ended = read_lines(stdout, readings) => ended,
     };

@@ -44,6 +44,7 @@ impl Source {
                         sleep(pauses.take()).await;
                     };
                     tokio::select! {
+                        biased;
                         () = following => {}
                         changed = changed.changed() => if changed.is_err() { return },
                         () = self.until_another(node) => {}
@@ -97,6 +98,7 @@ impl Source {
     /// Follows the copy of another node, until a different node keeps it or no reply needs it.
     async fn other(&self, node: NodeId, client: SiteClient<crate::peers::Channel>, covered: &DurableOffset) {
         tokio::select! {
+            biased;
             () = self.until_another(node) => {}
             () = async {
                 while covered.is_needed() {

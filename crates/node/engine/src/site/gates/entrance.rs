@@ -12,14 +12,13 @@ use primacy_core::{CollectOrdered, Group, GroupName, Moment};
 use primacy_kafka_gate::KafkaGate;
 use primacy_redis_gate::{ReadReason, RedisGate, SharedCount};
 use primacy_relay::{Gate, GateOptions, GateStats, RelayMode, Upstream};
-use primacy_runtime::{now, watch};
+use primacy_runtime::{Listener, now, watch};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once};
 use std::time::Duration;
-use tokio::net::TcpListener;
 use tracing::error;
 
 /// How long connecting to the primary may take: two lost packets, which TCP sends again after one second and
@@ -46,7 +45,7 @@ pub(crate) struct Entrance {
     totals: Totals,
 }
 
-pub(super) type Listeners = BTreeMap<SocketAddr, Arc<std::net::TcpListener>>;
+pub(super) type Listeners = BTreeMap<SocketAddr, Arc<Listener>>;
 
 pub(super) enum Relay {
     /// The node does not know the group yet, or has no upstream for a relay of bytes. New connections wait in the queue
@@ -149,9 +148,9 @@ impl Entrance {
         self.replace(relay, |listener| Relay::Tcp(TcpGate::open(&self.config, listener, upstream)));
     }
 
-    fn replace(&self, relay: &mut Relay, open: impl FnOnce(TcpListener) -> Relay) {
+    fn replace(&self, relay: &mut Relay, open: impl FnOnce(Listener) -> Relay) {
         let Some(listener) = self.listeners.lock().get(&self.config.listen).cloned() else { return };
-        match listener.try_clone().and_then(TcpListener::from_std) {
+        match listener.try_clone() {
             Ok(listener) => *relay = open(listener),
             Err(error) => {
                 error!(group = %self.group(), %error, "the gate cannot use its port; raise the limit of open files");
@@ -291,7 +290,7 @@ impl Entrance {
 }
 
 impl TcpGate {
-    fn open(config: &GateConfig, listener: TcpListener, upstream: Option<&Upstream>) -> TcpGate {
+    fn open(config: &GateConfig, listener: Listener, upstream: Option<&Upstream>) -> TcpGate {
         let (upstream, led) = watch::channel(upstream.cloned());
         let options = GateOptions {
             name: format!("{}@{}", config.group, config.listen),
@@ -329,9 +328,9 @@ impl TcpGate {
     }
 }
 
-pub(super) fn take_listener(listeners: &Listeners, address: SocketAddr) -> Result<TcpListener, StartError> {
+pub(super) fn take_listener(listeners: &Listeners, address: SocketAddr) -> Result<Listener, StartError> {
     let listener = listeners.get(&address).ok_or_else(|| io::ErrorKind::NotFound.into());
-    let copy = listener.and_then(|listener| TcpListener::from_std(listener.try_clone()?));
+    let copy = listener.and_then(|listener| listener.try_clone());
     copy.map_err(|error| StartError::Listen { key: "gate.listen", address, error })
 }
 

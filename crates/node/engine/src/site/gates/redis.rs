@@ -10,16 +10,11 @@ use primacy_core::view::GateRequests;
 use primacy_core::{Group, GroupName, MemberSpec, Moment, Phase};
 use primacy_redis::Server;
 use primacy_redis_gate::{GateTls, LocalReads, MissedMessages, RedisGateOptions, Route, Sharing, Stage};
-use std::num::NonZero;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long requests wait for a primary: longer than a failover that waits out a silent one.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(10);
-
-/// The gates have a thread for every second core.
-static THREADS: LazyLock<usize> =
-    LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get).div_ceil(2));
 
 /// Whether a gate reads the commands of its clients. It cannot read TLS that it passes on.
 pub(super) fn reads_commands(config: &GateConfig, group: &Group) -> bool {
@@ -45,7 +40,7 @@ pub(super) fn options(config: &GateConfig) -> RedisGateOptions {
             ShareConnections::Never => Sharing::Never,
             ShareConnections::Always => Sharing::Always,
         },
-        threads: *THREADS,
+        threads: primacy_runtime::cores().div_ceil(2),
         standby_commands: config.standby_commands.clone(),
     }
 }

@@ -215,6 +215,7 @@ fn follow(services: &Arc<SiteServices>, group: &Group, at: Moment) -> Option<Rep
         };
         if is_held {
             tokio::select! {
+                biased;
                 ((), ()) = futures::future::join(joining, source.follow(covered.clone())) => {}
                 () = standbys.stand_in(&covered) => {}
             }

@@ -63,6 +63,7 @@ pub(crate) async fn run(services: Arc<SiteServices>, neighbours: Arc<Neighbours>
             rest_until = now().after((REST_PER_WORK * now().since(began)).min(TICK));
         }
         tokio::select! {
+            biased;
             Some((hook, group, change, result)) = running.next() => {
                 runner.conclude(&hook, &group, change, result);
                 (has_news, is_published) = (true, false);

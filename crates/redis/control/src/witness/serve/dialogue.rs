@@ -6,11 +6,10 @@ use super::{Read, Source, TailServer};
 use bytes::BytesMut;
 use primacy_core::DEFAULT_USER;
 use primacy_resp::Decoder;
-use primacy_runtime::{now, timeout};
+use primacy_runtime::{Socket, now, timeout};
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tracing::{debug, info};
 
@@ -37,22 +36,20 @@ struct AcceptedReplica {
 }
 
 /// Serves one connection until it ends or is no longer of use.
-pub(super) async fn hold(server: TailServer, stream: TcpStream) {
+pub(super) async fn hold(server: TailServer, stream: Socket) {
     let peer = stream.peer_addr().map(|a| a.to_string()).unwrap_or_default();
     if let Err(error) = speak(server, stream, &peer).await {
         debug!("the connection of {peer} to the tail server ended: {error}");
     }
 }
 
-async fn speak(server: TailServer, stream: TcpStream, peer: &str) -> io::Result<()> {
-    stream.set_nodelay(true)?;
+async fn speak(server: TailServer, mut stream: Socket, peer: &str) -> io::Result<()> {
+    stream.keep_alive()?;
     let Some(tls) = server.tls() else { return server.answer(stream, peer).await };
-    let begun = async {
-        let mut first = [0];
-        stream.peek(&mut first).await?;
-        io::Result::Ok(first[0])
-    };
-    if timeout(GREETING_WITHIN, begun).await.map_err(late)?? != TLS_HANDSHAKE {
+    let first = timeout(GREETING_WITHIN, stream.read_u8()).await.map_err(late)??;
+    let (rest, to) = tokio::io::split(stream);
+    let stream = tokio::io::join(io::Cursor::new([first]).chain(rest), to);
+    if first != TLS_HANDSHAKE {
         return server.answer(stream, peer).await;
     }
     let handshake = primacy_tls::explained(TlsAcceptor::from(tls.clone()).accept(stream));

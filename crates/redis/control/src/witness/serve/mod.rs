@@ -29,7 +29,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpListener;
 use tracing::warn;
 
 const CONNECTIONS_MAX: usize = 256;
@@ -100,7 +99,7 @@ impl TailServer {
     ///
     /// # Errors
     /// None at present: an error on one connection does not affect the others.
-    pub fn serve(&self, listener: TcpListener) -> BoxFuture<'_, io::Result<()>> {
+    pub fn serve(&self, listener: primacy_runtime::Listener) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
             let mut open = FuturesUnordered::new();
             let mut by_address: BTreeMap<IpAddr, usize> = BTreeMap::new();
