@@ -31,7 +31,10 @@ const REQUEST_WITHIN: Duration = Duration::from_secs(10);
 #[derive(Default)]
 struct Attempts {
     content: Vec<u8>,
+    /// The reads since the file has changed, or since the attempts began to fail.
     reads: u32,
+    /// Whether the last attempt has failed for another reason than the lack of a leader.
+    has_failed: bool,
     /// The refusal by a rule, such as a missing approval. The request is not sent again.
     refusal: Option<Failure>,
 }
@@ -41,7 +44,7 @@ struct Attempts {
 enum Content {
     First,
     Changed,
-    /// The file is unchanged. The node only compares it with the cluster, at every tenth read.
+    /// The file is unchanged. The node only compares it with the cluster, at every tenth read while they agree.
     Applied,
 }
 
@@ -63,8 +66,7 @@ pub(super) async fn follow(config: &NodeConfig, note_problem: impl Fn(&'static s
             Some(applied) if *applied == attempts.content => Content::Applied,
             Some(_) => Content::Changed,
         };
-        let is_urgent = attempts.reads < if content == Content::Applied { 2 } else { FAILURES_QUICK };
-        if is_urgent || attempts.reads.is_multiple_of(10) {
+        if attempts.is_due(content) {
             let outcome = attempts.attempt(config, file, content).await;
             if outcome.is_ok() && content != Content::Applied {
                 if let Err(error) = fs::write(&copy, &attempts.content).await {
@@ -72,8 +74,7 @@ pub(super) async fn follow(config: &NodeConfig, note_problem: impl Fn(&'static s
                 }
                 applied = Some(attempts.content.clone());
             }
-            let failure = outcome.err().filter(|failure| failure.exit != Exit::NoLeader);
-            found = failure.map(|failure| format!("groups_file is not applied: {}", in_one_line(&failure)));
+            found = attempts.problem_after(outcome, found);
         }
         if found != problem {
             if let Some(found) = &found {
@@ -140,6 +141,24 @@ async fn with_changed_sites(
 }
 
 impl Attempts {
+    fn is_due(&self, content: Content) -> bool {
+        let is_settled = content == Content::Applied && !self.has_failed;
+        let quick_reads = if is_settled { 2 } else { FAILURES_QUICK };
+        self.reads < quick_reads || self.reads.is_multiple_of(10)
+    }
+
+    /// A wrong file shows at once. Another failure must repeat: a request may time out, or cross that of another node.
+    fn problem_after(&mut self, outcome: Result<(), Failure>, shown: Option<String>) -> Option<String> {
+        let failure = outcome.err().filter(|failure| failure.exit != Exit::NoLeader);
+        let had_failed = std::mem::replace(&mut self.has_failed, failure.is_some());
+        if self.has_failed && !had_failed {
+            self.reads = 1;
+        }
+        let failure = failure?;
+        let is_certain = had_failed || failure.exit == Exit::Usage;
+        is_certain.then(|| format!("groups_file is not applied: {}", in_one_line(&failure))).or(shown)
+    }
+
     async fn attempt(&mut self, config: &NodeConfig, file: &Path, content: Content) -> Result<(), Failure> {
         // This node first, because the founding nodes may all have been replaced.
         let peers =
@@ -165,11 +184,11 @@ impl Attempts {
             |dry_run| apply_loaded(&groups, &settings, ApplyOptions { prune: false, dry_run }, &client);
         let (answer, settings) = apply(true).await?;
         let is_unchanged = |change: &v1::Change| change.kind() == v1::ChangeKind::Unchanged;
-        let is_in_force = settings.is_empty() && answer.changes.iter().all(is_unchanged);
-        refuse_problems(file, &ApplyReport::new(answer, true))?;
-        if is_in_force {
+        // What would refuse a change does not matter to a file that changes nothing.
+        if settings.is_empty() && answer.changes.iter().all(is_unchanged) {
             return whole;
         }
+        refuse_problems(file, &ApplyReport::new(answer, true))?;
         if content != Content::Changed {
             let status = client.admin().status(v1::StatusRequest { group: None }).await;
             if content == Content::Applied || !status.map_err(|error| failure_of(&error))?.groups.is_empty() {
@@ -193,5 +212,24 @@ impl Attempts {
         refuse_problems(file, &ApplyReport::new(applied?.0, false))?;
         tracing::info!(file = %file.display(), "the groups are applied");
         whole
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_single_timeout_gives_no_warning_and_a_warning_ends_at_the_next_read() {
+        let mut attempts = Attempts { reads: 500, ..Attempts::default() };
+        assert_eq!(attempts.problem_after(Err(Failure::new(Exit::NoLeader, "no leader")), None), None);
+        assert_eq!(attempts.problem_after(Err(Failure::failed("timeout")), None), None);
+        let shown = attempts.problem_after(Err(Failure::failed("it differs")), None);
+        assert_eq!(shown.as_deref(), Some("groups_file is not applied: it differs"));
+        attempts.reads += 1;
+        assert!(attempts.is_due(Content::Applied));
+        assert_eq!(attempts.problem_after(Ok(()), shown), None);
+        assert!(!attempts.is_due(Content::Applied));
+        assert!(attempts.problem_after(Err(Failure::usage("not valid")), None).is_some());
     }
 }
