@@ -284,6 +284,7 @@ impl InitArgs {
                 timings,
                 self.rtt,
                 loses_leader,
+                &[],
             );
             let words: Vec<String> =
                 faults.iter().map(|f| format!("{} {}", f.fault, millis(f.ms.unwrap_or(0) as f64))).collect();

@@ -40,7 +40,7 @@ pub enum Obstacle {
     #[error("the gate of n{0} at {1} relays bytes")]
     Relay(NodeId, String),
     /// The group is degraded, or has no copy node.
-    #[error("no other site holds the stream")]
+    #[error("no second site gets a copy of the writes")]
     NoRemoteCopy,
     /// Nothing could stand in for a late lease.
     #[error("{0} does not follow the primary")]

@@ -49,7 +49,7 @@ pub enum Unconfirmed {
     #[error("has no link to the primary")]
     Unlinked,
     /// The member's offsets belong to another lineage.
-    #[error("holds another lineage")]
+    #[error("has the data of another primary")]
     OtherLineage,
 }
 

@@ -22,6 +22,10 @@ const FOLLOW_ROUND_TRIPS: u32 = 5;
 /// Redis looks at its replicas once a second. A Kafka cluster is drained and probed in about that time.
 const NOTICED_WITHIN: Duration = Duration::from_secs(1);
 
+/// The fault that ends the process of the primary.
+pub(crate) const PROCESS_KILLED: &str = "process killed";
+/// The fault after which the process of the primary exists, and answers nothing.
+pub(crate) const PROCESS_FROZEN: &str = "process frozen";
 /// The fault that takes the site of the primary.
 pub(crate) const SITE_LOST: &str = "site lost";
 
@@ -80,6 +84,7 @@ pub fn election(timings: &Timings, loses_leader: bool) -> Duration {
 }
 
 /// `standbys` is the number of members that follow the primary. `loses_leader` says that the leader is at its site.
+/// `repairs` bring back what the group lacks for its fastest fence.
 pub fn faults(
     spec: &GroupSpec,
     standbys: usize,
@@ -87,6 +92,7 @@ pub fn faults(
     timings: &Timings,
     rtt: Duration,
     loses_leader: bool,
+    repairs: &[Remedy],
 ) -> Vec<Forecast> {
     let sites = spec
         .members
@@ -95,18 +101,21 @@ pub fn faults(
         .map(|m| &m.site)
         .collect_ordered::<BTreeSet<&SiteName>>()
         .len();
-    let [killed, mut frozen, mut lost] = waits(spec, standbys, sites, timings);
+    let [killed, mut frozen, mut lost] = waits(spec, standbys, sites, timings, repairs);
     match fence {
         SilentFence::Gates => (frozen, lost) = (wait_for_gates(spec), wait_for_gates(spec)),
         SilentFence::GatesIfSiteIsLost => lost = wait_for_gates(spec),
         SilentFence::Replicas if SilentFence::intended(spec) == SilentFence::Gates => {
-            frozen.1 = vec![Remedy::follow_notes(&spec.name)];
+            frozen.1 = repairs.to_vec();
             lost.1.clone_from(&frozen.1);
         }
         SilentFence::Replicas => {}
     }
     lost.0 += election(timings, loses_leader);
-    lost.1.extend(loses_leader.then(|| Remedy::repair("let a node at another site lead")));
+    lost.1.extend(
+        loses_leader
+            .then(|| Remedy::repair("let a node at another site lead, by `primacy cluster transfer`")),
+    );
     let by_hand =
         (spec.failover == FailoverMode::Manual).then(|| Remedy::edit_groups("set failover = \"automatic\""));
     let at_one_site = (sites < 2).then(|| Remedy::edit_groups("add a member at another site"));
@@ -117,8 +126,8 @@ pub fn faults(
         Forecast { fault, ms, remedies: never.map_or(remedies, |remedy| vec![remedy.clone()]) }
     };
     vec![
-        forecast("process killed", killed, by_hand.as_ref()),
-        forecast("process frozen", frozen, by_hand.as_ref()),
+        forecast(PROCESS_KILLED, killed, by_hand.as_ref()),
+        forecast(PROCESS_FROZEN, frozen, by_hand.as_ref()),
         forecast(SITE_LOST, lost, at_one_site.or(by_hand).as_ref()),
     ]
 }
@@ -132,12 +141,20 @@ pub(crate) fn standby_site_lost(spec: &GroupSpec, election: Duration, rtt: Durat
 }
 
 /// How long a failover waits after a killed process, a frozen one and a lost site, and what would shorten each wait.
-fn waits(spec: &GroupSpec, standbys: usize, sites: usize, timings: &Timings) -> [(Duration, Vec<Remedy>); 3] {
+fn waits(
+    spec: &GroupSpec,
+    standbys: usize,
+    sites: usize,
+    timings: &Timings,
+    repairs: &[Remedy],
+) -> [(Duration, Vec<Remedy>); 3] {
     let (times, down_after) = (SafetyTimes::of(timings.lease_ttl), Duration::from_millis(spec.down_after_ms));
     let (lease, fenced) = (times.lease_ttl + times.lease_margin, times.passive_bound + NOTICED_WITHIN);
     let at_once = || (Duration::ZERO, vec![Remedy::repair("choose closer sites")]);
     let detected = || (down_after, vec![Remedy::edit_groups("lower down_after")]);
     let wait = |time: Duration, remedy| if time >= down_after { (time, vec![remedy]) } else { detected() };
+    let second_standby =
+        || repairs.first().cloned().unwrap_or_else(|| Remedy::edit_groups("add a second standby"));
     let may_kill = Remedy::edit_groups("set may_kill = true");
     match (&spec.kind, spec.fence()) {
         (GroupKind::Redis(_), FencePolicy::None) => [at_once(), detected(), detected()],
@@ -149,10 +166,7 @@ fn waits(spec: &GroupSpec, standbys: usize, sites: usize, timings: &Timings) -> 
                 wait(fenced, may_kill)
             } else {
                 // The witness alone keeps the primary open, and gets leases until the failover begins.
-                (
-                    down_after + lease + times.passive_bound,
-                    vec![may_kill, Remedy::repair("have two standbys")],
-                )
+                (down_after + lease + times.passive_bound, vec![may_kill, second_standby()])
             },
             if sites > 2 && standbys > 1 {
                 wait(
@@ -162,7 +176,7 @@ fn waits(spec: &GroupSpec, standbys: usize, sites: usize, timings: &Timings) -> 
                     ),
                 )
             } else if sites > 2 {
-                wait(lease + times.passive_bound, Remedy::repair("bring a second standby back"))
+                wait(lease + times.passive_bound, second_standby())
             } else {
                 wait(lease + times.passive_bound, Remedy::edit_groups("add a member at a third site"))
             },

@@ -1,10 +1,13 @@
 //! Says beforehand whether a lost host would leave a group waiting for an operator.
 
 use crate::decide::check::majority;
+use crate::decide::writes::absent;
 use crate::decide::{detect, shards};
 use crate::state::findings::{Finding, FindingKind, Remedy};
 use crate::view::{SafetyTimes, View};
-use crate::{Estimate, FailoverMode, Group, GroupKind, GroupSpec, LagBudget, LossTime, MaxLoss, Moment};
+use crate::{
+    Estimate, FailoverMode, Group, GroupKind, GroupSpec, LagBudget, LossTime, MaxLoss, MemberName, Moment,
+};
 use std::time::Duration;
 
 /// None if the group would fail over by itself, or is not meant to. `election` is the time without a leader that the
@@ -15,23 +18,29 @@ pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) ->
     if spec.failover == FailoverMode::Manual || group.blocked.is_some() || !answers() {
         return None;
     }
+    let would_block = |why: &str, remedies: Vec<Remedy>| Some(stops(&primary.member, why).remedies(remedies));
     let Some((to, estimate)) = detect::if_host_is_lost(group, view, election, now) else {
-        return Some(would_block("no standby could be promoted", [Remedy::repair("bring a standby back")]));
+        let mut remedies = absent::any_standby(group, view, now, |standby| standby.priority > 0);
+        if remedies.is_empty() {
+            remedies.push(Remedy::edit_groups("add a standby with a priority above 0"));
+        }
+        return would_block("no standby could be promoted", remedies);
     };
     if let Some(remedy) = detect::kafka::why_no_gates(group, view, now).filter(|_| spec.is_kafka()) {
-        return Some(would_block("no gate serves its clients", [Remedy::Repair(remedy)]));
+        return would_block("no gate serves its clients", vec![Remedy::Repair(remedy)]);
     }
     if let Some(why) = detect::kafka::why_unproven(group, to, view) {
-        return Some(would_block(&why, [Remedy::repair("bring the standbys back, and let them catch up")]));
+        return would_block(&why, absent::any_standby(group, view, now, |standby| standby.priority > 0));
     }
     if shards::slots_move(group, view) && !spec.max_loss().allows(estimate) {
-        return Some(would_block("its slots are moving", [Remedy::repair("finish the resharding")]));
+        return would_block("its slots are moving", vec![Remedy::repair("finish the resharding")]);
     }
     let is_fenced = spec.has_fence_quorum();
     if is_fenced && !detect::can_be_waited_out(group, view, now) {
         let why = format!("nothing could prove that {} refuses writes", primary.member);
-        let remedy = "bring all standbys back, and stop replicas that are not members".to_owned();
-        return Some(would_block(&why, [Remedy::Repair(remedy)]));
+        let strangers = format!("stop the replicas of {} that are not members", spec.locate(&primary.member));
+        let remedies = absent::all_members(group, view, now).into_iter().chain([Remedy::Repair(strangers)]);
+        return would_block(&why, remedies.collect());
     }
     let (key, budget, is_allowed) = match spec.mirror() {
         Some(mirror) => (
@@ -46,30 +55,33 @@ pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) ->
             "a failover to {to} would lose {}, and {key} is {budget}",
             super::common::amount(estimate)
         );
-        would_block(&why, remedies(key, estimate, to.as_str()))
+        let link = absent::any_standby(group, view, now, |standby| standby.name == *to);
+        stops(&primary.member, &why).remedies(remedies(key, estimate, &spec.locate(to), link))
     })
 }
 
 /// The finding that the nodes at the other sites than the primary's could promote nothing.
 pub(crate) fn lost_majority(group: &Group, view: &View, now: Moment) -> Option<Finding> {
-    let is_lost = majority::ends_majority(view, &group.primary_member()?.site, now);
-    is_lost.then(|| {
-        would_block("the nodes at the other sites are no majority", [majority::majority_remedy(view, now)])
+    let primary = group.primary_member()?;
+    majority::ends_majority(view, &primary.site, now).then(|| {
+        stops(&primary.name, "the nodes at the other sites are no majority")
+            .remedy(majority::majority_remedy(view, now, |id| absent::node(id, view)))
     })
 }
 
-fn would_block(why: &str, remedies: impl IntoIterator<Item = Remedy>) -> Finding {
-    Finding::new(FindingKind::WouldBlock, format!("a lost host would block the group: {why}"))
-        .remedies(remedies)
+fn stops(primary: &MemberName, why: &str) -> Finding {
+    let detail = format!("If the host of {primary} were lost now, writes would stop: {why}");
+    Finding::new(FindingKind::WouldBlock, detail)
 }
 
-fn remedies(key: &str, estimate: Estimate, to: &str) -> Vec<Remedy> {
-    let (repair, change) = match estimate.time {
-        _ if MaxLoss::Auto.allows(estimate) => (None, format!("set {key} = \"auto\"")),
-        Some(_) => (Some(format!("let {to} catch up")), format!("raise {key}")),
-        None => (Some(format!("see why {to} does not follow")), format!("set {key} = \"any\"")),
+/// `link` lets the standby `to` follow again.
+fn remedies(key: &str, estimate: Estimate, to: &str, link: Vec<Remedy>) -> Vec<Remedy> {
+    let (repairs, change) = match estimate.time {
+        _ if MaxLoss::Auto.allows(estimate) => (vec![], format!("set {key} = \"auto\"")),
+        Some(_) => (vec![Remedy::repair(format!("let {to} catch up"))], format!("raise {key}")),
+        None => (link, format!("set {key} = \"any\"")),
     };
-    repair.map(Remedy::Repair).into_iter().chain([Remedy::edit_groups(change)]).collect()
+    repairs.into_iter().chain([Remedy::edit_groups(change)]).collect()
 }
 
 /// The load from which the budget blocks the failover of a lost host, although a standby is in sync. None if it

@@ -10,13 +10,13 @@ pub(crate) fn ends_majority(view: &View, site: &SiteName, now: Moment) -> bool {
     2 * left.count() <= view.nodes.len()
 }
 
-/// What lets the majority outlast the loss of any site.
-pub(crate) fn majority_remedy(view: &View, now: Moment) -> Remedy {
+/// What lets the majority outlast the loss of any site. `locate` names a node and where it is.
+pub(crate) fn majority_remedy(view: &View, now: Moment, locate: impl Fn(NodeId) -> String) -> Remedy {
     let silent = view.nodes.keys().filter(|node| !answers(view, **node, now));
-    let silent: Vec<String> = silent.map(|node| format!("n{node}")).collect();
+    let silent: Vec<String> = silent.copied().map(locate).collect();
     match silent[..] {
         [] => Remedy::repair("add nodes at other sites, until each site has less than half of them"),
-        _ => Remedy::repair(format!("bring {} back", silent.join(", "))),
+        _ => Remedy::repair(format!("bring back {}", silent.join(" and "))),
     }
 }
 

@@ -120,7 +120,7 @@ fn candidate<'a>(
         Some(previous) if status.replid == *previous && reach_bytes <= start.offset_bytes => {
             Ok(Candidate { member, reach_bytes, history: previous.clone(), in_lineage: false })
         }
-        _ => Err("never completed its link in the present lineage".to_owned()),
+        _ => Err("has no complete copy of the primary's data".to_owned()),
     }
 }
 

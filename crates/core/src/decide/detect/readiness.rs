@@ -27,7 +27,7 @@ pub fn why_unready(group: &Group, member: &MemberName, view: &View, now: Moment)
     {
         Some("it does not replicate from the primary")
     } else if !primary.fence.replicas.contains(member) {
-        Some("it is not in the fence quorum yet")
+        Some("the primary does not count it as a replica yet")
     } else {
         None
     }

@@ -1,6 +1,6 @@
 //! Whether writes pass the gates of a group whose primary accepts them.
 
-use super::{OutageCause, Writes};
+use super::{OutageCause, Writes, absent};
 use crate::decide::standby_confirmation;
 use crate::state::findings::Remedy;
 use crate::view::{Facts, View};
@@ -19,13 +19,14 @@ pub(super) fn writes(&Facts { state, view, now, wall }: &Facts<'_>, group: &Grou
         return fail(why, None);
     }
     let (mut since, mut states, mut is_known) = (Moment::default(), Vec::new(), true);
+    let mut remedies = Vec::new();
     for node in nodes {
         let report = view.gates.get(&(name.clone(), *node));
-        let (shut_since, state) = match report.map(|report| report.shut_since) {
+        let (shut_since, state, work) = match report.map(|report| report.shut_since) {
             _ if now >= view.times.lease_over(view.heard_at(*node)) => {
-                (view.heard_at(*node), "does not answer")
+                (view.heard_at(*node), "does not answer", "start the node")
             }
-            Some(Some(since)) => (since, "has closed its gates"),
+            Some(Some(since)) => (since, "has closed its gates", "see why in the log of"),
             Some(None) if view.is_heard(*node, now) => return Writes::Pass,
             Some(None) | None => {
                 is_known = false;
@@ -34,42 +35,46 @@ pub(super) fn writes(&Facts { state, view, now, wall }: &Facts<'_>, group: &Grou
         };
         since = since.max(shut_since);
         states.push(format!("n{node} {state}"));
+        remedies.push(Remedy::repair(format!("{work} {}", absent::node(*node, view))));
     }
     if !is_known {
         return Writes::Unknown;
     }
-    let remedy =
-        "start the nodes that have gates to the group; the log of a node says why its gates are closed";
-    fail(
-        (format!("no gate leads to the primary: {}", states.join(", ")), vec![Remedy::repair(remedy)]),
-        Some(since),
-    )
+    fail((format!("no gate leads to the primary: {}", states.join(", ")), remedies), Some(since))
 }
 
 /// The reason and the remedy, if gates hold replies that neither a copy of the stream nor the standbys release.
 fn why_replies_wait(group: &Group, view: &View, now: Moment) -> Option<(String, Vec<Remedy>)> {
-    const NO_SITE: &str = "bring back a standby at another site than the primary's and a node beside it";
     if let Some(why) = crate::decide::sync_standby::why_refused(group, view, now) {
         return Some(why);
     }
-    let (lack, remedy) = match group.replies_on() {
+    let needs_second_site = match group.replies_on() {
         _ if !group.spec.holds_replies() => return None,
         RepliesOn::Witness if view.is_witness_attached(group, now) => return None,
-        RepliesOn::Witness => (
-            "no witness has the stream",
-            vec![Remedy::repair("start the node beside the primary, or bring every standby back")],
-        ),
+        RepliesOn::Witness => false,
         RepliesOn::RemoteCopy(node)
             if view.is_heard(node, now) && view.copy_node(group).is_some_and(|(_, copy)| copy.covers) =>
         {
             return None;
         }
-        RepliesOn::RemoteCopy(_) | RepliesOn::NoNode => {
-            ("no other site holds the stream", vec![Remedy::repair(NO_SITE), Remedy::degrade()])
-        }
+        RepliesOn::RemoteCopy(_) | RepliesOn::NoNode => true,
     };
-    (!standbys_confirm(group, view, now))
-        .then(|| (format!("{lack}, so the gates acknowledge no write"), remedy))
+    if standbys_confirm(group, view, now) {
+        return None;
+    }
+    if needs_second_site {
+        let (cause, mut remedies) = absent::second_site(group, view, now);
+        remedies.push(Remedy::degrade());
+        return Some((
+            format!("each write needs a copy at a second site, but none confirms one{cause}"),
+            remedies,
+        ));
+    }
+    let host = &group.primary_member()?.address.host;
+    let remedy = absent::all_members(group, view, now)
+        .unwrap_or_else(|| Remedy::repair(format!("let the nodes reach {host}")));
+    let why = "each write needs a copy at the witness or at every standby, and neither confirms one";
+    Some((why.to_owned(), vec![remedy]))
 }
 
 /// Whether every standby follows the primary, so that gates need no lease.

@@ -1,10 +1,12 @@
 //! Whether clients can write. An outage is the time of an unplanned transition, and any other time in which clients cannot write.
 
+pub(crate) mod absent;
 mod gates;
 mod remedies;
 
 pub(crate) use gates::standbys_confirm;
 pub use remedies::block_remedies;
+pub(crate) use remedies::hindrance_remedies;
 
 use crate::decide::detect::{self, Health};
 use crate::decide::{hindrances, shards};
@@ -20,7 +22,7 @@ use std::time::Duration;
 /// Why clients cannot write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutageCause {
-    /// The cause in one line.
+    /// The cause, as a clause that records and alerts also quote.
     pub reason: String,
     /// What an operator can do; empty while the leader acts.
     pub remedies: Vec<Remedy>,
@@ -191,17 +193,13 @@ fn is_seen_by_quorum(
 }
 
 /// Why a primary that answers takes no writes, or not all of them.
-fn refusal(
-    &Facts { view, now, wall, .. }: &Facts<'_>,
-    group: &Group,
-    primary: &MemberName,
-) -> Option<Writes> {
+fn refusal(facts: &Facts<'_>, group: &Group, primary: &MemberName) -> Option<Writes> {
+    let Facts { view, now, wall, .. } = *facts;
     let name = &group.spec.name;
     if let Some(hindrance @ Hindrance::RefusesWrites(_)) = hindrances::hindrance(group, view, now) {
-        let remedy = hindrance.remedy(name, primary);
         return Some(Writes::fail(
             format!("{primary} {hindrance}"),
-            vec![remedy],
+            hindrance_remedies(facts, group, primary, hindrance),
             None,
             Certainty::Suspected,
         ));
@@ -212,7 +210,8 @@ fn refusal(
     }
     if shards::is_cluster_down(status) {
         let remedy = Remedy::repair(format!(
-            "bring the primaries of the other shards back, and let {primary} reach their cluster bus"
+            "bring the primaries of the other shards back, and let {} reach their cluster bus",
+            group.spec.locate(primary)
         ));
         return Some(Writes::fail(
             format!("{primary} answers CLUSTERDOWN"),
@@ -224,7 +223,8 @@ fn refusal(
     if is_seen_by_quorum(group, primary, view, now, |status| status.is_some_and(|s| s.condition.writes_wait))
     {
         let remedy = vec![Remedy::repair(format!(
-            "run CLIENT UNPAUSE on {primary}, and find what has sent CLIENT PAUSE"
+            "run CLIENT UNPAUSE on {}, and find what has sent CLIENT PAUSE",
+            group.spec.locate(primary)
         ))];
         let since = Some(wall.before(Condition::WRITE_WITHIN));
         return Some(Writes::fail(
@@ -237,7 +237,7 @@ fn refusal(
     // In an available cluster, a partition without a leader concerns only its own clients. The assessment names it.
     let best =
         detect::kafka::best_answer(group, primary, view, now).filter(|best| best.unavailable_ms > 0)?;
-    let remedy = vec![Remedy::repair(format!("bring the brokers of {primary} back"))];
+    let remedy = vec![Remedy::repair(format!("bring the brokers of {} back", group.spec.locate(primary)))];
     // Without a controller the partitions keep their leaders.
     if best.controller.is_some() {
         let since = wall.before(Duration::from_millis(best.unavailable_ms));

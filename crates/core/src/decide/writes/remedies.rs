@@ -2,12 +2,13 @@
 //!
 //! A failover is named only after its checks have passed with exactly the flags that are printed.
 
+use super::absent;
 use crate::decide::check::host_off::{self, WayOut};
 use crate::decide::check::{self, Request};
 use crate::decide::detect::{self, Health};
 use crate::state::findings::Remedy;
 use crate::view::{ConnectFailure, Facts, Reach};
-use crate::{BlockReason, Cause, Group, MemberName};
+use crate::{BlockReason, Cause, Group, Hindrance, MemberName, WriteObstacle};
 use std::cmp::Reverse;
 
 const ALLOW_LOSS: &str = " --allow-data-loss";
@@ -16,35 +17,35 @@ const ALLOW_LOSS: &str = " --allow-data-loss";
 pub fn block_remedies(facts: &Facts<'_>, group: &Group, reason: &BlockReason) -> Vec<Remedy> {
     let Facts { view, now, .. } = *facts;
     let name = &group.spec.name;
+    let on_primary = || group.primary.as_ref().map(|p| on_host(group, &p.member)).unwrap_or_default();
     let (repair, commands) = match reason {
-        BlockReason::PrimaryHindered { member, hindrance } => return vec![hindrance.remedy(name, member)],
+        BlockReason::PrimaryHindered { member, hindrance } => {
+            return hindrance_remedies(facts, group, member, *hindrance);
+        }
         BlockReason::FenceUnproven { member } => (unfenced(facts, group, member), host_is_off(facts, group)),
         BlockReason::LossOverBudget { .. } => {
             // The estimate of a transition that waits for consent may be above that of the checks.
             let accept = Remedy::run("accept the loss", format!("failover {name}{ALLOW_LOSS}"));
             let is_possible = loss_flag(facts, group, None).is_some();
             let commands = if is_possible { vec![accept] } else { failovers(facts, group) };
-            ("bring the old primary back".to_owned(), commands)
+            (format!("bring the old primary back{}", on_primary()), commands)
         }
         BlockReason::ClusterDown { member, is_reset: true, .. } => after_reset(facts, group, member),
         BlockReason::ManualFailover { member } | BlockReason::ClusterDown { member, .. } => {
-            (format!("bring {member} back"), failovers(facts, group))
+            (format!("bring {member} back{}", on_host(group, member)), failovers(facts, group))
         }
         BlockReason::NoCandidate { .. } => {
-            let repair = match group.primary.as_ref().filter(|p| view.answer(name, &p.member, now).is_none())
-            {
-                Some(primary) => format!(
-                    "bring the primary {} back, or a standby whose replication was complete",
-                    primary.member
-                ),
-                None => "bring a standby back whose replication was complete".to_owned(),
-            };
+            let repair = absent::all_members(group, view, now).map_or_else(
+                || format!("bring the primary back{} with its data", on_primary()),
+                |remedy| remedy.to_string(),
+            );
             (repair, failovers(facts, group))
         }
         BlockReason::NoFirstPrimary { .. } => {
             let silent = group.spec.members.iter().filter(|m| view.answer(name, &m.name, now).is_none());
-            let silent: Vec<&str> = silent.map(|member| member.name.as_str()).collect();
-            let mut answering = group.spec.members.iter().filter(|m| !silent.contains(&m.name.as_str()));
+            let silent: Vec<String> = silent.map(|member| group.spec.locate(&member.name)).collect();
+            let mut answering =
+                group.spec.members.iter().filter(|m| view.answer(name, &m.name, now).is_some());
             if answering.clone().all(|member| member.priority == 0)
                 && let Some(member) = answering.next()
             {
@@ -59,6 +60,23 @@ pub fn block_remedies(facts: &Facts<'_>, group: &Group, reason: &BlockReason) ->
         }
     };
     [Remedy::Repair(repair)].into_iter().chain(commands).collect()
+}
+
+/// What ends a hindrance of a member. If replicas are lacking, it names those that are missing.
+pub(crate) fn hindrance_remedies(
+    facts: &Facts<'_>,
+    group: &Group,
+    member: &MemberName,
+    hindrance: Hindrance,
+) -> Vec<Remedy> {
+    let lacks_replicas = hindrance == Hindrance::RefusesWrites(WriteObstacle::TooFewReplicas);
+    let missing = lacks_replicas.then(|| absent::all_members(group, facts.view, facts.now)).flatten();
+    vec![missing.unwrap_or_else(|| hindrance.remedy(&group.spec.name, &group.spec.locate(member)))]
+}
+
+/// ` on 10.0.0.1`.
+fn on_host(group: &Group, member: &MemberName) -> String {
+    group.spec.member(member).map(|member| format!(" on {}", member.address.host)).unwrap_or_default()
 }
 
 /// The repair and the commands for an active Kafka cluster that has lost data.
@@ -132,27 +150,26 @@ fn host_is_off(&Facts { view, now, wall, .. }: &Facts<'_>, group: &Group) -> Vec
 
 /// A process is named only where something shows that it may still exist.
 fn unfenced(&Facts { view, now, .. }: &Facts<'_>, group: &Group, member: &MemberName) -> String {
-    let site = group.spec.member(member).map(|member| &member.site);
-    let beside = view.current(&group.spec.name, member, now).find(|(_, at, _)| Some(*at) == site);
+    let Some(spec) = group.spec.member(member) else { return format!("stop {member}") };
+    let host = &spec.address.host;
+    let beside = view.current(&group.spec.name, member, now).find(|(_, at, _)| **at == spec.site);
     match beside.map(|(_, _, seen)| &seen.reach) {
         _ if view.answer(&group.spec.name, member, now).is_some() => {
-            format!("mend the network from the leader to {member}, or stop {member}")
+            format!("mend the network from the leader to {host}, or stop {member}")
         }
         Some(
             Reach::Down { exited_pid: Some(_), .. }
             | Reach::Down { connect: Some(ConnectFailure::Refused), .. },
-        ) => {
-            format!("start {member}")
-        }
+        ) => Remedy::start_server(&group.spec, spec).to_string(),
         Some(Reach::Down {
             connect: Some(ConnectFailure::Unreachable | ConnectFailure::NameUnknown),
             ..
         })
         | None => {
-            format!("bring {member} and its host back")
+            format!("bring {member} and its host {host} back")
         }
         Some(Reach::Down { .. } | Reach::Up(_)) => {
-            format!("if its host runs, kill -9 {member}, and the failover starts by itself")
+            format!("if its host {host} runs, kill -9 {member}, and the failover starts by itself")
         }
     }
 }

@@ -1,6 +1,7 @@
 //! A group that serves from one site, after the others were lost.
 
 use crate::decide::lost_sites;
+use crate::decide::writes::absent;
 use crate::state::findings::{Finding, FindingKind, Remedy};
 use crate::view::Facts;
 use crate::{Group, MemberSpec, SiteName};
@@ -26,11 +27,14 @@ fn serves_alone(facts: &Facts<'_>, group: &Group) -> Option<Finding> {
     }
     let risk = if group.spec.has_data() { lost_sites::RISK } else { "no other site could take over" };
     let sites = facts.view.sites();
-    let remedy = match group.spec.members.iter().find(|member| !sites.contains(&member.site)) {
-        Some(member) => rejoin(group, &member.site, WITH_A_HOST),
-        None => Remedy::repair("start a standby at another site, and let it catch up"),
+    let remedies = match group.spec.members.iter().find(|member| !sites.contains(&member.site)) {
+        Some(member) => vec![rejoin(group, &member.site, WITH_A_HOST)],
+        None => absent::second_site(group, facts.view, facts.now).1,
     };
-    Some(Finding::new(FindingKind::ServesAlone, format!("it serves from one site: {risk}")).remedy(remedy))
+    Some(
+        Finding::new(FindingKind::ServesAlone, format!("The group serves from one site: {risk}"))
+            .remedies(remedies),
+    )
 }
 
 /// The remedy for a member whose site was declared lost. Its host must stay off, because it has a node of the former cluster.

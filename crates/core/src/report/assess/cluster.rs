@@ -4,7 +4,7 @@ use super::{AddressProof, CLUSTER_RULES, LogFault, NodeFacts, Source, Surroundin
 use super::{group, group::GroupAssessment};
 use crate::decide::check::majority;
 use crate::report::record::{Outlook, Trends};
-use crate::state::findings::{Finding, FindingKind, Remedy, worst_first};
+use crate::state::findings::{Finding, FindingKind, Remedy, capitalised, worst_first};
 use crate::view::Facts;
 use crate::{CollectOrdered, GroupName, NodeId};
 use std::collections::BTreeMap;
@@ -69,10 +69,11 @@ pub(super) fn findings(facts: &Facts<'_>, around: &Surroundings) -> Vec<Finding>
 
 fn node_down(around: &Surroundings, id: NodeId, node: &NodeFacts) -> Finding {
     let NodeFacts { site, address, .. } = node;
+    let host = around.host(id);
     let start = || {
-        vec![Remedy::repair(
-            "start it, or mend the network to it; if it stops again, its log says what to do",
-        )]
+        vec![Remedy::repair(format!(
+            "start the node on {host}, or mend the network to it; if it stops again, its log says what to do"
+        ))]
     };
     let (state, remedies) = match (node.log_fault, node.silence) {
         (Some(LogFault::SetBack), _) => {
@@ -88,20 +89,24 @@ fn node_down(around: &Surroundings, id: NodeId, node: &NodeFacts) -> Finding {
             ("runs, but the leader does not reach it, so it does not count".to_owned(), vec![open, replace])
         }
         (Some(LogFault::Stalled), _) => {
-            let look = "see to its disk; after a long absence, wait until it has received the snapshot";
+            let look = format!(
+                "check the disk of {host}; after a long absence, wait until it has received the snapshot"
+            );
             (
                 "answers, but stores no log entries, so it does not count".to_owned(),
                 vec![Remedy::repair(look)],
             )
         }
-        (None, Some(silence)) => (format!("unreachable for {:.0} s", silence.as_secs_f64()), start()),
+        (None, Some(silence)) => {
+            (format!("has been unreachable for {:.0} s", silence.as_secs_f64()), start())
+        }
         (None, None) => ("does not answer".to_owned(), start()),
     };
     Finding::new(FindingKind::NodeDown, format!("n{id} {site} ({address}) {state}")).remedies(remedies)
 }
 
 fn node_copied(id: NodeId) -> Finding {
-    let detail = format!("a copy of n{id} runs at another address and calls the nodes; it takes no part");
+    let detail = format!("A copy of n{id} runs at another address and calls the nodes; it takes no part");
     let remedy = "stop the copy, which may be a cloned host or a restored namespace";
     Finding::new(FindingKind::NodeCopied, detail).remedy(Remedy::repair(remedy))
 }
@@ -112,27 +117,32 @@ pub(super) fn without_leader(facts: &Facts<'_>, around: &Surroundings) -> Option
         return None;
     }
     let voters = around.nodes.iter().filter(|(_, node)| node.is_voter);
-    let silent: Vec<_> =
-        voters.clone().filter(|(_, node)| !node.answers).map(|(id, _)| format!("n{id}")).collect();
-    let has_majority = 2 * silent.len() < voters.count() || silent.is_empty();
+    let silent: Vec<NodeId> = voters.clone().filter(|(_, node)| !node.answers).map(|(id, _)| *id).collect();
+    let hosts = |nodes: &[NodeId]| nodes.iter().map(|id| around.host(*id)).collect::<Vec<_>>().join(" and ");
+    let has_majority = 2 * silent.len() < voters.clone().count() || silent.is_empty();
     let own = around.nodes.get(&facts.view.me);
     let obstacle = own.and_then(|own| around.own_proof.obstacle(facts.view.me, &own.address));
     if let Some(obstacle) = obstacle.filter(|_| has_majority || around.own_proof == AddressProof::Refuted) {
-        return Some(Finding::new(FindingKind::NoLeader, obstacle));
+        return Some(Finding::new(FindingKind::NoLeader, capitalised(&obstacle)));
     }
     if has_majority {
-        let detail = "no leader answers, so nothing is promoted, although a majority of the nodes does";
-        let remedy = "ask another node; if that knows no leader either, see in the logs of the nodes why none is elected";
+        let detail = "No failover is possible: no leader answers, although a majority of the nodes does";
+        let remedy = format!(
+            "ask another node; if that knows no leader either, let {} reach each other, and read their logs",
+            hosts(&voters.map(|(id, _)| *id).collect::<Vec<_>>())
+        );
         return Some(Finding::new(FindingKind::NoLeader, detail).remedy(Remedy::repair(remedy)));
     }
-    let (me, silent) = (facts.view.me, silent.join(", "));
+    let start = Remedy::repair(format!("start the node on {}, or mend the network to there", hosts(&silent)));
+    let (me, silent) =
+        (facts.view.me, silent.iter().map(|id| format!("n{id}")).collect::<Vec<_>>().join(", "));
     let closed = match around.own_proof {
         AddressProof::Given => "gates to Kafka and endpoints are closed".to_owned(),
         AddressProof::Missing | AddressProof::Refuted => {
             format!("n{me} opens no gate until another node has reached it")
         }
     };
-    let detail = format!("no majority of the nodes answers: nothing is promoted, and {closed}");
+    let detail = format!("No failover is possible, and {closed}: no majority of the nodes answers");
     let command = format!("cluster refound -c {} --serve-alone", around.config_file(me));
     let look = Remedy::run(
         format!("see on the host of n{me} what serving alone would risk"),
@@ -142,7 +152,6 @@ pub(super) fn without_leader(facts: &Facts<'_>, around: &Surroundings) -> Option
         format!("if the sites of {silent} are off for good, and not only cut off, run there"),
         format!("{command} --others-are-stopped"),
     );
-    let start = Remedy::repair(format!("bring back {silent}, or the network to them"));
     Some(Finding::new(FindingKind::NoMajority, detail).remedies([start, look, refound]))
 }
 
@@ -150,7 +159,11 @@ fn last_majority(&Facts { view, now, .. }: &Facts<'_>, around: &Surroundings) ->
     let needed = view.sites().into_iter().filter(|site| majority::ends_majority(view, site, now));
     let needed: Vec<&str> = needed.map(crate::SiteName::as_str).collect();
     (around.source == Source::Leader && !needed.is_empty()).then(|| {
-        let detail = format!("the loss of {} would end the majority of the nodes", needed.join(" or "));
-        Finding::new(FindingKind::MajorityAtRisk, detail).remedy(majority::majority_remedy(view, now))
+        let detail = format!(
+            "The loss of {} would end the majority of the nodes, and no failover would be possible",
+            needed.join(" or ")
+        );
+        Finding::new(FindingKind::MajorityAtRisk, detail)
+            .remedy(majority::majority_remedy(view, now, |id| format!("n{id} on {}", around.host(id))))
     })
 }

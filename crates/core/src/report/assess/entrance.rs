@@ -2,6 +2,7 @@
 
 use super::{Source, Surroundings};
 use crate::decide::short_leases::{self, Obstacle};
+use crate::decide::writes::absent;
 use crate::state::findings::{Finding, FindingKind, Remedy};
 use crate::view::{Bypass, BypassKind, Facts};
 use crate::{Group, NodeId};
@@ -19,7 +20,7 @@ pub(super) fn findings(facts: &Facts<'_>, around: &Surroundings, group: &Group) 
         && group.open_primary().is_some()
         && !group.is_fenced_by_gates()
     {
-        found.push(slow_failover(short_leases::obstacle(group, view, now).as_ref()));
+        found.push(slow_failover(facts, group));
     }
     found
 }
@@ -28,7 +29,7 @@ fn direct_client(node: NodeId, Bypass { kind, address }: &Bypass) -> Option<Find
     let (fact, remedy) = match kind {
         BypassKind::Writer => (
             format!("a client at {address} uses the primary without a gate"),
-            Remedy::repair("connect it to a gate"),
+            Remedy::repair("connect that client to a gate"),
         ),
         BypassKind::Sentinel => (
             format!("the Sentinel port of n{node} has told the client at {address} the address of a server"),
@@ -36,25 +37,18 @@ fn direct_client(node: NodeId, Bypass { kind, address }: &Bypass) -> Option<Find
         ),
         BypassKind::Relay => return None,
     };
-    let finding = Finding::new(FindingKind::DirectClient, format!("{fact}, although entrance is \"gate\""));
+    let finding = Finding::new(
+        FindingKind::DirectClient,
+        format!("A failover may lose writes: {fact}, although entrance is \"gate\""),
+    );
     Some(finding.remedies([remedy, Remedy::edit_groups("set entrance = \"direct\"")]))
 }
 
-fn slow_failover(obstacle: Option<&Obstacle>) -> Finding {
-    let remedy = obstacle.and_then(|obstacle| match obstacle {
-        Obstacle::Durability => Some(Remedy::edit_groups("set durability = \"site\"")),
-        Obstacle::OldNode(node) => Some(Remedy::repair(format!("upgrade n{node}"))),
-        Obstacle::Relay(..) => Some(Remedy::edit_node(
-            "set relay = \"commands\" for that gate, and cert_file if the members use TLS",
-        )),
-        Obstacle::NodeSilent(node) => Some(Remedy::repair(format!("bring n{node} back"))),
-        Obstacle::Unchecked => {
-            Some(Remedy::repair("if that lasts, let the gates reach the servers without NAT"))
-        }
-        // These obstacles have findings of their own.
-        Obstacle::DirectClient | Obstacle::NoRemoteCopy | Obstacle::StandbyMissing(_) => None,
-    });
-    let why = obstacle.map_or_else(|| "gates may still have long leases".to_owned(), Obstacle::to_string);
-    let detail = format!("a silent primary would be waited out, because {why}");
-    Finding::new(FindingKind::SlowFailover, detail).remedies(remedy)
+fn slow_failover(&Facts { view, now, .. }: &Facts<'_>, group: &Group) -> Finding {
+    let obstacle = short_leases::obstacle(group, view, now);
+    let remedies = obstacle.iter().flat_map(|obstacle| absent::against_obstacle(group, obstacle, view, now));
+    let why =
+        obstacle.as_ref().map_or_else(|| "gates may still have long leases".to_owned(), Obstacle::to_string);
+    let detail = format!("A failover would take longer: a silent primary would be waited out, because {why}");
+    Finding::new(FindingKind::SlowFailover, detail).remedies(remedies)
 }

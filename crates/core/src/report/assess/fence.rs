@@ -1,6 +1,7 @@
 //! What weakens the fence of a group or its copies: the layout, settings, strangers and detours.
 
 use crate::decide::detect::{self, Health};
+use crate::decide::writes::absent;
 use crate::state::findings::{Finding, FindingKind, Remedy};
 use crate::view::{CURRENT_WITHIN, Facts, View, group_entries};
 use crate::{CollectOrdered, Durability, FencePolicy, Group, GroupState, MemberSpec, Primary, SiteName};
@@ -11,7 +12,7 @@ pub(super) fn findings(facts: &Facts<'_>, group: &Group) -> Vec<Finding> {
     let mut found = Vec::new();
     let sites: BTreeSet<&SiteName> = spec.members.iter().map(|member| &member.site).collect_ordered();
     if sites.len() < 2 {
-        let detail = "all members are at one site: its loss leaves no member to fail over to";
+        let detail = "All members are at one site: its loss leaves no member to fail over to";
         found.push(Finding::new(FindingKind::WeakSetting, detail));
     }
     found.extend(sites.iter().filter(|site| view.is_evacuated(site)).map(|site| {
@@ -22,12 +23,12 @@ pub(super) fn findings(facts: &Facts<'_>, group: &Group) -> Vec<Finding> {
     match (spec.fence(), group.primary.as_ref().filter(|_| spec.is_redis())) {
         (FencePolicy::None, _) => found.push(Finding::new(
             FindingKind::WeakSetting,
-            "fence = \"none\": a silent primary is replaced without a fence, and two may accept writes",
+            "Two primaries may accept writes: with fence = \"none\", a silent primary is replaced without a fence",
         )),
         (FencePolicy::Witness, Some(primary)) => {
             found.extend(open_when_cut_off(facts, group, primary));
             found.extend(distant_witness(facts, group, primary));
-            found.extend(remote_copy(group, primary, view));
+            found.extend(remote_copy(facts, group, primary));
         }
         (FencePolicy::Witness, None) => found.extend(no_gate(group, view)),
     }
@@ -46,7 +47,7 @@ fn sentinels(group: &Group, view: &View) -> Option<Finding> {
         let detail =
             format!("Redis Sentinel watches {watched}; unless the adoption took its rights, it may promote another member");
         Finding::new(FindingKind::SentinelWatches, detail)
-            .remedy(Remedy::repair("stop it as soon as clients can look up the primary at the nodes"))
+            .remedy(Remedy::repair("stop Sentinel as soon as clients can look up the primary at the nodes"))
     })
 }
 
@@ -58,7 +59,7 @@ fn open_when_cut_off(&Facts { view, now, .. }: &Facts<'_>, group: &Group, primar
             "{member} counts {unmanaged} replica(s) that are neither members nor its witness, so it may accept writes when \
              it is cut off"
         ))
-        .remedy(Remedy::repair("find them by CLIENT LIST TYPE replica and stop them"))
+        .remedy(Remedy::repair(format!("find them by CLIENT LIST TYPE replica on {}, and stop them", group.spec.locate(member))))
     });
     let alone = (primary.fence.min_replicas == 0 && view.answer(&group.spec.name, member, now).is_some())
         .then(|| {
@@ -77,39 +78,47 @@ fn distant_witness(
     let (site, node) = (&group.primary_member()?.site, primary.witness?);
     let stands_in = view.nodes.get(&node).filter(|at| *at != site)?;
     let mut beside = view.nodes.iter().filter(|(_, at)| *at == site).map(|(id, _)| *id);
-    let (does, remedy) = if beside.any(|id| now.since(view.heard_at(id)) <= CURRENT_WITHIN) {
-        (format!("reaches {}", primary.member), "see why in the other notes".to_owned())
-    } else {
-        ("answers".to_owned(), format!("start a node at {site}"))
-    };
+    let (does, remedy) =
+        match (beside.clone().next(), beside.find(|id| now.since(view.heard_at(*id)) <= CURRENT_WITHIN)) {
+            (_, Some(id)) => (
+                format!("reaches {}", primary.member),
+                format!("let n{id} at {site} reach {}", group.spec.locate(&primary.member)),
+            ),
+            (Some(id), None) => ("answers".to_owned(), format!("start the node n{id} at {site}")),
+            (None, None) => ("answers".to_owned(), format!("add a node at {site}")),
+        };
     let detail = format!(
-        "no node at {site} {does}: n{node} at {stands_in} is the witness until one does, and each reply through a gate \
-         waits for a round trip to it"
+        "Each reply through a gate waits for a round trip to {stands_in}: no node at {site} {does}, so n{node} at \
+         {stands_in} is the witness"
     );
     Some(Finding::new(FindingKind::Detour, detail).remedy(Remedy::Repair(remedy)))
 }
 
 /// Why replies wait for another site, or do not wait.
-fn remote_copy(group: &Group, primary: &Primary, view: &View) -> Option<Finding> {
+fn remote_copy(&Facts { view, now, .. }: &Facts<'_>, group: &Group, primary: &Primary) -> Option<Finding> {
     if group.spec.durability() != Durability::Site {
         return None;
     }
-    let bring_back =
-        Remedy::repair("bring back a standby at another site than the primary's and a node beside it");
+    let lacks_copy = |effect: &str| {
+        let (cause, remedies) = absent::second_site(group, view, now);
+        Finding::new(
+            FindingKind::NoRemoteCopy,
+            format!("{effect} a copy at a second site, but none confirms one{cause}"),
+        )
+        .remedies(remedies)
+    };
     match primary.copy_node {
-        _ if primary.degraded => {
-            let detail = "no other site holds the stream: gates go on as with durability = \"local\"";
-            Some(Finding::new(FindingKind::NoRemoteCopy, detail).remedy(bring_back))
-        }
+        _ if primary.degraded => Some(lacks_copy(
+            "Gates go on as with durability = \"local\", so a lost site can lose writes. Each should have",
+        )),
         Some(node) => view.copy_node(group).filter(|(_, report)| !report.covers).map(|_| {
-            let detail = format!("n{node} acknowledges no copy at the moment: replies at the gates wait");
+            let detail = format!("Replies at the gates wait: n{node} acknowledges no copy at the moment");
             Finding::new(FindingKind::Replication, detail)
         }),
-        None => {
-            let detail =
-                "no other site holds the stream: replies at the gates wait, and after 5 s the gates close";
-            Some(Finding::new(FindingKind::NoRemoteCopy, detail).remedies([bring_back, Remedy::degrade()]))
-        }
+        None => Some(
+            lacks_copy("Replies at the gates wait, and after 5 s the gates close. Each write needs")
+                .remedy(Remedy::degrade()),
+        ),
     }
 }
 
@@ -121,7 +130,7 @@ fn no_gate(group: &Group, view: &View) -> Option<Finding> {
     (serves && is_known && !reports.any(|(_, report)| report.open)).then(|| {
         Finding::new(
             FindingKind::WeakSetting,
-            "no node has a gate to it: clients that connect directly are not fenced",
+            "Clients that connect directly are not fenced, and no node has a gate to the group",
         )
         .remedy(Remedy::edit_node("add a [[gate]]"))
     })
@@ -148,5 +157,6 @@ fn partly_reached(
     } else {
         (health == Health::Up).then(|| format!("{name} is not reached from {without}"))?
     };
-    Some(Finding::new(FindingKind::Detour, detail).about(name))
+    let remedy = Remedy::repair(format!("let the nodes at {without} reach {}", member.address.host));
+    Some(Finding::new(FindingKind::Detour, detail).about(name).remedy(remedy))
 }

@@ -105,7 +105,8 @@ pub(super) fn assemble(
 
 /// No client depends on its servers, so their state does not matter.
 fn assess_dissolved_shard(facts: &Facts<'_>, group: &Group) -> GroupAssessment {
-    let detail = "it has given its last slot away, and Redis has made its servers replicas of another shard";
+    let detail =
+        "The shard has given its last slot away, and Redis has made its servers replicas of another shard";
     let release = Remedy::repair(format!(
         "remove it with `primacy release {}` and redis-cli --cluster del-node",
         group.spec.name
@@ -125,11 +126,15 @@ fn assess_dissolved_shard(facts: &Facts<'_>, group: &Group) -> GroupAssessment {
 }
 
 fn hooks<'a>(around: &'a Surroundings, group: &Group) -> impl Iterator<Item = Finding> + use<'a> {
-    around.failed_hooks.get(&group.spec.name).into_iter().flatten().map(|hook| {
+    around.failed_hooks.get(&group.spec.name).into_iter().flatten().map(move |hook| {
         Finding::new(
             FindingKind::HookFails,
-            format!("hook {} on n{} fails: {}", hook.name, hook.node, hook.error),
+            format!("The hook {} on n{} fails: {}", hook.name, hook.node, hook.error),
         )
-        .remedy(Remedy::repair(format!("correct it, and restart n{}", hook.node)))
+        .remedy(Remedy::repair(format!(
+            "correct it, and restart n{} on {}",
+            hook.node,
+            around.host(hook.node)
+        )))
     })
 }

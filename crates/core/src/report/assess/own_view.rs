@@ -55,7 +55,8 @@ pub(super) fn service(
     };
     let lack = if no_leader.kind == FindingKind::NoMajority { "majority of the nodes" } else { "leader" };
     let reason = format!("{why}, and no {lack} answers");
-    let findings = vec![Finding::new(kind, &reason).remedies(remedies.clone())];
+    let findings =
+        vec![Finding::new(kind, format!("{}{reason}", writes.lead_in())).remedies(remedies.clone())];
     Service { writes, state: GroupState::Blocked, reason: Some(reason), remedies, findings }
 }
 

@@ -1,5 +1,6 @@
 //! Running Redis servers that refuse writes of clients, the nodes, a standby, or the mark in their data.
 
+use crate::decide::writes::hindrance_remedies;
 use crate::decide::{hindrances, shards};
 use crate::state::findings::{Finding, FindingKind, Remedy};
 use crate::view::{Facts, MemberRole, MemberStatus, Persistence};
@@ -17,7 +18,7 @@ pub(super) fn findings(facts: &Facts<'_>, group: &Group) -> Vec<Finding> {
         let answer = facts.view.answer(&group.spec.name, member, facts.now);
         let of_answer = answer.into_iter().flat_map(|(_, status)| {
             [
-                refuses_writes(group, member, status),
+                refuses_writes(facts, group, member, status),
                 cannot_attach(facts, group, member, status),
                 refuses_mark(group, member, status),
                 small_backlog(facts, group, member, status),
@@ -47,17 +48,22 @@ fn refuses_nodes(facts: &Facts<'_>, group: &Group, member: &MemberName) -> Vec<F
     }
     let finding = |(access, nodes): (AccessFailure, Vec<String>)| {
         Finding::new(FindingKind::RefusesNodes, format!("{member} refuses {}: {access}", nodes.join(", ")))
-            .remedy(Hindrance::RefusesNodes(access).remedy(&group.spec.name, member))
+            .remedies(hindrance_remedies(facts, group, member, Hindrance::RefusesNodes(access)))
     };
     refused.into_values().map(finding).collect()
 }
 
-fn refuses_writes(group: &Group, member: &MemberName, status: &MemberStatus) -> Option<Finding> {
+fn refuses_writes(
+    facts: &Facts<'_>,
+    group: &Group,
+    member: &MemberName,
+    status: &MemberStatus,
+) -> Option<Finding> {
     let obstacle = hindrances::obstacle(status)?;
     let does =
         if is_primary(group, member) { "refuses writes" } else { "would refuse writes as the primary" };
-    let remedy = Hindrance::RefusesWrites(obstacle).remedy(&group.spec.name, member);
-    Some(Finding::new(FindingKind::RefusesWrites, format!("{member} {does}: {obstacle}")).remedy(remedy))
+    let remedies = hindrance_remedies(facts, group, member, Hindrance::RefusesWrites(obstacle));
+    Some(Finding::new(FindingKind::RefusesWrites, format!("{member} {does}: {obstacle}")).remedies(remedies))
 }
 
 /// A standby does not report why its link is down, so the finding says where the cause stands.
@@ -84,7 +90,7 @@ fn cannot_attach(
             None => "; if that name leads it elsewhere than its node, set replicate_by = \"name\" under [node] in node.toml",
         };
         Finding::new(FindingKind::CannotAttach, detail)
-            .remedy(Remedy::repair(format!("see that it reaches {}{by_name}", primary.address)))
+            .remedy(Remedy::repair(format!("let {} reach {}{by_name}", group.spec.locate(member), primary.address)))
             .remedy(Remedy::renew_users("after WRONGPASS or NOPERM", name))
     })
 }
@@ -96,7 +102,7 @@ fn refuses_mark(group: &Group, member: &MemberName, status: &MemberStatus) -> Op
             "{member} does not let the nodes run FUNCTION, so after a restart of all servers the group waits for you"
         );
         Finding::new(FindingKind::Unproven, detail)
-            .remedy(Remedy::repair("use Redis 7.0 or later, and do not rename that command"))
+            .remedy(Remedy::repair(format!("use Redis 7.0 or later for {}, and do not rename that command", group.spec.locate(member))))
             .remedy(Remedy::renew_users("if the user lacks the right", &group.spec.name))
     })
 }

@@ -44,7 +44,7 @@ fn restart_finding(
         // The node that could read its files may be down with it.
         BootFence::Unproven { .. } if view.answer(&group.spec.name, name, now).is_none() => return None,
         BootFence::Unproven { why } => {
-            (FindingKind::Unproven, format!("that {name} restarts fenced is unproven: {why}"))
+            (FindingKind::Unproven, format!("It is unproven that {name} restarts fenced: {why}"))
         }
     };
     let beside = around.nodes.iter().find(|(_, node)| node.answers && node.site == member.site);
@@ -63,18 +63,20 @@ fn unseen_processes(group: &Group, view: &View) -> Option<Finding> {
             view.of(&group.spec.name, &member.name).filter_map(|(_, _, seen)| seen.status()).peekable();
         answers.peek().is_some() && answers.all(|status| status.condition.process_unseen)
     };
-    let unseen: Vec<_> =
-        group.spec.members.iter().filter(is_unseen).map(|member| member.name.as_str()).collect();
+    let unseen = group.spec.members.iter().filter(is_unseen);
+    let (unseen, hosts): (Vec<&str>, Vec<&str>) =
+        unseen.map(|m| (m.name.as_str(), m.address.host.as_str())).unzip();
     (!unseen.is_empty() && group.spec.fence() != FencePolicy::None).then(|| {
         let detail = format!(
-            "no node can see the process of {}, so a command that outlasts down_after causes a failover, and a client \
-             without a gate loses what that command writes",
+            "A command that outlasts down_after causes a failover, and a client without a gate loses what it writes: \
+             no node can see the process of {}",
             unseen.join(", ")
         );
-        Finding::new(FindingKind::Unproven, detail).remedy(Remedy::repair(
-            "run a node on the same host, in the server's PID namespace or, if the server uses the network of the host, \
+        Finding::new(FindingKind::Unproven, detail).remedy(Remedy::repair(format!(
+            "run a node on {}, in the server's PID namespace or, if the server uses the network of the host, \
              outside any container",
-        ))
+            hosts.join(" and ")
+        )))
     })
 }
 

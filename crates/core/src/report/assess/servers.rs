@@ -57,7 +57,7 @@ fn without_log(group: &Group, servers: &[LoadedServer<'_>]) -> Option<Finding> {
         };
     let affected = ServerSet::of(servers, LoadedServer::lacks_log)?;
     let detail =
-        format!("a power cut at all sites would lose {lost}: appendonly is off at {}", affected.names);
+        format!("A power cut at all sites would lose {lost}: appendonly is off at {}", affected.names);
     let finding = Finding::new(kind, detail).remedy(affected.switch_log_on(group));
     Some(finding.remedy(Remedy::repair("with the Helm chart, set redis.appendonly=true")))
 }
@@ -88,7 +88,7 @@ fn unsaved_users(group: &Group, servers: &[LoadedServer<'_>]) -> Option<Finding>
     let unsaved = || servers.iter().filter_map(|server| Some((server, server.local.unsaved_users.as_ref()?)));
     let members: Vec<&str> = unsaved().map(|(server, _)| server.member.name.as_str()).collect();
     let detail = format!(
-        "the files of {} lack changes of the users {}, so a restart of all servers would undo those; each of these hosts must save them",
+        "The files of {} lack changes of the users {}, so a restart of all servers would undo those. Each of these hosts must save them",
         members.join(", "),
         unsaved().next()?.1.words()
     );
@@ -107,7 +107,7 @@ fn memory(group: &Group, servers: &[LoadedServer<'_>]) -> Option<Finding> {
     let memory_bytes = servers.iter().filter_map(LoadedServer::memory_at_risk).min()?;
     let affected = ServerSet::of(servers, |server| server.memory_at_risk().is_some())?;
     let detail = format!(
-        "no maxmemory keeps {} well below the memory limit of {} MiB, at which a server is killed",
+        "No maxmemory keeps {} well below the memory limit of {} MiB, at which a server is killed",
         affected.names,
         memory_bytes / MIB
     );
@@ -117,15 +117,16 @@ fn memory(group: &Group, servers: &[LoadedServer<'_>]) -> Option<Finding> {
         servers.iter().filter_map(|server| Some(server.condition.resources?.data_bytes())).max()?;
     if data_bytes >= fitting_bytes {
         let work = format!(
-            "raise that limit well above {} MiB, and set maxmemory to half of it",
-            data_bytes / MIB * 2
+            "raise that limit well above {} MiB for {}, and set maxmemory to half of it",
+            data_bytes / MIB * 2,
+            affected.locate(group)
         );
         return Some(finding.remedy(Remedy::repair(work)));
     }
     let setting = format!("maxmemory {}mb", fitting_bytes / MIB);
     let all = ServerSet::of(servers, |_| true)?;
     let by_hand =
-        || Remedy::repair(format!("give {} `{setting}`, by CONFIG SET and in redis.conf", all.names));
+        || Remedy::repair(format!("give {} `{setting}`, by CONFIG SET and in redis.conf", all.locate(group)));
     let finding = finding.remedy(all.command(group, &setting, &affected).unwrap_or_else(by_hand));
     Some(finding.remedy(Remedy::repair("with the Helm chart, set redis.maxmemory=auto")))
 }
@@ -167,6 +168,12 @@ impl<'a> ServerSet<'a> {
         (!servers.is_empty()).then_some(ServerSet { servers, names })
     }
 
+    fn locate(&self, group: &Group) -> String {
+        let all: Vec<String> =
+            self.servers.iter().map(|server| group.spec.locate(&server.member.name)).collect();
+        all.join(", ")
+    }
+
     /// For the hosts that have node.toml where the first of `affected` has it. The others are named when these are done.
     fn command(&self, group: &Group, setting: &str, affected: &ServerSet<'_>) -> Option<Remedy> {
         let file = affected.servers.first()?.node_file.as_ref()?;
@@ -180,7 +187,7 @@ impl<'a> ServerSet<'a> {
         self.command(group, "appendonly", self).unwrap_or_else(|| {
             Remedy::repair(format!(
                 "send {} `CONFIG SET appendonly yes`, and put that line into redis.conf when the file is written",
-                self.names
+                self.locate(group)
             ))
         })
     }

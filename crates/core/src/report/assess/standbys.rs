@@ -58,14 +58,18 @@ pub(super) fn findings(
     let causes = [FindingKind::LostMemberBack, FindingKind::CannotAttach, FindingKind::RefusesNodes];
     let finding = |standby: &MemberSpec| {
         let MemberSpec { name, address, .. } = standby;
+        let start = || Remedy::start_server(&group.spec, standby);
         let down = |state: &str, remedy: String| {
-            Finding::new(FindingKind::StandbyDown, format!("{name} at {address} {state}"))
-                .remedy(alone::replacement(facts, group, standby).unwrap_or(Remedy::Repair(remedy)))
+            Finding::new(
+                FindingKind::StandbyDown,
+                format!("{name} at {address} {state}, so it cannot take over"),
+            )
+            .remedy(alone::replacement(facts, group, standby).unwrap_or(Remedy::Repair(remedy)))
         };
         let finding = match health(facts, group, standby) {
-            Health::Dead => down("is dead", format!("start {name}")),
+            Health::Dead => down("is dead", start().to_string()),
             Health::Silent | Health::Suspected => {
-                down("does not answer", format!("start {name}, or mend the network to it"))
+                down("does not answer", format!("{}, or mend the network to it", start()))
             }
             _ if !can_be_followed || standby.priority == 0 => return None,
             Health::Up | Health::Busy | Health::Unseen | Health::Restarted | Health::Demoted => {

@@ -1,7 +1,7 @@
 //! What the assessing node knows besides the state and its view.
 
 use crate::report::record::ClusterTimes;
-use crate::{GroupName, NodeId, SiteName, WallTime};
+use crate::{Address, GroupName, NodeId, SiteName, WallTime};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -131,6 +131,12 @@ pub struct HookFailure {
 }
 
 impl Surroundings {
+    /// The host of a node, or its name if its address is unknown.
+    pub(super) fn host(&self, node: NodeId) -> String {
+        let address = self.nodes.get(&node).and_then(|node| node.address.parse::<Address>().ok());
+        address.map_or_else(|| format!("n{node}"), |address| address.host)
+    }
+
     /// The path of a node's configuration as one word of a command.
     pub(super) fn config_file(&self, node: NodeId) -> String {
         let known = self.nodes.get(&node).and_then(|node| node.config_file.as_deref());

@@ -2,15 +2,18 @@
 
 use super::Surroundings;
 use crate::decide::plan;
-use crate::state::findings::{Finding, FindingKind, Remedy};
+use crate::state::findings::{Finding, FindingKind, Remedy, capitalised};
 use crate::view::Facts;
 use crate::view::failing_sites::{Instability, ROW_ENDS_AFTER, Scope};
-use crate::{Cause, Group, MemberSpec};
+use crate::{Cause, Group, MemberSpec, SiteName};
 
-pub(super) fn site_findings(facts: &Facts<'_>, _: &Surroundings) -> Vec<Finding> {
-    let finding = |site| {
+pub(super) fn site_findings(facts: &Facts<'_>, around: &Surroundings) -> Vec<Finding> {
+    let finding = |site: &SiteName| {
         let words = Instability::from_site(site, facts.view)?.words_of_site(site);
-        Some(Finding::new(FindingKind::SiteKeepsFailing, words).remedy(repair(site.as_str())))
+        let nodes = around.nodes.iter().filter(|(_, node)| node.site == *site);
+        let hosts: Vec<String> = nodes.map(|(id, _)| around.host(*id)).collect();
+        let remedy = repair(&format!("{site} at {}", hosts.join(" and ")));
+        Some(Finding::new(FindingKind::SiteKeepsFailing, capitalised(&words)).remedy(remedy))
     };
     facts.view.sites().into_iter().filter_map(finding).collect()
 }
@@ -29,7 +32,7 @@ pub(super) fn member_findings(facts: &Facts<'_>, group: &Group) -> Vec<Finding> 
         } else {
             return None;
         };
-        Some(finding.about(name).remedy(repair(name.as_str())))
+        Some(finding.about(name).remedy(repair(&group.spec.locate(name))))
     };
     group.spec.members.iter().filter_map(finding).collect()
 }

@@ -4,7 +4,7 @@ use crate::decide::detect::{self, Health};
 use crate::decide::writes::{self, OutageCause, Writes, block_remedies};
 use crate::decide::{hindrances, plan, shards};
 use crate::report::record::PresentOutage;
-use crate::state::findings::{Finding, FindingKind, Remedy};
+use crate::state::findings::{Finding, FindingKind, Remedy, capitalised};
 use crate::view::Facts;
 use crate::{BlockReason, Cause, Group, GroupState};
 
@@ -29,6 +29,15 @@ impl WriteAccess {
             WriteAccess::DirectOnly => "direct_only",
             WriteAccess::Fail => "fail",
             WriteAccess::Unknown => "unknown",
+        }
+    }
+
+    /// The words before the cause in a finding about writes that do not pass.
+    pub(super) fn lead_in(self) -> &'static str {
+        match self {
+            WriteAccess::DirectOnly => "Writes through gates have stopped: ",
+            WriteAccess::Fail => "Writes have stopped: ",
+            WriteAccess::Pass | WriteAccess::Unknown => "",
         }
     }
 }
@@ -67,8 +76,14 @@ impl Service {
                 block.map(|block| block_remedies(facts, group, &block)).unwrap_or_default(),
             ),
         };
-        let finding =
-            kind.zip(reason.clone()).map(|(kind, why)| Finding::new(kind, why).remedies(remedies.clone()));
+        let finding = kind.zip(reason.as_deref()).map(|(kind, why)| {
+            let detail = match state {
+                GroupState::Paused => format!("No failover starts by itself: the group is {why}"),
+                GroupState::Blocked => format!("The group needs an operator: {why}"),
+                GroupState::Serving | GroupState::Switching | GroupState::Unassigned => capitalised(why),
+            };
+            Finding::new(kind, detail).remedies(remedies.clone())
+        });
         Service { writes, state, reason, remedies, findings: finding.into_iter().collect() }
     }
 
@@ -76,15 +91,14 @@ impl Service {
     pub(super) fn outage(facts: &Facts<'_>, group: &Group, cause: OutageCause, state: GroupState) -> Service {
         let writes = if cause.gates_only { WriteAccess::DirectOnly } else { WriteAccess::Fail };
         let mut service = Service::new(facts, group, writes);
+        let is_same_cause = service.reason.as_ref() == Some(&cause.reason);
         if service.state == GroupState::Serving {
             (service.state, service.reason) = (state, Some(cause.reason.clone()));
         }
         if !cause.remedies.is_empty() {
             service.remedies.clone_from(&cause.remedies);
         }
-        service
-            .findings
-            .retain(|finding| finding.kind != FindingKind::NoPrimary && finding.detail != cause.reason);
+        service.findings.retain(|finding| finding.kind != FindingKind::NoPrimary && !is_same_cause);
         let detail = match (&group.primary, group.blocked.as_ref().map(|block| &block.reason)) {
             // These reasons say only why no failover starts, so the detail adds what is wrong with the primary.
             (Some(primary), Some(BlockReason::NoCandidate { .. } | BlockReason::LossOverBudget { .. })) => {
@@ -95,6 +109,7 @@ impl Service {
             }
             _ => cause.reason,
         };
+        let detail = format!("{}{detail}", writes.lead_in());
         service.findings.push(Finding::new(FindingKind::NoWrites, detail).remedies(cause.remedies));
         service
     }

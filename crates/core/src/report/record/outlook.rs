@@ -3,7 +3,8 @@
 use super::{PresentOutage, Trend};
 use crate::decide::check;
 use crate::decide::check::forecast::{self, Forecast};
-use crate::decide::{detect, plan, shards, sync_standby};
+use crate::decide::writes::{absent, block_remedies};
+use crate::decide::{detect, plan, shards, short_leases, sync_standby};
 use crate::report::run::schedule::AnnouncedDrill;
 use crate::report::{assess, canary, run};
 use crate::state::findings::{Finding, FindingKind, Remedy};
@@ -155,8 +156,8 @@ impl Outlook {
         let (forecasts, would_block) = forecasts(facts, group, &primary.site, times, &links);
         let pause =
             plan::failover_pause(group, view, now).filter(|_| spec.failover == FailoverMode::Automatic);
-        let late = forecasts.iter().filter_map(|forecast| late(forecast, spec.policy.rto_ms?));
-        let lossy = above_rpo(group, at_risk).or_else(|| never_lossless(group));
+        let late = forecasts.iter().filter_map(|forecast| late(forecast, primary, spec.policy.rto_ms?));
+        let lossy = above_rpo(facts, group, at_risk).or_else(|| never_lossless(group));
         let drills = state.admin.journal.progress.drills.get(&spec.name);
         let announced = drills.and_then(|drills| AnnouncedDrill::of(state, &spec.name, drills));
         let drill_planned_at = announced.as_ref().map(|drill| drill.next(wall));
@@ -192,19 +193,27 @@ impl Outlook {
 
 /// What each fault at the primary's `site` would cost, and why a lost host would block the group.
 fn forecasts(
-    &Facts { view, now, .. }: &Facts<'_>,
+    facts: &Facts<'_>,
     group: &Group,
     site: &SiteName,
     times: &ClusterTimes,
     links: &[LinkDelay],
 ) -> (Vec<Forecast>, Option<Finding>) {
+    let Facts { view, now, .. } = *facts;
     let (spec, loses_leader) = (&group.spec, *site == times.site);
     let following = links.iter().filter(|link| link.processing.is_some());
     let fence = forecast::SilentFence::present(group, view, now);
+    let is_unlinked =
+        |m: &MemberSpec| links.iter().any(|link| link.member == m.name && link.processing.is_none());
+    let unlinked = absent::any_standby(group, view, now, is_unlinked);
+    let repairs = short_leases::obstacle(group, view, now)
+        .filter(|_| forecast::SilentFence::intended(spec) == forecast::SilentFence::Gates)
+        .map_or_else(|| unlinked.clone(), |obstacle| absent::against_obstacle(group, &obstacle, view, now));
+    let standbys = following.clone().count();
     let mut forecasts =
-        forecast::faults(spec, following.clone().count(), fence, &times.timings, times.rtt(), loses_leader);
-    if group.blocked.is_some() {
-        need_operator(&mut forecasts, &[Remedy::repair("end the present block")]);
+        forecast::faults(spec, standbys, fence, &times.timings, times.rtt(), loses_leader, &repairs);
+    if let Some(block) = &group.blocked {
+        need_operator(&mut forecasts, &block_remedies(facts, group, &block.reason));
     }
     let would_block = check::lost_host(group, view, forecast::election(&times.timings, loses_leader), now);
     // A silent process blocks as its host does, but causes no election. Only Redis is ever certainly dead.
@@ -218,7 +227,8 @@ fn forecasts(
     }
     let would_block = would_block.or_else(|| check::lost_majority(group, view, now));
     if assess::needs_second_site(group) {
-        let remedies = [Remedy::repair("let a standby at a third site follow"), Remedy::degrade()];
+        let add = unlinked.is_empty().then(|| Remedy::edit_groups("add a member at a third site"));
+        let remedies: Vec<Remedy> = unlinked.into_iter().chain(add).chain([Remedy::degrade()]).collect();
         // The next primary needs a standby at another site than its own.
         let mut sites: BTreeSet<&SiteName> = following.map(|link| &link.site).collect_ordered();
         if sites.len() < 2 {
@@ -328,13 +338,19 @@ fn kafka(group: &Group, standby: &MemberSpec, view: &View, at: Moment) -> Option
     Some(LinkSample { processing, bytes_per_second: report.bytes_per_second, lag })
 }
 
-fn late(forecast: &Forecast, rto_ms: u64) -> Option<Finding> {
+fn late(forecast: &Forecast, primary: &MemberSpec, rto_ms: u64) -> Option<Finding> {
     let time = |ms| humantime::format_duration(Duration::from_millis(ms)).to_string();
-    let takes = forecast
-        .ms
-        .map_or_else(|| "would wait for an operator".to_owned(), |ms| format!("takes about {}", time(ms)));
     forecast.ms.is_none_or(|ms| ms > rto_ms).then(|| {
-        let detail = format!("rto {} would be missed: {} {takes}", time(rto_ms), forecast.fault);
+        let fault = match forecast.fault {
+            forecast::PROCESS_KILLED => format!("{} crashed now and stayed down", primary.name),
+            forecast::PROCESS_FROZEN => format!("{} froze now", primary.name),
+            forecast::SITE_LOST => format!("the site {} were lost now", primary.site),
+            _ => "the site of a standby were lost now".to_owned(),
+        };
+        let length = forecast
+            .ms
+            .map_or_else(|| "until an operator acts".to_owned(), |ms| format!("for about {}", time(ms)));
+        let detail = format!("If {fault}, writes would stop {length}. The rto is {}", time(rto_ms));
         Finding::new(FindingKind::WouldMiss, detail).remedies(forecast.remedies.clone())
     })
 }
@@ -346,10 +362,12 @@ fn need_operator<'a>(forecasts: impl IntoIterator<Item = &'a mut Forecast>, reme
 }
 
 /// Why more is at risk now than the objective allows.
-pub(super) fn above_rpo(group: &Group, at_risk: Option<AtRisk>) -> Option<Finding> {
+pub(super) fn above_rpo(facts: &Facts<'_>, group: &Group, at_risk: Option<AtRisk>) -> Option<Finding> {
     let rpo = group.spec.policy.rpo?;
     let Some(AtRisk { bytes, records, ms }) = at_risk else {
-        return Some(misses_rpo(rpo, "no standby at another site follows", Remedy::repair("bring one back")));
+        let work = Remedy::any_of(&absent::second_site(group, facts.view, facts.now).1).unwrap_or_default();
+        let remedy = Remedy::repair(format!("{work}, so that a standby follows"));
+        return Some(misses_rpo(rpo, "no standby at another site follows", remedy));
     };
     let amount = records.map_or(Rpo::Bytes(bytes), Rpo::Records);
     let change =
@@ -378,5 +396,6 @@ fn never_lossless(group: &Group) -> Option<Finding> {
 }
 
 fn misses_rpo(rpo: Rpo, why: &str, remedy: Remedy) -> Finding {
-    Finding::new(FindingKind::WouldMiss, format!("rpo {rpo} would be missed: {why}")).remedy(remedy)
+    Finding::new(FindingKind::WouldMiss, format!("A failover could lose more than the rpo of {rpo}: {why}"))
+        .remedy(remedy)
 }

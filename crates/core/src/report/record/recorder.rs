@@ -306,15 +306,16 @@ impl GroupMemory {
 
     fn risk(
         &mut self,
-        &Facts { now, wall, .. }: &Facts<'_>,
+        facts: &Facts<'_>,
         group: &Group,
         outlook: &Outlook,
         is_open: bool,
     ) -> Option<(WallTime, String)> {
+        let Facts { now, wall, .. } = *facts;
         // Nothing is at risk while no write passes, and the links of a transition are not yet measured.
         let takes_writes = group.transition.is_none()
             && outlook.outage.as_ref().is_none_or(|outage| outage.cause.gates_only);
-        let above = above_rpo(group, outlook.at_risk).filter(|_| takes_writes);
+        let above = above_rpo(facts, group, outlook.at_risk).filter(|_| takes_writes);
         if let Some(at_risk) = outlook.at_risk.filter(|_| group.transition.is_none()) {
             self.at_risk_ms = Some(at_risk.ms);
         }

@@ -1,6 +1,6 @@
 //! One thing that an operator should know.
 
-use super::{FindingKind, Remedy};
+use super::{FindingKind, Remedy, with_remedies};
 use crate::MemberName;
 use std::fmt;
 
@@ -36,7 +36,7 @@ pub struct Finding {
     pub kind: FindingKind,
     /// The member that it concerns, if it concerns one.
     pub member: Option<MemberName>,
-    /// The fact in one line.
+    /// What it means for clients, and the cause: up to three sentences in one line, without a final period.
     pub detail: String,
     /// Alternatives, the safest first. Empty while Primacy acts by itself.
     pub remedies: Vec<Remedy>,
@@ -75,8 +75,7 @@ impl Finding {
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.detail)?;
-        Remedy::any_of(&self.remedies).map_or(Ok(()), |remedies| write!(f, "; {remedies}"))
+        f.write_str(&with_remedies(&self.detail, Remedy::any_of(&self.remedies).as_deref()))
     }
 }
 

@@ -59,7 +59,7 @@ kinds! {
     ServesAlone = "serves_alone", Risk, "The group serves from the one site that was left.";
     LostMemberBack = "lost_member_back", Risk, "A server of a lost site is back, and keeps its data until its site has a node.";
     Degraded = "degraded", Risk, "Kafka gates acknowledge records that only one site has.";
-    NoRemoteCopy = "no_remote_copy", Risk, "No other site holds the stream of a Redis group that asks for that.";
+    NoRemoteCopy = "no_remote_copy", Risk, "No second site gets a copy of the writes of a Redis group that asks for that.";
     StandbyDown = "standby_down", Risk, "A standby does not answer.";
     StandbyUnready = "standby_unready", Risk, "A standby answers, but does not follow the primary or cannot be promoted.";
     CannotAttach = "cannot_attach", Risk, "A standby fails to attach to the primary.";

@@ -7,4 +7,4 @@ mod remedy;
 pub(crate) use finding::worst_first;
 pub use finding::{Finding, Severity};
 pub use kind::FindingKind;
-pub use remedy::{ConfigFile, Remedy, shell_word};
+pub use remedy::{ConfigFile, Remedy, capitalised, shell_word, with_remedies};

@@ -1,6 +1,6 @@
 //! What ends a finding.
 
-use crate::GroupName;
+use crate::{GroupKind, GroupName, GroupSpec, MemberSpec};
 use std::fmt;
 
 /// One way to end a finding.
@@ -64,6 +64,14 @@ impl Remedy {
         Remedy::Repair(work.into())
     }
 
+    pub(crate) fn start_server(group: &GroupSpec, member: &MemberSpec) -> Remedy {
+        let (name, host) = (&member.name, &member.address.host);
+        Remedy::Repair(match group.kind {
+            GroupKind::Redis(_) => format!("start Redis on {host}"),
+            GroupKind::Endpoint | GroupKind::Kafka(_) => format!("start {name} on {host}"),
+        })
+    }
+
     pub(crate) fn resume(group: &GroupName) -> Remedy {
         Remedy::run("", format!("resume {group}"))
     }
@@ -100,6 +108,21 @@ impl fmt::Display for Remedy {
             Remedy::Edit { change: words, .. } | Remedy::Repair(words) => f.write_str(words),
         }
     }
+}
+
+/// `Detail. Remedy, or other remedy`. No period follows, because the last remedy may end with a command.
+pub fn with_remedies(detail: &str, remedies: Option<&str>) -> String {
+    remedies.map_or_else(|| detail.to_owned(), |remedies| format!("{detail}. {}", capitalised(remedies)))
+}
+
+/// A clause as the start of a sentence. A first word such as `primacy`, `redis-cli` or `n2` stays as it is typed.
+pub fn capitalised(clause: &str) -> String {
+    let first = clause.split([' ', '\n']).next().unwrap_or_default().trim_end_matches([',', ':']);
+    let mut text = clause.to_owned();
+    if !matches!(first, "" | "primacy") && first.bytes().all(|byte| byte.is_ascii_lowercase()) {
+        text[..1].make_ascii_uppercase();
+    }
+    text
 }
 
 /// A text as one word of a command in a shell.

@@ -85,6 +85,11 @@ impl GroupSpec {
         self.members.iter().find(|m| m.name == *name)
     }
 
+    /// A member with its host, as a remedy names it: `east-a at 10.0.0.1`.
+    pub(crate) fn locate(&self, name: &MemberName) -> String {
+        self.member(name).map_or_else(|| name.to_string(), |m| format!("{name} at {}", m.address.host))
+    }
+
     /// The first of the members with the highest priority.
     pub fn home(&self) -> Option<&MemberSpec> {
         self.members.iter().min_by_key(|m| std::cmp::Reverse(m.priority))
@@ -231,7 +236,7 @@ impl BlockReason {
     /// What an event or a log line advises. The command that ends a block depends on what answers when it is typed.
     pub fn remedy(&self, group: &GroupName) -> String {
         if let BlockReason::PrimaryHindered { member, hindrance } = self {
-            return hindrance.remedy(group, member).to_string();
+            return hindrance.remedy(group, member.as_str()).to_string();
         }
         format!("see the ways out: primacy status {group}")
     }

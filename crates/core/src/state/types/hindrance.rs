@@ -1,6 +1,6 @@
 //! What keeps a running server from serving: clients cannot write to it, or the nodes cannot query it.
 
-use super::{GroupName, MemberName};
+use super::GroupName;
 use crate::state::findings::Remedy;
 use std::fmt;
 use std::time::Duration;
@@ -57,8 +57,8 @@ impl WriteObstacle {
         }
     }
 
-    /// What the operator can do about it on the member itself.
-    pub fn remedy(self, group: &GroupName, member: &MemberName) -> String {
+    /// What the operator can do about it. `member` names the server, with its host if that is known.
+    pub fn remedy(self, group: &GroupName, member: &str) -> String {
         match self {
             WriteObstacle::SnapshotFailed | WriteObstacle::LogFailed => {
                 format!(
@@ -92,8 +92,8 @@ pub enum Hindrance {
 }
 
 impl Hindrance {
-    /// What the operator can do about it.
-    pub fn remedy(self, group: &GroupName, member: &MemberName) -> Remedy {
+    /// What the operator can do about it. `member` names the server, with its host if that is known.
+    pub fn remedy(self, group: &GroupName, member: &str) -> Remedy {
         Remedy::Repair(match self {
             Hindrance::Busy { .. } => format!(
                 "wait until the command ends, or end it: SCRIPT KILL on {member}, or kill -9 its process, which starts a \
@@ -102,7 +102,7 @@ impl Hindrance {
             Hindrance::RefusesWrites(obstacle) => obstacle.remedy(group, member),
             Hindrance::RefusesNodes(AccessFailure::Login) => format!(
                 "put the present password into password_file and restart the node; only if {member} has the outdated one, \
-                 change it there (ACL SETUSER); leave {member} running, it is not replaced meanwhile"
+                 change it there (ACL SETUSER); leave the server running, it is not replaced meanwhile"
             ),
             Hindrance::RefusesNodes(AccessFailure::Permission) => {
                 return Remedy::renew_users("to give the user its rights", group);
@@ -111,9 +111,7 @@ impl Hindrance {
                 format!("raise maxclients on {member} (CONFIG SET and redis.conf), or close clients there")
             }
             Hindrance::RefusesNodes(AccessFailure::Tls) => {
-                format!(
-                    "check the certificates of {member} and of [redis] in node.toml, and maxclients on {member}"
-                )
+                format!("check the certificates of {member} and of [redis] in node.toml, and its maxclients")
             }
             Hindrance::RefusesNodes(AccessFailure::ProtectedMode) => {
                 format!("give the user default on {member} a password, or set protected-mode no there")

@@ -47,7 +47,7 @@ pub(crate) fn switchover(c: &Context<'_>, primary: &Primary, request: &Request) 
 fn accepts_writes(list: &mut Checklist, group: &Group, primary: &Primary, to: &MemberName, view: &View) {
     if let Some(obstacle) = hindrances::would_refuse(group, to, view) {
         let no_worse = hindrances::would_refuse(group, &primary.member, view).is_some();
-        let remedy = obstacle.remedy(&group.spec.name, to);
+        let remedy = obstacle.remedy(&group.spec.name, &group.spec.locate(to));
         list.check(Rule::AcceptsWrites, no_worse, format!("{to} would refuse writes: {obstacle}; {remedy}"));
     }
 }

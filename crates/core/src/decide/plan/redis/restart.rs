@@ -33,7 +33,7 @@ use crate::{
 use std::time::Duration;
 
 const RULE: &str = "restart";
-/// How long to wait for a node that may have the end of the stream.
+/// How long to wait for a node that may have the last writes.
 const NODE_WITHIN: Duration = Duration::from_secs(10);
 
 /// The steps, given those of `fail_over`.
@@ -246,7 +246,7 @@ fn newest<'m, 'a>(
     if let Some(node) =
         [primary.witness, primary.copy_node].into_iter().flatten().find(|node| may_be_back(c, *node))
     {
-        return Err(format!("n{node} may have the end of the stream, and does not report"));
+        return Err(format!("n{node} may have the last writes, and does not report"));
     }
     let mut members: Vec<&MemberData<'_>> = members.iter().flatten().collect();
     let of_unknown = members.iter().find(|m| m.epoch.is_none() && m.status.keys > 0);

@@ -1,0 +1,130 @@
+//! The servers and nodes that a group lacks now, and the hosts on which an operator brings them back.
+
+use crate::decide::detect::{self, Health};
+use crate::decide::short_leases::Obstacle;
+use crate::decide::{lost_sites, standby_confirmation};
+use crate::state::findings::Remedy;
+use crate::view::View;
+use crate::{Group, MemberSpec, Moment, NodeId, SiteName};
+
+/// What is wrong, and the work that ends it.
+type Absence = (String, String);
+
+/// The work that brings back every member that is missing, with the nodes beside them; none if nothing is missing.
+pub(crate) fn all_members(group: &Group, view: &View, now: Moment) -> Option<Remedy> {
+    let missing = group.spec.members.iter().filter_map(|member| absence(group, member, view, now));
+    joined(missing).map(|(_, work)| Remedy::Repair(work))
+}
+
+/// One remedy for each `wanted` standby that is missing. If none is, one for each that has yet to catch up.
+pub(crate) fn any_standby(
+    group: &Group,
+    view: &View,
+    now: Moment,
+    wanted: impl Fn(&MemberSpec) -> bool,
+) -> Vec<Remedy> {
+    let Some(primary) = group.primary_member() else { return Vec::new() };
+    let standbys = || group.spec.members.iter().filter(|m| m.name != primary.name && wanted(m));
+    let mut works: Vec<String> = standbys().filter_map(|m| Some(absence(group, m, view, now)?.1)).collect();
+    if works.is_empty() {
+        works.extend(standbys().map(|m| catch_up(group, primary, m)));
+    }
+    works.dedup();
+    works.into_iter().map(Remedy::Repair).collect()
+}
+
+/// What is missing at the other sites than the primary's, in brackets or empty, and at least one remedy.
+pub(crate) fn second_site(group: &Group, view: &View, now: Moment) -> (String, Vec<Remedy>) {
+    let home = group.primary_member().map(|primary| &primary.site);
+    let is_remote = |member: &MemberSpec| Some(&member.site) != home && member.priority > 0;
+    let remote = group.spec.members.iter().filter(|member| is_remote(member));
+    let cause = joined(remote.filter_map(|member| absence(group, member, view, now)));
+    let mut remedies = any_standby(group, view, now, is_remote);
+    if remedies.is_empty() {
+        remedies.push(Remedy::edit_groups("add a member at another site"));
+    }
+    (cause.map(|(cause, _)| format!(" ({cause})")).unwrap_or_default(), remedies)
+}
+
+/// What lets the gates fence the primary again.
+pub(crate) fn against_obstacle(group: &Group, obstacle: &Obstacle, view: &View, now: Moment) -> Vec<Remedy> {
+    vec![match obstacle {
+        Obstacle::Durability => Remedy::edit_groups("set durability = \"site\""),
+        Obstacle::OldNode(id) => Remedy::repair(format!("upgrade {}", node(*id, view))),
+        Obstacle::DirectClient => Remedy::repair("connect every client to a gate"),
+        Obstacle::Relay(..) => {
+            Remedy::edit_node("set relay = \"commands\" for that gate, and cert_file if the members use TLS")
+        }
+        Obstacle::NoRemoteCopy => return second_site(group, view, now).1,
+        Obstacle::StandbyMissing(name) => return any_standby(group, view, now, |m| m.name == *name),
+        Obstacle::NodeSilent(id) => Remedy::repair(format!("start the node {}", node(*id, view))),
+        Obstacle::Unchecked => Remedy::repair("if that lasts, let the gates reach the servers without NAT"),
+    }]
+}
+
+/// `n2 at north`. A view has no addresses of nodes.
+pub(crate) fn node(id: NodeId, view: &View) -> String {
+    let site = view.nodes.get(&id).or_else(|| view.learners.get(&id));
+    site.map_or_else(|| format!("n{id}"), |site| format!("n{id} at {site}"))
+}
+
+/// What is missing of a member and of the nodes at its site.
+fn absence(group: &Group, member: &MemberSpec, view: &View, now: Moment) -> Option<Absence> {
+    let MemberSpec { name, site, .. } = member;
+    // Its host must stay off, because it has a node of the former cluster.
+    if lost_sites::lacks_a_node(group, member, view) {
+        let work = format!("replace the site {site} by deploy/manual/refound.md");
+        return Some((format!("{name} was declared lost"), work));
+    }
+    joined(server(group, member, view, now).into_iter().chain(silent_site(site, view, now)))
+}
+
+fn server(group: &Group, member: &MemberSpec, view: &View, now: Moment) -> Option<Absence> {
+    let (name, health) = (&member.name, |m: &MemberSpec| detect::verdict(group, &m.name, view, now).health);
+    let start = || Remedy::start_server(&group.spec, member);
+    let Some((_, status)) = view.answer(&group.spec.name, name, now) else {
+        return match health(member) {
+            Health::Busy => None,
+            Health::Dead => Some((format!("{name} is down"), start().to_string())),
+            Health::Up
+            | Health::Unseen
+            | Health::Suspected
+            | Health::Silent
+            | Health::Restarted
+            | Health::Demoted => {
+                Some((format!("{name} does not answer"), format!("{} or mend the network to it", start())))
+            }
+        };
+    };
+    let (primary, source) = group.primary.as_ref().zip(group.primary_member())?;
+    let can_follow = group.spec.is_redis() && source.name != *name && health(source) == Health::Up;
+    let why = standby_confirmation::offset(primary, source, status.into()).err().filter(|_| can_follow)?;
+    Some(if status.condition.syncing || status.loading {
+        (
+            format!("{name} still loads its data"),
+            format!("wait until {} has its data", group.spec.locate(name)),
+        )
+    } else {
+        (format!("{name} {why}"), catch_up(group, source, member))
+    })
+}
+
+fn silent_site(site: &SiteName, view: &View, now: Moment) -> Option<Absence> {
+    let mut beside = view.nodes.iter().filter(|(_, at)| *at == site).map(|(id, _)| *id);
+    let first = node(beside.clone().next()?, view);
+    let is_silent = !beside.any(|id| view.is_heard(id, now));
+    is_silent.then(|| (format!("{first} does not report"), format!("start the node {first}")))
+}
+
+fn catch_up(group: &Group, primary: &MemberSpec, standby: &MemberSpec) -> String {
+    if group.spec.is_kafka() {
+        return format!("let the mirror to {} catch up", group.spec.locate(&standby.name));
+    }
+    format!("let {} and {} reach each other", primary.address.host, standby.address.host)
+}
+
+fn joined(all: impl Iterator<Item = Absence>) -> Option<Absence> {
+    let (causes, mut works): (Vec<String>, Vec<String>) = all.unzip();
+    works.dedup();
+    (!causes.is_empty()).then(|| (causes.join(", "), works.join(", and ")))
+}
