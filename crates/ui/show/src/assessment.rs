@@ -6,8 +6,8 @@ use crate::printable;
 use crate::screen::Screen;
 use crate::screen::table::Tone;
 use crate::vocabulary::{SiteEffect, Writes};
-use primacy_core::state::findings::FindingKind;
 pub use primacy_core::state::findings::Severity;
+use primacy_core::state::findings::{FindingKind, capitalised, with_remedies};
 use primacy_wire::v1;
 use serde::{Serialize, Serializer};
 
@@ -96,11 +96,7 @@ impl FindingReport {
     /// The fact and its remedies in one line.
     pub fn words(&self) -> String {
         let remedies: Vec<String> = self.remedies.iter().map(remedy_words).collect();
-        if remedies.is_empty() {
-            self.detail.clone()
-        } else {
-            format!("{}; {}", self.detail, remedies.join(", or "))
-        }
+        with_remedies(&self.detail, (!remedies.is_empty()).then(|| remedies.join(", or ")).as_deref())
     }
 
     /// For a terminal: the severity, the `subject` and the fact. Each command has a line of its own, to be copied.
@@ -123,7 +119,8 @@ impl FindingReport {
                 (Some(command), "") => format!("run:\n    {}", printable(command)),
                 (Some(command), purpose) => format!("{}:\n    {}", printable(purpose), printable(command)),
             };
-            text.extend([if index == 0 { "  " } else { "  or " }, &words, "\n"]);
+            let words = if index == 0 { capitalised(&words) } else { format!("or {words}") };
+            text.extend(["  ", &words, "\n"]);
         }
         text
     }

@@ -9,7 +9,7 @@ pub type AwayReport = v1::AwayStatus;
 pub fn away_words(away: &AwayReport, group: &str) -> String {
     let next = match (away.returns_in_ms, &away.waits_because) {
         (Some(ms), _) => format!("returns in {}", millis(ms as f64)),
-        (None, Some(why)) => format!("waits: {why}"),
+        (None, Some(why)) => format!("cannot return yet: {why}"),
         (None, None) => format!("to return: primacy failback {group}"),
     };
     format!("away from {}; {next}", away.home)
@@ -27,7 +27,10 @@ mod tests {
             away_words(&away, "users")
         };
         assert_eq!(words(Some(540_000), None), "away from east-a; returns in 9m");
-        assert_eq!(words(None, Some("east-a is dead")), "away from east-a; waits: east-a is dead");
+        assert_eq!(
+            words(None, Some("east-a is dead")),
+            "away from east-a; cannot return yet: east-a is dead"
+        );
         assert_eq!(words(None, None), "away from east-a; to return: primacy failback users");
     }
 }

@@ -139,8 +139,10 @@ impl EventKind {
             },
             EventKind::HolderAppointed { group, node, degraded, .. } => match (node, degraded) {
                 (Some(node), _) => (group, format!("n{node} tells gates what another site holds")),
-                (None, true) => (group, "no other site holds the stream, gates go on without".to_owned()),
-                (None, false) => (group, "no other site holds the stream, gates wait".to_owned()),
+                (None, true) => {
+                    (group, "no second site gets a copy of the writes, gates go on without".to_owned())
+                }
+                (None, false) => (group, "no second site gets a copy of the writes, gates wait".to_owned()),
             },
             EventKind::OrphanedFound { group, member, bytes, .. } => {
                 (group, format!("{member} is back with {bytes} bytes that no other has; they are dropped"))
@@ -326,7 +328,7 @@ mod tests {
                 "fence changed: min-replicas-to-write 1, admitted none",
                 "n1 is the witness",
                 "n3 tells gates what another site holds",
-                "no other site holds the stream, gates go on without",
+                "no second site gets a copy of the writes, gates go on without",
             ]
         );
     }

@@ -76,9 +76,9 @@ impl FenceReport {
             self.witness_node.zip(self.witness.as_ref()).map(|(node, witness)| witness_line(witness, node)),
         );
         let copy_node = if self.degraded {
-            "is to hold the stream at another site"
+            "is to keep a copy of the writes at another site"
         } else {
-            "has the stream at another site"
+            "has a copy of the writes at another site"
         };
         lines.extend(self.copy_node.map(|node| Remark::new("remote copy", format!("n{node} {copy_node}"))));
         lines.extend(self.by_gates.then(|| {

@@ -383,7 +383,7 @@ mod tests {
         assert_eq!(report.condition(), Condition::Outage);
         expect![[r#"
             outage: no writes to sessions: east-a is down
-              bring it back
+              Bring it back
               or accept the loss:
                 primacy failover sessions --allow-data-loss
 
@@ -393,7 +393,7 @@ mod tests {
             features  redis  east-a (east)     42  serving  2/2       0 B  2.4 s  3m ago  death  61 ms  0 lost
             sessions  redis  east-a (east)     42  blocked  0/2         -      -  failover would lose up to 3145728 bytes (budget 1 MiB)
 
-            at risk: features: west-a is dead; start it
+            at risk: features: west-a is dead. Start it
         "#]]
         .assert_eq(&report.text(NOW_US, false, PLAIN));
     }
@@ -542,7 +542,7 @@ mod tests {
         expect![[r"
             fence: ? of 3 attached (north-a, west-a, witness n1), 2 must be; lease over
             witness: n1 not attached, at offset 88,231,904, keeps the last 64 MiB, 2 full syncs thrown away
-            remote copy: n3 has the stream at another site"]]
+            remote copy: n3 has a copy of the writes at another site"]]
         .assert_eq(&remark::lines(&weak.lines()));
         let none = FenceReport {
             replicas: vec![],
