@@ -45,7 +45,7 @@ async fn journey_status_agrees_with_a_client_while_the_sites_are_lost_in_turn() 
     checked(&d, 0, "if east is lost: a standby takes over\n").await;
 
     d.cluster.node(3).unwrap().kill().unwrap();
-    let text = checked(&d, 6, "the loss of east or north would end the majority").await;
+    let text = checked(&d, 6, "The loss of east or north would end the majority").await;
     assert!(
         text.contains("if east is lost: writes stop") && text.contains("site lost needs an operator"),
         "{text}"

@@ -223,7 +223,7 @@ async fn a_running_deployment_is_adopted_with_its_primary() {
         |notes: &str| notes.contains("west-a would not restart fenced") && notes.contains("redis-conf");
     wait_restarts(&d, "open", told).await;
     std::fs::remove_file(&conf).unwrap();
-    let told = |notes: &str| notes.contains("that west-a restarts fenced is unproven");
+    let told = |notes: &str| notes.contains("It is unproven that west-a restarts fenced");
     wait_restarts(&d, "unproven", told).await;
 }
 

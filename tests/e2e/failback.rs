@@ -36,7 +36,7 @@ async fn a_group_returns_to_its_home_when_that_has_been_healthy_for_long_enough(
     let failover = last_transition(&d, 2).await;
     waits_because(&d, "east-a ").await;
     let table = ok(&d, "status").await;
-    assert!(table.contains("away from east-a; waits: east-a "), "{table}");
+    assert!(table.contains("away from east-a; cannot return yet: east-a "), "{table}");
 
     ok(&d, &format!("pause {GROUP}")).await;
     waits_because(&d, "paused").await;

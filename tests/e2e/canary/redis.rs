@@ -80,7 +80,7 @@ async fn the_canary_judges_drills_records_faults_and_losses_and_ends_with_its_no
     wait_period(&cli, "has lost acknowledged writes", true).await;
     set_rights(&d, "-hincrby").await;
     wait_period(&cli, "no permissions", false).await;
-    assert!(harness::ok(&d, "status").await.contains("the canary fails at"));
+    assert!(harness::ok(&d, "status").await.contains("The canary fails at"));
     assert!(harness::ok(&d, "report").await.contains("canary fails  "));
     set_rights(&d, "+hincrby").await;
     wait_period(&cli, "no permissions", true).await;

@@ -189,14 +189,15 @@ async fn a_standby_that_is_far_behind_waits_for_an_operator() {
 async fn a_size_that_would_block_is_named_beforehand_and_the_remedy_works() {
     let d = start(3, &["max_loss = \"1 MiB\""]).await;
     harness::place_leader(&d).await;
-    assert!(d.apply().await.unwrap().stdout.contains("a lost host"));
+    let notes = d.apply().await.unwrap().stdout;
+    assert!(notes.contains("a lost host") || notes.contains("were lost now, writes would stop"), "{notes}");
     let _writer = bulk(&d, "east-a", 300_000).await;
     let outlook =
         outlook_is(&d, "a warning", |o| o["would_block"].to_string().contains("an estimated")).await;
     assert!(outlook["forecasts"][2]["ms"].is_null(), "{outlook}");
     let outlook = outlook_is(&d, "no time for a frozen process", |o| o["forecasts"][1]["ms"].is_null()).await;
     assert!(outlook["forecasts"][0]["ms"].is_number(), "{outlook}");
-    assert!(d.apply().await.unwrap().stdout.contains("max_loss is 1 MiB; set max_loss = \"auto\""));
+    assert!(d.apply().await.unwrap().stdout.contains("max_loss is 1 MiB. Set max_loss = \"auto\""));
     eventually("the metric", async || {
         let leader = d.cluster.node(d.cluster.leader().await?)?;
         let metrics = primacy_testbed::http::get(leader.http(), "/metrics", PATIENCE).await?.body;

@@ -22,7 +22,7 @@ async fn miss_a_drill(d: &Deployment) {
         std::fs::write(&file, format!("[[drill]]\n{plan}\n"))?;
         d.cli(["apply", "-f", file.to_str().unwrap()]).await?.success()?;
         let status = d.cli(["status", "features"]).await?.stdout;
-        ensure!(status.contains("a drill is overdue"), "{status}");
+        ensure!(status.contains("A drill is overdue"), "{status}");
         Ok(())
     })
     .await;
@@ -128,7 +128,7 @@ async fn journey_the_record_and_the_alerts_of_a_failover_outlast_the_loss_of_all
     eventually("both remedies", async || {
         let problems = json(&cli, "status").await?["groups"][0]["outlook"]["problems"].to_string();
         ensure!(
-            problems.contains("set may_kill = true") && problems.contains("set durability"),
+            problems.contains("Set may_kill = true") && problems.contains("Set durability"),
             "{problems}"
         );
         Ok(())

@@ -84,5 +84,5 @@ async fn a_primary_serves_alone_until_another_site_has_its_writes() {
 
     d.group.member("north-a").unwrap().kill().unwrap();
     let finding = remedy::finding(&d, "no_writes").await;
-    assert!(finding["detail"].as_str().unwrap().contains("no other site holds the stream"), "{finding}");
+    assert!(finding["detail"].as_str().unwrap().contains("needs a copy at a second site"), "{finding}");
 }

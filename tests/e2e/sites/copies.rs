@@ -18,7 +18,7 @@ fn a_cloned_host_stays_inert_and_one_that_is_set_back_or_moved_joins_again() {
         hosts.whole("east", 3).await;
 
         hosts.boot_from("spare", &hosts.take_image("west", "clone")).await;
-        hosts.says("east", "primacy status", "a copy of n3 runs at another address").await;
+        hosts.says("east", "primacy status", "A copy of n3 runs at another address").await;
         hosts.says("spare", "primacy pause features", "would act on the original cluster").await;
         assert_eq!(hosts.on("spare", &format!("{APP}; app SET copied 1")).await.status, Some(1));
         hosts.ok("spare", "systemctl stop redis-server; systemctl stop primacy").await;

@@ -145,7 +145,7 @@ fn the_loss_of_a_site_is_forecast_with_the_majority() {
         forecasts.iter().map(|forecast| forecast.ms.is_some()).collect::<Vec<_>>(),
         [true, true, false]
     );
-    assert!(scene.findings(FindingKind::WouldBlock)[0].ends_with("no majority; bring n3 back"));
+    assert!(scene.findings(FindingKind::WouldBlock)[0].ends_with("no majority. Bring back n3 at west"));
 }
 
 #[test]

@@ -185,7 +185,7 @@ fn the_forecast_names_the_remedy() {
     let mut scene = written(steady(300_000), 0, NOW);
     assert_eq!(blocks_under_load(&scene.group.spec, &scene.view.times), None);
     scene.group.spec.keys().max_loss = MaxLoss::Bytes(1 << 20);
-    assert!(scene.forecast().unwrap().ends_with("and max_loss is 1 MiB; set max_loss = \"auto\""));
+    assert!(scene.forecast().unwrap().ends_with("and max_loss is 1 MiB. Set max_loss = \"auto\""));
     assert!(
         blocks_under_load(&scene.group.spec, &scene.view.times)
             .unwrap()
@@ -195,12 +195,13 @@ fn the_forecast_names_the_remedy() {
         written(steady(100), 7_000, NOW)
             .forecast()
             .unwrap()
-            .ends_with("let north catch up, or raise max_loss")
+            .ends_with("Let north at 10.0.0.2 catch up, or raise max_loss")
     );
     for name in ["north", "west"] {
         scene.dead(name, ago(100));
     }
-    assert!(scene.forecast().unwrap().ends_with("no standby could be promoted; bring a standby back"));
+    let told = "no standby could be promoted. Start Redis on 10.0.0.2, or start Redis on 10.0.0.3";
+    assert!(scene.forecast().unwrap().ends_with(told));
 }
 
 #[test]

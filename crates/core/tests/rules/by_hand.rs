@@ -85,7 +85,7 @@ fn a_switchover_goes_to_a_member_that_accepts_writes() {
 #[test]
 fn a_member_of_any_lineage_is_promoted_if_the_loss_is_accepted() {
     let mut scene = redis();
-    let why = "north never completed its link in the present lineage";
+    let why = "north has no complete copy of the primary's data";
     scene.answers("north", NOW, |s| s.replid = "h9".to_owned());
     assert_eq!(outcome(scene.failover(Some("north"), false)), why);
     assert_eq!(outcome(scene.failover(Some("north"), true)), "to north");

@@ -119,8 +119,8 @@ fn a_group_of_any_kind_has_an_outage_when_none_of_its_gates_leads() {
 #[test]
 fn replies_that_no_copy_and_no_standbys_release_are_an_outage_of_gates() {
     for (durability, lack) in [
-        (Durability::Site, "no other site holds the stream"),
-        (Durability::Local, "no witness has the stream"),
+        (Durability::Site, "a second site, but none confirms one (west does not answer)"),
+        (Durability::Local, "the witness or at every standby, and neither confirms one"),
     ] {
         let mut scene = scene::redis();
         scene.group.spec.keys().durability = durability;
@@ -128,7 +128,7 @@ fn replies_that_no_copy_and_no_standbys_release_are_an_outage_of_gates() {
         scene.silent("west", ago(600));
         assert_eq!(scene.outage(), None, "the group has no gate");
         scene.gate_of(2, None);
-        assert_eq!(scene.outage().unwrap(), format!("gates: {lack}, so the gates acknowledge no write"));
+        assert_eq!(scene.outage().unwrap(), format!("gates: each write needs a copy at {lack}"));
         scene.answers("west", NOW, |_| {});
         assert_eq!(scene.outage(), None, "all standbys confirm");
     }

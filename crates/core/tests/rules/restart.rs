@@ -127,7 +127,7 @@ fn the_leader_waits_for_the_node_that_kept_the_stream() {
     let mut scene = after_a_power_cut();
     scene.all(Persistence::Log);
     scene.view.heard.insert(NodeId(1), ago(9_900));
-    let waits = "block: no member can be promoted: n1 may have the end of the stream, and does not report";
+    let waits = "block: no member can be promoted: n1 may have the last writes, and does not report";
     assert_eq!(scene.steps(), [waits]);
     scene.view.heard.insert(NodeId(1), ago(10_000));
     assert_eq!(scene.steps(), GOES_ON);
@@ -265,7 +265,7 @@ fn servers_that_cannot_be_marked_wait_for_an_operator() {
             (s.condition.mark, s.condition.markable) = (None, false);
         });
     }
-    assert!(scene.steps()[0].contains("never completed its link"), "{:?}", scene.steps());
+    assert!(scene.steps()[0].contains("has no complete copy"), "{:?}", scene.steps());
 }
 
 /// The mark is part of the data. The leader writes it once the primary accepts writes, and again if it is
