@@ -436,7 +436,7 @@ async fn a_mirror_survives_the_loss_of_its_node() {
     stranger.send(record, PATIENCE).await.unwrap();
     eventually("the overview to name the topic that is not copied", async || {
         let told = w.cli("status").await?;
-        ensure!(told.contains("mirror to west: 1 topic is not copied: later"), "{told}");
+        ensure!(told.contains("west could lose records, because 1 topic is not copied: later"), "{told}");
         Ok(())
     })
     .await;
@@ -455,7 +455,8 @@ async fn a_mirror_survives_the_loss_of_its_node() {
     })
     .await;
     let told = w.cli(&format!("status {GROUP}")).await.unwrap();
-    let silent = format!("mirror to west: the active cluster has been out of reach of n{owner} for ");
+    let silent =
+        format!("west gets no new records: the active cluster has been out of reach of n{owner} for ");
     assert!(told.contains(&silent) && told.contains("0 records, ") && !told.contains("live by"), "{told}");
     let metrics = http::get(w.nodes.node(owner).unwrap().http(), "/metrics", PATIENCE).await.unwrap().body;
     let of = "{group=\"events\",member=\"west\"";

@@ -170,7 +170,7 @@ async fn without_a_standby_nothing_is_acknowledged_at_any_gate_but_for_other_top
     let plain = idempotent(&gates);
     create(&gates, "clicks").await;
     let mut acknowledged = send_all(&plain, TOPIC, "before", 30).await;
-    status_says(&d, "the loss of either site stops producers").await;
+    status_says(&d, "The loss of either site stops producers").await;
     let producer = transactional(&client(&d.gates(&[2]).unwrap()), "billing");
     producer.begin_transaction().unwrap();
     acknowledged.extend(send_all(&producer, TOPIC, "committed", 30).await);
@@ -253,7 +253,7 @@ async fn enforce_lag_acknowledges_as_many_records_as_max_lag_allows() {
     tokio::select! {
         answer = &mut with_id => panic!("a plain batch did not wait: {answer:?}"),
         acknowledged = &mut beyond => panic!("{acknowledged:?}"),
-        _ = status_says(&d, "producers wait for west") => {}
+        _ = status_says(&d, "Producers wait for west") => {}
     }
     blocker.abort_transaction(PATIENCE).unwrap();
     with_id.await.unwrap();

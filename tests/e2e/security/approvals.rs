@@ -95,7 +95,7 @@ async fn journey_what_can_lose_data_waits_for_a_second_person_or_an_emergency() 
     std::fs::write(&token, ok(&root, "access token spare admin --valid 9d").await).unwrap();
     let status = ok(&alice, "status").await;
     assert!(
-        status.contains("emergency: node:1 ran settings") && status.contains("token:spare ends on"),
+        status.contains("Emergency: node:1 ran settings") && status.contains("token:spare ends on"),
         "{status}"
     );
     let ca = super::certificates(&d).path("ca.crt");
@@ -122,6 +122,6 @@ async fn journey_what_can_lose_data_waits_for_a_second_person_or_an_emergency() 
 
     refused(&bob, "failover features --allow-data-loss --emergency alone", "bob lacks the role admin").await;
     ok(&admin, &format!("{removal} --emergency alone")).await;
-    assert!(ok(&bob, "status").await.contains("emergency: admin ran apply without an approval"));
+    assert!(ok(&bob, "status").await.contains("Emergency: admin ran apply without an approval"));
     assert_eq!(objects(&admin, "audit --action apply").await.pop().unwrap()["emergency"], "alone");
 }

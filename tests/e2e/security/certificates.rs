@@ -152,7 +152,7 @@ async fn a_closed_cluster_gets_its_first_admin_as_status_says() {
     let root = Cli { login: vec!["--as-node".into(), file.into()], ..cluster.cli() };
     eventually("the remedy to work", async || {
         let status = run(&root, "status").await.stdout;
-        ensure!(status.contains("no identity has the role admin"), "{status}");
+        ensure!(status.contains("No identity has the role admin"), "{status}");
         remedy::run_with(&cluster.cli(), cluster.dir(), remedy::printed(&status, "primacy access grant"))
             .await
             .success()
@@ -201,7 +201,7 @@ async fn alone_a_cluster_changes_to_tls_and_renews_its_certificates_without_a_re
     let mut d = harness::deployment().await;
     harness::place_leader(&d).await;
     let plain = d.cluster.cli();
-    assert!(ok(&plain, "status").await.contains("the cluster is open"));
+    assert!(ok(&plain, "status").await.contains("The cluster is open"));
     let ours = Certificates::create(BINARY.as_ref(), d.cluster.dir().join("certs")).unwrap();
     let admin = Cli { login: ours.login("client-admin"), ..d.cluster.cli() };
     refused(&admin, "groups --timeout 1s", "TLS").await;
@@ -227,7 +227,7 @@ async fn alone_a_cluster_changes_to_tls_and_renews_its_certificates_without_a_re
         wait_for("the warnings of `status`", PATIENCE, async || {
             let status = ok(&admin, "status").await;
             ensure!(
-                status.matches("the certificate of n").count() == count && !status.contains("is open"),
+                status.matches("The certificate of n").count() == count && !status.contains("is open"),
                 "{status}"
             );
             Ok(())

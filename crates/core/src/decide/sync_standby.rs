@@ -89,7 +89,7 @@ pub fn stops_after_failover(spec: &GroupSpec) -> Option<String> {
     let sites: BTreeSet<_> =
         spec.members.iter().filter(|m| m.priority > 0).map(|m| &m.site).collect_ordered();
     (spec.has_sync_standby() && !spec.may_degrade() && sites.len() < 3).then(|| {
-        "the loss of either site stops producers until it is back, also after a failover; add a cluster at a third \
+        "The loss of either site stops producers until it is back, also after a failover. Add a cluster at a third \
          site, or set on_no_site = \"degrade\""
             .to_owned()
     })

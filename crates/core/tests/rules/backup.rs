@@ -141,7 +141,7 @@ fn a_recorder_whose_store_fails_keeps_its_writes_until_another_one_is_current() 
     };
     let next = &recording(|r| (r.age, r.lag) = (SECOND, None));
     assert_eq!(scene.orders(NOW, [&idle(), failing, next]), [Stop, Record, Lease]);
-    assert!(scene.findings(FindingKind::BackupBehind)[0].starts_with("the backup on n2 is 20s behind"));
+    assert!(scene.findings(FindingKind::BackupBehind)[0].contains(": the backup on n2 is 20s behind"));
     assert_eq!(scene.orders(NOW, [&idle(), failing, &recording(|_| {})]), [Stop, Stop, Lease]);
 }
 
@@ -160,7 +160,7 @@ fn the_lag_of_the_standby_counts_as_lag_of_the_backup() {
     scene.answers("east", ago(20_000), |_| {});
     scene.answers("east", NOW, |status| status.offset_bytes = 9_000);
     scene.orders(NOW, [&idle(), &recording(|_| {}), &idle()]);
-    assert!(scene.findings(FindingKind::BackupBehind)[0].starts_with("the backup on n2 is 21s behind"));
+    assert!(scene.findings(FindingKind::BackupBehind)[0].contains(": the backup on n2 is 21s behind"));
 }
 
 #[test]

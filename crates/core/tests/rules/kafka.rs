@@ -410,7 +410,9 @@ fn a_failover_names_the_partitions_of_the_candidate_without_a_leader() {
     let mut scene = lost(LagBudget::Any);
     scene.answers("north", NOW, |status| cluster(status).leaderless.push("a", 0));
     let checked = scene.failover(Some("north"), false);
-    assert!(checked.checks.iter().any(|check| check.detail.starts_with("a/0 of north have no leader")));
+    assert!(checked.checks.iter().any(|check| {
+        check.detail.starts_with("Some partitions serve no client: a/0 of north have no leader")
+    }));
     assert_eq!(refusal(checked), "none");
 }
 

@@ -265,7 +265,7 @@ fn the_assessment_names_moves_settings_and_versions() {
         (status.slots, status.assigned) = (slots(100..=9_999), slots(0..=9_999));
     });
     scene.dead("east", NOW);
-    assert!(scene.findings(FindingKind::SlotsUnserved)[0].contains("first let shop-1 serve again"));
+    assert!(scene.findings(FindingKind::SlotsUnserved)[0].contains("First let shop-1 serve again"));
     assert!(!scene.assessed().has(FindingKind::KeysMayBeStranded));
     scene.taken_over(Phase::Settle);
     scene.group.transition.as_mut().unwrap().lost = Loss::Unknown;

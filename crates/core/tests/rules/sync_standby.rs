@@ -354,8 +354,8 @@ fn refused_partitions_and_differences_are_problems() {
     scene.trouble();
     scene.report().differences.push("a user".to_owned());
     let problems = scene.findings(FindingKind::KafkaProblem);
-    assert!(problems[0].starts_with("partitions of orders take no writes"), "{problems:?}");
-    assert!(problems[1].starts_with("differences on north refuse a switchover"), "{problems:?}");
+    assert!(problems[0].starts_with("Partitions of orders take no writes"), "{problems:?}");
+    assert!(problems[1].starts_with("Differences on north refuse a switchover"), "{problems:?}");
 }
 
 #[test]

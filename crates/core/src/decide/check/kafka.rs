@@ -139,7 +139,7 @@ pub(crate) fn blocking_differences(group: &Group, to: &MemberName, view: &View) 
     group.spec.mirror().filter(|mirror| mirror.entrance == Entrance::Gate)?;
     let (_, report) = kafka::mirror(group, to, view)?;
     (report.missing_rights.is_some() || !differences(group, report).is_empty()).then(|| {
-        Finding::new(FindingKind::KafkaProblem, format!("differences on {to} refuse a switchover"))
+        Finding::new(FindingKind::KafkaProblem, format!("Differences on {to} refuse a switchover"))
             .remedy(Remedy::follow_notes(&group.spec.name))
     })
 }

@@ -94,11 +94,19 @@ pub(crate) fn leaderless(
     let partitions = &best_answer(group, member, view, now)?.leaderless;
     (partitions.count > 0).then(|| {
         let names = partitions.words();
-        let detail = format!("{names} of {member} have no leader, and serve no client there");
+        let detail = format!("Some partitions serve no client: {names} of {member} have no leader");
         findings::Finding::new(FindingKind::KafkaProblem, detail)
             .about(member)
-            .remedy(Remedy::repair("bring its brokers back"))
+            .remedies(group.spec.member(member).map(start_brokers))
     })
+}
+
+/// The nodes do not know the host of a broker that is down, so the remedy names that of the bootstrap address.
+pub(crate) fn start_brokers(cluster: &MemberSpec) -> Remedy {
+    Remedy::repair(format!(
+        "start the stopped brokers of {}, the cluster at {}",
+        cluster.name, cluster.address.host
+    ))
 }
 
 /// The verdict `Restarted` if the active cluster answers without what it had. One node proves that a cluster was

@@ -1,7 +1,7 @@
 //! What `status` says of the synchronous standby, and of what keeps producers waiting.
 
 use super::{eligible, promised, proof, report, stops_after_failover};
-use crate::decide::detect::{self, Health};
+use crate::decide::detect::{self, Health, kafka};
 use crate::state::findings::{Finding, FindingKind, Remedy};
 use crate::view::{SyncReport, View};
 use crate::{Group, MemberSpec, Moment};
@@ -14,20 +14,22 @@ pub fn notes(group: &Group, view: &View) -> Vec<String> {
     let Some(standby) = group.sync_standby() else { return Vec::new() };
     let member = &standby.member;
     let mut notes = vec![match proof(group, member, view) {
-        Some(_) => format!("gates wait for {member}, which has {}", promised(&group.spec)),
+        Some(_) => format!("The gates wait for {member}, which has {}", promised(&group.spec)),
         None if !standby.released.is_empty() => {
-            format!("gates wait for {member}, but for the released topics")
+            format!("The gates wait for {member}, but for the released topics")
         }
-        None => format!("gates wait for {member}; it is not proven yet that it has the records from before"),
+        None => {
+            format!("The gates wait for {member}. It is not proven yet that it has the records from before")
+        }
     }];
     if let Some(report) = report(group, member, view) {
         let effect = if group.spec.may_degrade() { "" } else { ", so gates refuse their producers" };
         let named = reasons(report).take(NAMED_MAX);
-        notes.extend(named.map(|why| format!("partitions cannot be copied to {member}{effect}: {why}")));
+        notes.extend(named.map(|why| format!("Partitions cannot be copied to {member}{effect}: {why}")));
         if let more @ 1.. = report.troubles.len().saturating_sub(NAMED_MAX) {
-            notes.push(format!("the same holds in at least {more} more topics"));
+            notes.push(format!("The same holds in at least {more} more topics"));
         }
-        notes.extend(report.obstacle.as_ref().map(|why| format!("producers wait for {member}: {why}")));
+        notes.extend(report.obstacle.as_ref().map(|why| format!("Producers wait for {member}: {why}")));
     }
     notes.extend(stops_after_failover(&group.spec));
     notes
@@ -41,7 +43,7 @@ pub(crate) fn refused_partitions(group: &Group, view: &View) -> Option<Finding> 
     let more = if troubles.len() > NAMED_MAX { " and more topics" } else { "" };
     (!topics.is_empty()).then(|| {
         let detail = format!(
-            "partitions of {}{more} take no writes, because {member} gets no copy",
+            "Partitions of {}{more} take no writes, because {member} gets no copy",
             topics.join(", ")
         );
         Finding::new(FindingKind::KafkaProblem, detail)
@@ -60,23 +62,26 @@ pub(crate) fn why_refused(group: &Group, view: &View, now: Moment) -> Option<(St
         report(group, &standby.member, view).filter(|r| r.copies_nothing && !r.needed.is_empty())?;
     }
     let has_topics = group.spec.kafka().is_some_and(|kafka| !kafka.site_topics.is_empty());
-    let whose = if has_topics { " of site_topics" } else { "" };
+    let whose = if has_topics { " to site_topics" } else { "" };
     let remedies = vec![standby_remedy(group, view, now), Remedy::degrade()];
-    Some((format!("{}, so the gates refuse producers{whose}", lack(group, view)), remedies))
+    Some((
+        format!("Writes{whose} have stopped: the gates refuse producers, because {}", lack(group, view)),
+        remedies,
+    ))
 }
 
 /// Why gates acknowledge records that no standby has, with the remedy.
 pub(crate) fn why_degraded(group: &Group, view: &View, now: Moment) -> Option<Finding> {
-    const EFFECT: &str = "so the group is degraded: gates acknowledge records that only one site has";
+    const EFFECT: &str = "The group is degraded: gates acknowledge records that only one site has";
     group.primary.as_ref().filter(|_| group.spec.has_sync_standby() && group.may_degrade())?;
     let Some(standby) = group.sync_standby() else {
-        let finding = Finding::new(FindingKind::Degraded, format!("{}, {EFFECT}", lack(group, view)));
+        let finding = Finding::new(FindingKind::Degraded, format!("{EFFECT}, because {}", lack(group, view)));
         return Some(finding.remedy(standby_remedy(group, view, now)));
     };
     let topics: Vec<&str> = standby.released.iter().map(String::as_str).collect();
     (!topics.is_empty()).then(|| {
         let detail = format!(
-            "{} does not keep up in the released topics {}, {EFFECT}",
+            "{EFFECT}, because {} does not keep up in the released topics {}",
             standby.member,
             topics.join(", ")
         );
@@ -96,7 +101,14 @@ fn lack(group: &Group, view: &View) -> String {
 fn standby_remedy(group: &Group, view: &View, now: Moment) -> Remedy {
     let one_answers =
         eligible(group).any(|m| detect::verdict(group, &m.name, view, now).health == Health::Up);
-    Remedy::repair(if one_answers { "let the mirror catch up" } else { "bring a standby back" })
+    match eligible(group).next() {
+        Some(_) if one_answers => Remedy::repair(format!(
+            "let the mirror catch up; `primacy status {}` shows what hinders it",
+            group.spec.name
+        )),
+        Some(standby) => kafka::start_brokers(standby),
+        None => Remedy::edit_groups("add a cluster at another site, with a priority above 0"),
+    }
 }
 
 /// The reasons of the topics' troubles. The reasons of needed topics come first.

@@ -18,20 +18,22 @@ pub(super) fn findings(&Facts { state, view, wall, .. }: &Facts<'_>, around: &Su
         (!names.is_empty()).then(|| names.join(", "))
     };
     let open = named(|node| node.is_open).map(|open| {
-        let detail = format!("the cluster is open: a program that reaches {open} can do everything");
+        let detail = format!("The cluster is open: a program that reaches {open} can do everything");
         Finding::new(FindingKind::OpenCluster, detail)
             .remedy(Remedy::edit_node("require [tls], by the steps of deploy/manual/security.md"))
     });
     let old = named(|node| node.lacks_audit).map(|old| {
+        let nodes = around.nodes.iter().filter(|(_, node)| node.lacks_audit);
+        let hosts: Vec<String> = nodes.map(|(id, _)| node_host(around, *id)).collect();
         Finding::new(
             FindingKind::OldNodes,
-            "there are no roles and no audit trail before every node runs 0.3.0",
+            "There are no roles and no audit trail before every node runs 0.3.0",
         )
-        .remedy(Remedy::repair(format!("upgrade {old}")))
+        .remedy(Remedy::repair(format!("upgrade {old} on {}", hosts.join(", "))))
     });
     let is_closed = around.nodes.get(&view.me).is_some_and(|node| !node.is_open);
     let no_admin = (is_closed && !state.admin.settings.has_admin()).then(|| {
-        Finding::new(FindingKind::NoAdmin, "no identity has the role admin").remedy(Remedy::run(
+        Finding::new(FindingKind::NoAdmin, "No identity has the role admin").remedy(Remedy::run(
             format!("to give it to the certificate with the name admin, run on the host of n{}", view.me),
             format!("access grant admin admin --as-node {}", around.config_file(view.me)),
         ))
@@ -42,26 +44,42 @@ pub(super) fn findings(&Facts { state, view, wall, .. }: &Facts<'_>, around: &Su
         [open, old, no_admin, emergency(state, wall), alerts(state, wall), forgotten_revocations(around)]
             .into_iter()
             .flatten();
-    single.chain(tokens).chain(around.nodes.iter().flat_map(|(id, node)| node_findings(*id, node))).collect()
+    single
+        .chain(tokens)
+        .chain(around.nodes.iter().flat_map(|(id, node)| node_findings(around, *id, node)))
+        .collect()
 }
 
-fn node_findings(id: NodeId, node: &NodeFacts) -> Vec<Finding> {
+/// The host of a node, as a remedy names it.
+pub(super) fn node_host(around: &Surroundings, id: NodeId) -> String {
+    let known = around.nodes.get(&id).and_then(|node| node.address.rsplit_once(':'));
+    known.map_or_else(|| format!("the host of n{id}"), |(host, _)| host.trim_matches(['[', ']']).to_owned())
+}
+
+fn node_findings(around: &Surroundings, id: NodeId, node: &NodeFacts) -> Vec<Finding> {
+    let host = node_host(around, id);
     // No node knows where the key of the authority is.
     let ends = node.certificate_ends_at.map(|at| {
-        Finding::new(FindingKind::CertificateEnds, format!("the certificate of n{id} ends on {at}"))
-            .remedy(Remedy::repair("renew it at your authority, as `primacy cert --help` shows"))
+        Finding::new(FindingKind::CertificateEnds, format!("The certificate of n{id} ends on {at}")).remedy(
+            Remedy::repair(format!(
+                "renew it at your authority, as `primacy cert --help` shows, and copy it to {host}"
+            )),
+        )
     });
     let tls =
         node.tls_problem.iter().map(|why| format!("n{id} goes on with its certificates from before: {why}"));
     let files = tls.chain(node.file_problems.iter().map(|why| format!("n{id}: {why}")));
     let unknown = closed_gates(id, &node.gates_without_group).map(|gates| {
         Finding::new(FindingKind::GateWithoutGroup, format!("{gates}, because its group does not exist"))
-            .remedies([Remedy::edit_groups("add that group"), Remedy::edit_node("correct [[gate]]")])
+            .remedies([
+                Remedy::edit_groups("add that group"),
+                Remedy::edit_node(format!("correct [[gate]] on {host}")),
+            ])
     });
     let removed = closed_gates(id, &node.gates_of_removed_groups).map(|gates| {
         let back = Remedy::repair("to serve its clients again, apply the groups.toml that has the group");
         Finding::new(FindingKind::GroupRemoved, format!("{gates}, because its group was removed"))
-            .remedies([back, Remedy::edit_node("if that was meant, remove its [[gate]]")])
+            .remedies([back, Remedy::edit_node(format!("if that was meant, remove its [[gate]] on {host}"))])
     });
     let files = files.map(|detail| Finding::new(FindingKind::FileNotInForce, detail));
     files.chain(ends).chain(unknown).chain(removed).collect()
@@ -82,7 +100,11 @@ fn forgotten_revocations(around: &Surroundings) -> Option<Finding> {
         Some((id, lists().find(|(other, known)| *other > id && lacks_one_of(known, revoked))?.0))
     })?;
     let detail = format!("n{later} admits a certificate that n{earlier} knows as revoked");
-    let remedy = format!("copy the crl_file of n{earlier} to the host of n{later}");
+    let remedy = format!(
+        "copy the crl_file of n{earlier} from {} to {}",
+        node_host(around, earlier),
+        node_host(around, later)
+    );
     Some(Finding::new(FindingKind::FileNotInForce, detail).remedy(Remedy::repair(remedy)))
 }
 
@@ -104,11 +126,13 @@ fn ending_token(name: &str, token: &Token, at: WallTime) -> Option<Finding> {
 fn alerts(state: &State, at: WallTime) -> Option<Finding> {
     let oldest =
         state.admin.journal.progress.alerts.first().filter(|alert| at.since(alert.at) > ALERT_WITHIN)?;
-    let finding = Finding::new(
-        FindingKind::WebhookFails,
-        format!("a webhook has not taken the alerts since {}", oldest.at),
-    );
-    Some(finding.remedy(Remedy::repair("the log of the leader says which one, and why")))
+    let detail = format!("Alerts do not arrive: a webhook has not taken the alerts since {}", oldest.at);
+    let finding = Finding::new(FindingKind::WebhookFails, detail);
+    Some(
+        finding.remedy(Remedy::repair(
+            "repair the webhook that the log of the leader names, or correct its URL",
+        )),
+    )
 }
 
 fn emergency(state: &State, at: WallTime) -> Option<Finding> {
@@ -117,7 +141,7 @@ fn emergency(state: &State, at: WallTime) -> Option<Finding> {
     acts.take_while(|act| at.since(act.at) < EMERGENCY_SHOWN).find_map(|act| {
         let reason = act.emergency.as_ref()?;
         let detail =
-            format!("emergency: {} ran {} without an approval on {}: {reason:?}", act.by, act.action, act.at);
+            format!("Emergency: {} ran {} without an approval on {}: {reason:?}", act.by, act.action, act.at);
         Some(
             Finding::new(FindingKind::Emergency, detail)
                 .remedy(Remedy::repair("review it in `primacy audit`")),

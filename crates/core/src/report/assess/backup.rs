@@ -1,6 +1,7 @@
 //! What is wrong with the backup of a group.
 
 use super::Surroundings;
+use super::access_and_files::node_host;
 use crate::state::findings::{Finding, FindingKind, Remedy};
 use crate::upkeep::backup::{GroupBackup, Pace};
 use crate::view::{StoreAccess, Trouble};
@@ -14,99 +15,104 @@ pub(super) fn findings(backup: &GroupBackup<'_>, around: &Surroundings, at: Wall
     let mut found = match backup.pace() {
         Pace::Behind { cause, detail } => {
             let slow = || Remedy::repair("check the speed of the store, and the lag of the standby");
-            let remedy = cause.map_or_else(slow, |cause| remedy(backup, cause));
+            let remedy = cause.map_or_else(slow, |cause| remedy(backup, around, cause));
             vec![Finding::new(FindingKind::BackupBehind, detail).remedy(remedy)]
         }
-        Pace::KeepsUp => upkeep(backup).chain(unfit_nodes(backup, around)).collect(),
+        Pace::KeepsUp => upkeep(backup, around).chain(unfit_nodes(backup, around)).collect(),
         Pace::Unknown | Pace::Begins => Vec::new(),
     };
     found.extend(backup.last_gap.as_ref().filter(|gap| at.since(gap.end) < GAP_SHOWN).map(|gap| {
-        Finding::new(
-            FindingKind::BackupGap,
-            format!("the backup has a gap from {} to {}", gap.start, gap.end),
-        )
+        let detail =
+            format!("The backup has a gap: it cannot restore the time from {} to {}", gap.start, gap.end);
+        Finding::new(FindingKind::BackupGap, detail)
     }));
     found.extend(backup.recorder.filter(|(_, recording)| recording.has_rival).map(|_| {
         let store = &backup.spec.store;
-        let detail = format!("another cluster has written a group of this name into the store {store} in the last ten minutes");
+        let detail = format!("A restore could bring foreign data: another cluster has written a group of this name into the store {store} in the last ten minutes");
         let remedy = "give each cluster its own directory or prefix; for a rehearsal, name the store with read_only = true";
         Finding::new(FindingKind::BackupShared, detail).remedy(Remedy::repair(remedy))
     }));
-    found.extend(differences(backup).into_iter().chain(test(backup, around, at)));
+    found.extend(differences(backup, around).into_iter().chain(test(backup, around, at)));
     // A later test compares newer bases, and so says nothing about that damage.
     if let Some(at) =
         backup.failed_at.filter(|_| found.iter().all(|one| one.kind != FindingKind::RestoreTestFailed))
     {
-        let detail = format!("a restore test failed at {at}, so some earlier moments may be lost");
-        let remedy = Remedy::repair(
-            "`primacy backup verify` names damaged objects; this ends when that time is pruned",
+        let detail = format!(
+            "Some earlier moments may not be restorable: a restore test failed at {at}. This warning ends when that time is pruned"
         );
+        let remedy = Remedy::repair("find the damaged objects with `primacy backup verify`");
         found.push(Finding::new(FindingKind::BackupDamaged, detail).remedy(remedy));
     }
     found
 }
 
-fn remedy(backup: &GroupBackup<'_>, trouble: Trouble) -> Remedy {
+fn remedy(backup: &GroupBackup<'_>, around: &Surroundings, trouble: Trouble) -> Remedy {
     let store = &backup.spec.store;
+    let node = backup.recorder.map(|(node, _)| node).or_else(|| Some(backup.failures().next()?.0));
+    let host = node.map_or_else(|| "the host of a node".to_owned(), |node| node_host(around, node));
     match trouble {
         Trouble::Store if backup.recorder.is_none() => Remedy::repair(format!(
-            "repair the store {store}, or correct node.toml and reload the node; a rehearsal keeps its read_only, and has no backup"
+            "repair the store {store}, or correct node.toml on {host} and reload the node; a rehearsal keeps its read_only, and has no backup"
         )),
-        Trouble::Store => {
-            Remedy::repair(format!("repair the store {store}, or correct node.toml and reload the node"))
-        }
+        Trouble::Store => Remedy::repair(format!(
+            "repair the store {store}, or correct node.toml on {host} and reload the node"
+        )),
         Trouble::Standby => Remedy::repair("bring back a standby: a backup never reads the primary"),
-        Trouble::Base => Remedy::repair("let the standby save a snapshot, and the store take it"),
+        Trouble::Base => Remedy::repair(format!(
+            "check that the standby can save a snapshot, and that {host} can write it into the store {store}"
+        )),
         Trouble::Prune => Remedy::edit_node(format!(
-            "in [backup.stores.{store}], set prune_credentials_file or prune = false"
+            "in [backup.stores.{store}] on {host}, set prune_credentials_file or prune = false"
         )),
     }
 }
 
 /// The findings for a failure to take a base or to prune. Other troubles pass by themselves, or put the backup behind.
-fn upkeep(backup: &GroupBackup<'_>) -> impl Iterator<Item = Finding> {
+fn upkeep(backup: &GroupBackup<'_>, around: &Surroundings) -> impl Iterator<Item = Finding> {
     let works = [(Trouble::Base, "take a base for"), (Trouble::Prune, "prune")];
-    works.into_iter().filter_map(|(trouble, work)| {
+    works.into_iter().filter_map(move |(trouble, work)| {
         let (node, recording) = backup.recorder?;
         let detail = format!("n{node} cannot {work} the backup: {}", recording.troubles.get(&trouble)?);
-        Some(Finding::new(FindingKind::BackupUpkeepFails, detail).remedy(remedy(backup, trouble)))
+        Some(Finding::new(FindingKind::BackupUpkeepFails, detail).remedy(remedy(backup, around, trouble)))
     })
 }
 
 fn unfit_nodes(backup: &GroupBackup<'_>, around: &Surroundings) -> impl Iterator<Item = Finding> {
-    let failures = backup.failures().map(|(node, why)| {
+    let failures = backup.failures().map(move |(node, why)| {
         Finding::new(FindingKind::BackupNodeUnfit, format!("n{node} is unfit to record the backup: {why}"))
-            .remedy(Remedy::repair(format!("correct that on the host of n{node}")))
+            .remedy(Remedy::repair(format!("correct that on {}", node_host(around, node))))
     });
     let unnamed = backup.reports.iter().filter(|(_, report)| report.access == StoreAccess::Unnamed).count();
     let alone =
         backup.recorder.filter(|_| unnamed > 0 && unnamed + 1 == around.nodes.len()).map(|(node, _)| {
-            Finding::new(
-                FindingKind::BackupNodeUnfit,
-                format!("no node could take over the backup from n{node}"),
-            )
-            .remedy(Remedy::edit_node(format!("add [backup.stores.{}] on another node", backup.spec.store)))
+            let detail = format!("The backup would stop with n{node}: no node could take over");
+            Finding::new(FindingKind::BackupNodeUnfit, detail).remedy(Remedy::edit_node(format!(
+                "add [backup.stores.{}] on another node",
+                backup.spec.store
+            )))
         });
     failures.chain(alone)
 }
 
-fn differences(backup: &GroupBackup<'_>) -> Vec<Finding> {
+fn differences(backup: &GroupBackup<'_>, around: &Surroundings) -> Vec<Finding> {
     let stores = || backup.reports.iter().filter_map(|(node, report)| Some((*node, report.store()?)));
     let recorder = backup.recorder.map(|(node, _)| node);
     let Some((recorder, own)) = stores().find(|(node, _)| Some(*node) == recorder) else { return Vec::new() };
     let (store, key) = (&backup.spec.store, &backup.spec.key);
     let differences = stores().filter_map(|(node, other)| {
+        let both = format!("{} and {}", node_host(around, recorder), node_host(around, node));
         if own.is_shared_with(other) {
-            let detail = format!("the backup key {key} of n{node} is not that of n{recorder}");
+            let detail = format!("The backup key {key} of n{node} is not that of n{recorder}, so n{node} could not take over the backup");
             (own.key_id != other.key_id)
-                .then_some((detail, "give both the same file, and keep every key that was used"))
+                .then(|| (detail, format!("give {both} the same file, and keep every key that was used")))
         } else {
-            let detail = format!("n{node} does not see what n{recorder} writes into the store {store}");
-            Some((detail, "mount the same directory on both, or name the same bucket"))
+            let detail = format!("n{node} does not see what n{recorder} writes into the store {store}, so it could not take over the backup");
+            Some((detail, format!("mount the same directory on {both}, or name the same bucket")))
         }
     });
-    let finding =
-        |(detail, work)| Finding::new(FindingKind::BackupNodesDiffer, detail).remedy(Remedy::repair(work));
+    let finding = |(detail, work): (String, String)| {
+        Finding::new(FindingKind::BackupNodesDiffer, detail).remedy(Remedy::repair(work))
+    };
     differences.map(finding).collect()
 }
 
@@ -123,9 +129,9 @@ fn test(backup: &GroupBackup<'_>, around: &Surroundings, at: WallTime) -> Option
             TestOutcome::Unproven(why) => (FindingKind::RestoreUnproven, "has proven nothing", why),
         };
         let finding =
-            Finding::new(kind, format!("the restore test of {} on n{} {verdict}: {why}", test.at, test.node));
+            Finding::new(kind, format!("The restore test of {} on n{} {verdict}: {why}", test.at, test.node));
         Some(finding.remedies(backup.recorder.map(|(node, _)| repeat(node))))
     });
-    let overdue = || Finding::new(FindingKind::RestoreUnproven, "a restore test is overdue");
+    let overdue = || Finding::new(FindingKind::RestoreUnproven, "A restore test is overdue");
     unpassed.or_else(|| backup.is_test_overdue(at).then(overdue))
 }

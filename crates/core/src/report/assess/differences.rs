@@ -11,18 +11,22 @@ pub(super) fn findings(facts: &Facts<'_>, group: &Group) -> Vec<Finding> {
     let answers = |member: &MemberName| facts.view.answer(name, member, facts.now).is_some();
     let mut all = Vec::new();
     for member in comparison.standbys.keys() {
-        let standby = Standby { group: name, comparison, member, answers: &answers };
+        let standby =
+            Standby { group: name, comparison, member, host: member_host(group, member), answers: &answers };
         all.extend(standby.findings(compare::at_least(Harm::Admits, group, facts.view, member)));
     }
     all.extend(
-        comparison.locked_out.iter().map(|users| locked_out(name, &comparison.primary, users, &answers)),
+        comparison.locked_out.iter().map(|users| locked_out(group, &comparison.primary, users, &answers)),
     );
     for member in comparison.unlisted.iter().filter(|member| answers(member)) {
         if comparison.names_only.contains(member) {
             let detail = format!(
-                "a list of all users would block {member}, so only their names are compared, and none is copied"
+                "Users may differ unnoticed: a list of all users would block {member}, so only their names are compared, and none is copied"
             );
-            let remedy = Remedy::repair(format!("upgrade {member} to Redis 7.2 or later"));
+            let remedy = Remedy::repair(format!(
+                "upgrade {member} to Redis 7.2 or later on {}",
+                member_host(group, member)
+            ));
             all.push(Finding::new(FindingKind::MinorDifference, detail).about(member).remedy(remedy));
             continue;
         }
@@ -36,15 +40,21 @@ pub(super) fn findings(facts: &Facts<'_>, group: &Group) -> Vec<Finding> {
 
 type Answers<'a> = &'a dyn Fn(&MemberName) -> bool;
 
-fn locked_out(group: &GroupName, primary: &MemberName, users: &LockedOut, answers: Answers<'_>) -> Finding {
+/// The host of a member, as a remedy names it.
+pub(super) fn member_host<'a>(group: &'a Group, member: &'a MemberName) -> &'a str {
+    group.spec.member(member).map_or(member.as_str(), |spec| spec.address.host.as_str())
+}
+
+fn locked_out(group: &Group, primary: &MemberName, users: &LockedOut, answers: Answers<'_>) -> Finding {
+    let (host, group) = (member_host(group, primary), &group.spec.name);
     let detail = format!(
-        "a user is locked out since the primary has changed: {}",
+        "A user is locked out since the primary has changed: {}",
         compare::describe(&users.differences, primary, &users.former)
     );
     let remedies = match users.admitted_by.iter().find(|member| answers(member)) {
         Some(source) => [copy_users(group, source, ""), copy_users(group, primary, " --prune")],
         None => [
-            Remedy::repair(format!("run ACL SETUSER for that user on {primary}")),
+            Remedy::repair(format!("run ACL SETUSER for that user on {primary} at {host}")),
             copy_users(group, primary, ""),
         ],
     };
@@ -66,13 +76,14 @@ struct Standby<'a> {
     group: &'a GroupName,
     comparison: &'a Comparison,
     member: &'a MemberName,
+    host: &'a str,
     answers: Answers<'a>,
 }
 
 impl Standby<'_> {
     /// Differences that one remedy ends are one finding.
     fn findings(&self, differences: &[Difference]) -> Vec<Finding> {
-        let (member, primary) = (self.member, &self.comparison.primary);
+        let (member, host, primary) = (self.member, self.host, &self.comparison.primary);
         let (mut users, mut replicas, mut all) = (Vec::new(), Vec::new(), Vec::new());
         for difference in differences {
             let mut repair =
@@ -84,7 +95,7 @@ impl Standby<'_> {
                 Difference::RefusesReplica(_) => replicas.push(difference),
                 Difference::MissingModule(_) | Difference::OlderModule(_) => {
                     repair(format!(
-                        "give {member} the module of {primary} and its line `loadmodule`, and restart it"
+                        "give {member} the module of {primary} and its line `loadmodule` on {host}, and restart it"
                     ));
                 }
                 // After that line and a restart it would ignore its snapshot.
@@ -101,13 +112,13 @@ impl Standby<'_> {
                         ""
                     };
                     repair(format!(
-                        "append `{} {wanted}` to the redis.conf of {member}, and restart it{files}",
+                        "append `{} {wanted}` to the redis.conf of {member} on {host}, and restart it{files}",
                         setting.name()
                     ));
                 }
-                Difference::HostMemory { .. } => repair(format!("give the host of {member} more memory")),
+                Difference::HostMemory { .. } => repair(format!("give the host {host} more memory")),
                 Difference::Clock { .. } => {
-                    repair(format!("synchronise the clocks of {member} and {primary}"));
+                    repair(format!("synchronise the clocks of {host} and of the host of {primary}"));
                 }
             }
         }
@@ -121,12 +132,13 @@ impl Standby<'_> {
         differences: &[&Difference],
         remedies: impl FnOnce() -> Vec<Remedy>,
     ) -> Option<Finding> {
-        let kind = match differences.first()?.harm() {
-            Harm::LocksOut => FindingKind::WouldLockOut,
-            Harm::Felt => FindingKind::StandbyDiffers,
-            Harm::Weakens | Harm::Admits => FindingKind::MinorDifference,
+        let (kind, effect) = match differences.first()?.harm() {
+            Harm::LocksOut => (FindingKind::WouldLockOut, "could lock out a user"),
+            Harm::Felt => (FindingKind::StandbyDiffers, "could affect clients"),
+            Harm::Weakens | Harm::Admits => (FindingKind::MinorDifference, "would bring a minor change"),
         };
-        let detail = compare::describe(differences.iter().copied(), self.member, &self.comparison.primary);
+        let cause = compare::describe(differences.iter().copied(), self.member, &self.comparison.primary);
+        let detail = format!("A failover to {} {effect}: {cause}", self.member);
         Some(Finding::new(kind, detail).about(self.member).remedies(remedies()))
     }
 
@@ -134,7 +146,10 @@ impl Standby<'_> {
     fn remedies_for_users(&self, differences: &[&Difference]) -> Vec<Remedy> {
         let primary = &self.comparison.primary;
         if !(self.answers)(primary) || !self.comparison.names_only.is_empty() {
-            return vec![Remedy::repair(format!("run ACL SETUSER for that user on {}", self.member))];
+            return vec![Remedy::repair(format!(
+                "run ACL SETUSER for that user on {} at {}",
+                self.member, self.host
+            ))];
         }
         let has_extra = differences.iter().any(|found| matches!(found, Difference::ExtraUser(_)));
         let lacks = differences.iter().any(|found| found.harm() > Harm::Admits);

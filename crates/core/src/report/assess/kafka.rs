@@ -1,5 +1,6 @@
 //! The findings about Kafka clusters, the mirrors between them, and their gates.
 
+use super::access_and_files::node_host;
 use super::{Source, Surroundings};
 use crate::decide::detect::kafka::{self, FRESH};
 use crate::decide::{check, sync_standby};
@@ -20,11 +21,11 @@ pub(super) fn findings(facts: &Facts<'_>, around: &Surroundings, group: &Group) 
     found.extend(clusters(group, view));
     found.extend(settings(spec));
     found.extend(around.lost_gates.get(&group.spec.name).into_iter().flatten().map(|(node, listen)| {
-        Finding::new(
-            FindingKind::Detour,
-            format!("the gate {listen} of n{node} leaves its clients to other gates"),
-        )
-        .remedy(Remedy::repair(format!("check that n{node} reaches the active cluster and the leader")))
+        let detail = format!("The gate {listen} of n{node} leaves its clients to other gates");
+        Finding::new(FindingKind::Detour, detail).remedy(Remedy::repair(format!(
+            "check that {} reaches the active cluster and the leader",
+            node_host(around, *node)
+        )))
     }));
     found.extend(around.refused_commits.get(&group.spec.name).map(|ids| refused_commits(ids)));
     let Some(active) = group.primary.as_ref().map(|primary| &primary.member) else { return found };
@@ -34,7 +35,8 @@ pub(super) fn findings(facts: &Facts<'_>, around: &Surroundings, group: &Group) 
         let to = &standby.name;
         let Some((node, report)) = kafka::mirror(group, to, view) else {
             found.extend(
-                (around.source == Source::Leader).then(|| note(format!("no node mirrors to {to} yet"))),
+                (around.source == Source::Leader)
+                    .then(|| note(format!("{to} gets no records: no node mirrors to {to} yet"))),
             );
             continue;
         };
@@ -42,7 +44,7 @@ pub(super) fn findings(facts: &Facts<'_>, around: &Surroundings, group: &Group) 
         let differences = check::blocking_differences(group, to, view).filter(|_| standby.priority > 0);
         let single = [
             differences,
-            mirror.silence(now),
+            mirror.silence(around, now),
             mirror.left_topics(),
             mirror.export(around),
             mirror.uncommitted_export(around),
@@ -68,7 +70,7 @@ fn note(detail: String) -> Finding {
 
 fn refused_commits(ids: &[String]) -> Finding {
     let detail = format!(
-        "gates have refused the commits of transactions that began on another cluster: {}",
+        "Records may be missing: gates have refused the commits of transactions that began on another cluster: {}",
         name_transactions(ids)
     );
     Finding::new(FindingKind::CommitRefused, detail).remedy(Remedy::repair(
@@ -93,23 +95,24 @@ fn clusters(group: &Group, view: &View) -> Vec<Finding> {
 
 fn settings(spec: &MirrorSpec) -> Vec<Finding> {
     let translated = spec.translates_behind_gates().then(|| {
-        let detail = "gaps is translate, so clients that keep offsets can miss records after a switch";
+        let detail = "Clients that keep offsets can miss records after a switch, because gaps is translate";
         Finding::new(FindingKind::WeakSetting, detail)
             .remedy(Remedy::edit_groups("remove gaps = \"translate\""))
     });
     let external = (spec.engine == MirrorEngine::External).then(|| {
-        let detail = "mirror = \"external\": lag is the most that a standby may lack, by what that mirror wrote down last";
+        let detail = "With mirror = \"external\", the lag is the most that a standby may lack, by what that mirror wrote down last";
         Finding::new(FindingKind::WeakSetting, detail)
     });
     translated.into_iter().chain(external).collect()
 }
 
-/// Which cluster a mirror does not reach, and since when.
-fn unreached(report: &MirrorReport) -> Option<(&'static str, Moment)> {
+/// The work that says which cluster a mirror does not reach, and since when.
+fn unreached(report: &MirrorReport) -> Option<(&MirrorWork, Moment)> {
     let period = report.periods.last().filter(|period| period.ended_at.is_none())?;
     match period.work {
-        MirrorWork::SourceUnreachable => Some(("the active cluster", period.started_at)),
-        MirrorWork::TargetUnreachable => Some(("the standby", period.started_at)),
+        MirrorWork::SourceUnreachable | MirrorWork::TargetUnreachable => {
+            Some((&period.work, period.started_at))
+        }
         MirrorWork::Full | MirrorWork::Incremental | MirrorWork::Live => None,
     }
 }
@@ -124,14 +127,18 @@ struct Mirror<'a> {
 }
 
 impl Mirror<'_> {
-    fn silence(&self, now: Moment) -> Option<Finding> {
-        let (Mirror { to, node, .. }, (which, since)) = (self, unreached(self.report)?);
+    fn silence(&self, around: &Surroundings, now: Moment) -> Option<Finding> {
+        let (Mirror { group, to, node, .. }, (work, since)) = (self, unreached(self.report)?);
+        let (which, cluster) = if matches!(work, MirrorWork::SourceUnreachable) {
+            ("the active cluster", group.primary_member()?)
+        } else {
+            ("the standby", group.spec.member(to)?)
+        };
         let seconds = now.since(since).as_secs();
-        let detail = format!("mirror to {to}: {which} has been out of reach of n{node} for {seconds} s");
-        Some(
-            Finding::new(FindingKind::NotCopied, detail)
-                .remedy(Remedy::repair("bring it back, or mend the network to it")),
-        )
+        let detail =
+            format!("{to} gets no new records: {which} has been out of reach of n{node} for {seconds} s");
+        let mend = Remedy::repair(format!("mend the network from {} to them", node_host(around, *node)));
+        Some(Finding::new(FindingKind::NotCopied, detail).remedies([kafka::start_brokers(cluster), mend]))
     }
 
     fn left_topics(&self) -> Option<Finding> {
@@ -145,7 +152,10 @@ impl Mirror<'_> {
         };
         let more = if names.len() > NAMED_MAX { ", ..." } else { "" };
         let named = names[..names.len().min(NAMED_MAX)].join(", ");
-        let detail = format!("mirror to {}: {count} not copied: {named}{more}", self.to);
+        let detail = format!(
+            "A failover to {} could lose records, because {count} not copied: {named}{more}",
+            self.to
+        );
         let leave_out = Remedy::edit_groups("if a topic needs no copy, add it to `exclude_topics`");
         Some(
             Finding::new(FindingKind::NotCopied, detail)
@@ -164,10 +174,11 @@ impl Mirror<'_> {
             let what = if item.state.is_none() { "group" } else { "topic" };
             Some(format!("{what} {}: {}", item.name, item.problem.as_ref()?))
         });
-        let stopped =
-            (!report.running).then(|| format!("no node mirrors to {to} at the moment; n{node} did last"));
+        let stopped = (!report.running).then(|| {
+            format!("{to} gets no records: no node mirrors to {to} at the moment. n{node} did last")
+        });
         let all = report.trouble.iter().cloned().chain(others).chain(items);
-        stopped.into_iter().chain(all.map(|found| format!("mirror to {to}: {found}"))).map(note).collect()
+        stopped.into_iter().chain(all.map(|found| format!("Mirror to {to}: {found}"))).map(note).collect()
     }
 
     fn export(&self, around: &Surroundings) -> Option<Finding> {
@@ -195,7 +206,7 @@ impl Mirror<'_> {
         let copied_anew = report.exported.as_ref().filter(|_| report.mode != MirrorMode::Live);
         let diverged = copied_anew.filter(|exported| exported.diverged_topics > 0).map(|exported| {
             note(format!(
-                "{} topics of {to} diverged and are deleted there; {} records are copied anew (rejoin {})",
+                "{} topics of {to} diverged and are deleted there. {} records are copied anew (rejoin {})",
                 exported.diverged_topics,
                 exported.anew_records,
                 spec.rejoin.word()

@@ -71,8 +71,8 @@ pub(super) fn findings(
         }
         let bytes = t.orphaned_bytes.filter(|_| facts.wall.since(t.started_at) < LACK_SHOWN_FOR)?;
         let detail = format!(
-            "no node reports a file of the {bytes} bytes that only {from} had before epoch {}",
-            t.epoch
+            "Lost writes cannot be replayed: no node reports a file of the {bytes} bytes that only {from} had before the failover on {}",
+            t.started_at
         );
         Some(Finding::new(FindingKind::WritesNotSaved, detail))
     };
@@ -96,15 +96,19 @@ fn saved(
         OrphanFileState::Ready if facts.view.serves(group, facts.now) => ("", replay(group, file)),
         OrphanFileState::Ready => ("", Some(Remedy::repair("replay it when the group serves again"))),
         OrphanFileState::NoDatabase => (
-            "; it does not name the database of its first writes",
-            Some(Remedy::repair("find that database by the keys, and give it to `redis-cli --pipe` with -n")),
+            ". The file does not name the database of its first writes",
+            Some(Remedy::repair(
+                "find that database by the keys, and give the file to `redis-cli --pipe` with -n",
+            )),
         ),
         OrphanFileState::Incomplete => {
-            ("; it is incomplete", Some(Remedy::repair("read it, and repeat the writes that you need")))
+            (". The file is incomplete", Some(Remedy::repair("read it, and repeat the writes that you need")))
         }
     };
-    let more =
-        t.orphaned_bytes.filter(|all| all > bytes).map(|all| format!("; its stream had {all} such bytes"));
+    let more = t
+        .orphaned_bytes
+        .filter(|all| all > bytes)
+        .map(|all| format!(". In all, {from} had {all} such bytes"));
     let detail = format!(
         "n{node} has saved {bytes} bytes of writes that only {from} had, in {path}{flaw}{}",
         more.unwrap_or_default()

@@ -27,13 +27,13 @@ pub(super) fn findings(facts: &Facts<'_>, group: &Group) -> Vec<Finding> {
 fn under_way(restore: &Restore) -> Finding {
     let Restore { node, request, .. } = restore;
     if restore.is_cancelled {
-        return Finding::new(FindingKind::RestoreUnderWay, format!("{restore}, and n{node} cancels it"));
+        return Finding::new(FindingKind::RestoreUnderWay, format!("The {restore}, and n{node} cancels it"));
     }
     let again = if restore.attempt > 1 { " after an interruption" } else { "" };
     let which = if request.keys.is_some() { " to these keys" } else { "" };
     Finding::new(
         FindingKind::RestoreUnderWay,
-        format!("{restore} on n{node}{again}; it will set the present writes{which} aside"),
+        format!("The {restore} on n{node}{again}. It will set the present writes{which} aside"),
     )
     .remedy(Remedy::run("wait for its end, or cancel it", format!("restore {} --cancel", request.group)))
 }
@@ -46,7 +46,7 @@ fn unfinished(restore: &Restore) -> Finding {
             format!("restore {} --undo {id}", request.group),
         )
     });
-    Finding::new(FindingKind::RestoreUnfinished, restore.to_string())
+    Finding::new(FindingKind::RestoreUnfinished, format!("The {restore}"))
         .remedy(Remedy::run("remove the cause, and repeat it", arguments(request)))
         .remedies(undo)
 }

@@ -11,7 +11,7 @@ pub(super) fn findings(&Facts { state, .. }: &Facts<'_>, _: &Surroundings) -> Ve
         patterns.filter(|one| !state.groups.is_empty() && !state.groups.keys().any(|name| one.matches(name)));
     unused
         .map(|one| {
-            let detail = format!("drills are scheduled for {}, which matches no group", one.as_str());
+            let detail = format!("Drills are scheduled for {}, which matches no group", one.as_str());
             Finding::new(FindingKind::DrillWithoutGroup, detail)
                 .remedy(Remedy::edit_groups("correct groups in [[drill]]"))
         })

@@ -1,5 +1,6 @@
 //! The slots of a shard and of its Redis Cluster, and what is wrong with them or with its servers.
 
+use super::differences::member_host;
 use crate::decide::shards::{self, ReportedMove};
 use crate::state::findings::{Finding, FindingKind, Remedy, shell_word};
 use crate::view::{Facts, MoveDirection, MoveMethod, ReplicationLogin, ShardClaim, ShardStatus};
@@ -121,12 +122,17 @@ fn slot_coverage_findings(
     ShardAssessment { unserved, unmanaged, .. }: &ShardAssessment,
 ) -> Vec<Finding> {
     let unserved = (!unserved.is_empty()).then(|| {
-        Finding::new(FindingKind::SlotsUnserved, format!("no shard of {cluster} serves {}", unserved.words()))
-            .remedies(fix(facts, cluster, "give each slot to the shard that has its keys"))
+        let detail =
+            format!("Some keys cannot be read or written: no shard of {cluster} serves {}", unserved.words());
+        Finding::new(FindingKind::SlotsUnserved, detail).remedies(fix(
+            facts,
+            cluster,
+            "give each slot to the shard that has its keys",
+        ))
     });
     let unmanaged = (!unmanaged.is_empty()).then(|| {
         let detail = format!(
-            "a server that is in no group has {} of {cluster}: no gate leads to it, and no node watches it",
+            "No gate leads to {} of {cluster}, and no failover protects those keys. Their server is in no group",
             unmanaged.words()
         );
         Finding::new(FindingKind::SlotsUnmanaged, detail).remedy(Remedy::repair(
@@ -137,7 +143,7 @@ fn slot_coverage_findings(
 }
 
 fn moving_slots_finding(facts: &Facts<'_>, cluster: &GroupName, moves: &[ReportedMove<'_>]) -> Finding {
-    const LIMITS: &str = "keys that move can be lost in a fault, the shard does not switch over, and the loss of a failover is unknown";
+    const LIMITS: &str = "Keys that move can be lost in a fault, the shard does not switch over, and the loss of a failover is unknown";
     let slots = |is: &dyn Fn(&ReportedMove<'_>) -> bool| {
         let slots: Slots =
             moves.iter().filter(|one| is(one)).flat_map(|one| one.reported.slots.ranges()).collect();
@@ -145,7 +151,7 @@ fn moving_slots_finding(facts: &Facts<'_>, cluster: &GroupName, moves: &[Reporte
     };
     if let Some(slots) = slots(&|one| one.reported.method == MoveMethod::UnsafeAtomic) {
         let detail = format!(
-            "CLUSTER MIGRATION moves {slots}, and deletes the keys if its target lacks a standby for a moment"
+            "Keys can be lost: CLUSTER MIGRATION moves {slots}, and deletes the keys if its target lacks a standby for a moment"
         );
         let remedy =
             "send CLUSTER MIGRATION CANCEL ALL to both primaries, and reshard with redis-cli --cluster";
@@ -153,7 +159,7 @@ fn moving_slots_finding(facts: &Facts<'_>, cluster: &GroupName, moves: &[Reporte
     }
     if let Some(slots) = slots(&|one| shards::has_lost_peer(facts.state, facts.view, one)) {
         let detail = format!(
-            "a change of primary has interrupted the move of {slots}, so the keys that have moved may read as missing"
+            "Keys that have moved may read as missing: a change of primary has interrupted the move of {slots}"
         );
         return Finding::new(FindingKind::SlotMoveAbandoned, detail).remedies(fix(
             facts,
@@ -164,12 +170,13 @@ fn moving_slots_finding(facts: &Facts<'_>, cluster: &GroupName, moves: &[Reporte
     if let Some(slots) = slots(&is_abandoned) {
         return Finding::new(
             FindingKind::SlotMoveAbandoned,
-            format!("the move of {slots} has not ended for over a minute: {LIMITS}"),
+            format!("{LIMITS}. The move of {slots} has not ended for over a minute"),
         )
         .remedies(fix(facts, cluster, "unless a resharding still runs, finish the move"));
     }
     let slots = slots(&|_| true).unwrap_or_else(|| "slots".to_owned());
-    Finding::new(FindingKind::SlotsMoving, format!("a resharding moves {slots}: {LIMITS}"))
+    let detail = format!("{LIMITS}. This lasts while a resharding moves {slots}");
+    Finding::new(FindingKind::SlotsMoving, detail)
 }
 
 /// Each node searches at its own pace, so the report of any one counts.
@@ -184,13 +191,12 @@ fn stranded_slots_finding(facts: &Facts<'_>, cluster: &GroupName, group: &Group)
     let slot = *stranded.ranges().next()?.start();
     let owner = primaries(facts, cluster).into_iter().find(|status| status.slots.contains(slot));
     let owner = owner.map_or("OWNER-ID", |status| status.id.as_str());
-    let detail =
-        format!("{name} has keys of {}, which it does not serve, so they read as missing", stranded.words());
-    Some(Finding::new(FindingKind::KeysStranded, detail).about(name).remedy(reopen(
-        slot,
-        owner,
-        name.as_str(),
-    )))
+    let detail = format!(
+        "Some keys read as missing: {name} has keys of {}, which it does not serve",
+        stranded.words()
+    );
+    let receiver = format!("{name} on {}", member_host(group, name));
+    Some(Finding::new(FindingKind::KeysStranded, detail).about(name).remedy(reopen(slot, owner, &receiver)))
 }
 
 fn reopen(slot: u16, owner_id: &str, receiver: &str) -> Remedy {
@@ -213,20 +219,23 @@ fn before_fix(facts: &Facts<'_>, cluster: &GroupName) -> Option<Remedy> {
         })?;
         let peer =
             facts.state.shards_of(cluster).find(|peer| shards::has_server(peer, facts.view, &one.peer_id));
+        let host =
+            peer.and_then(Group::primary_member).map(|primary| format!(" on {}", primary.address.host));
         let peer = peer.map_or("the receiving shard", |peer| peer.spec.name.as_str());
         let slot = *one.slots.ranges().next()?.start();
-        Some(reopen(slot, &source.id, &format!("the primary of {peer}")))
+        Some(reopen(slot, &source.id, &format!("the primary of {peer}{}", host.unwrap_or_default())))
     })
 }
 
 fn transition_findings(&Facts { view, now, wall, .. }: &Facts<'_>, group: &Group) -> Vec<Finding> {
     let open = shards::open_takeover(group, view, now).map(|Transition { to, .. }| {
         let detail = format!(
-            "{to} may have taken over before a rollback: \
-             if slots move before it is back, its return deletes their keys and those of the shard"
+            "If slots move before {to} is back, its return deletes their keys and those of the shard. \
+             It may have taken over before a rollback"
         );
         Finding::new(FindingKind::TakeoverOpen, detail).about(to).remedy(Remedy::repair(format!(
-            "do not reshard until {to} is back, or delete its nodes.conf before its start"
+            "do not reshard until {to} is back, or delete its nodes.conf on {} before its start",
+            member_host(group, to)
         )))
     });
     // The log does not say why a loss was unknown.
@@ -237,8 +246,8 @@ fn transition_findings(&Facts { view, now, wall, .. }: &Facts<'_>, group: &Group
             && t.from.as_ref().is_some_and(|from| *from != t.to)
     });
     let stranded = blind.map(|t| {
-        let detail = format!("the failover on {} had an unknown loss: \
-             if slots were moving, keys may lie at a shard that does not serve them", t.started_at);
+        let detail = format!("If slots were moving, keys may lie at a shard that does not serve them. \
+             The failover on {} had an unknown loss", t.started_at);
         let remedy = "while all shards serve, and before a server restarts, send CLUSTER SETSLOT SLOT IMPORTING OWNER-ID \
             for each such slot to the primary that was receiving it, then run redis-cli --cluster fix; if only former primaries are unreachable, add the option that it asks for";
         Finding::new(FindingKind::KeysMayBeStranded, detail).remedy(Remedy::repair(remedy))
@@ -256,7 +265,7 @@ fn fix(facts: &Facts<'_>, cluster: &GroupName, purpose: &str) -> Option<Remedy> 
     let Facts { state, view, now, .. } = *facts;
     if let Some(emptied) = state.shards_of(cluster).find(|shard| shards::was_emptied(shard, view)) {
         return Some(Remedy::repair(format!(
-            "gossip has taken the slots and the keys of the primary of {}: save the data of its other members, then fail over to the one that has the keys",
+            "save the data of the other members of {}, then fail over to the one that has the keys: gossip has taken the slots and the keys of its primary",
             emptied.spec.name
         )));
     }
@@ -285,7 +294,7 @@ fn fix(facts: &Facts<'_>, cluster: &GroupName, purpose: &str) -> Option<Remedy> 
 fn migration_users_finding(member: &str, shard: &ShardStatus) -> Option<Finding> {
     let first = shard.migration_users.first()?;
     let detail = format!(
-        "{member} lets {} run CLUSTER MIGRATION, which deletes the keys if its target is fenced",
+        "Keys could be lost: {member} lets {} run CLUSTER MIGRATION, which deletes the keys if its target is fenced",
         shard.migration_users.join(", ")
     );
     Some(Finding::new(FindingKind::MigrationAllowed, detail).remedy(Remedy::repair(format!(
@@ -296,20 +305,21 @@ fn migration_users_finding(member: &str, shard: &ShardStatus) -> Option<Finding>
 fn member_findings(
     &Facts { view, now, .. }: &Facts<'_>,
     group: &Group,
-    MemberSpec { name, .. }: &MemberSpec,
+    MemberSpec { name, address, .. }: &MemberSpec,
 ) -> Vec<Finding> {
     let Some((_, status)) = view.answer(&group.spec.name, name, now) else { return Vec::new() };
     let Some(shard) = &status.condition.shard else { return Vec::new() };
+    let host = &address.host;
     let wrong = |detail: String, lines: &str| {
         Finding::new(FindingKind::ClusterSetting, detail)
-            .remedy(Remedy::repair(format!("give {name} {lines}, by CONFIG SET and in redis.conf")))
+            .remedy(Remedy::repair(format!("give {name} {lines}, by CONFIG SET and in redis.conf on {host}")))
     };
     let lines: Vec<String> =
         shard.wrong_settings.iter().map(|one| format!("`{} {}`", one.name, one.wanted)).collect();
     let settings = (!lines.is_empty()).then(|| {
         let lines = lines.join(", ");
         wrong(
-            format!("{name} lacks {lines}, so Redis may change roles by itself or stop healthy shards"),
+            format!("Redis may change roles by itself or stop healthy shards: {name} lacks {lines}"),
             &lines,
         )
     });
@@ -318,13 +328,18 @@ fn member_findings(
         group.transition.is_none() && group.primary.as_ref().is_some_and(|primary| primary.member == *name);
     let login = (is_primary && shard.login == ReplicationLogin::Foreign).then(|| {
         let detail = format!(
-            "the primary {name} has a login for replication, so gossip could have its data overwritten"
+            "Gossip could have the data of the shard overwritten: the primary {name} has a login for replication"
         );
         wrong(detail, "the user for replication that `primacy redis-conf` prints")
     });
     let untested = shard.untested.then(|| {
-        let detail = format!("{name} runs version {}, whose cluster bus is untested: a failover may not get the last writes, which then count as lost", status.version);
-        Finding::new(FindingKind::UntestedVersion, detail).remedy(Remedy::repair("run a version that deploy/manual/redis-cluster.md lists"))
+        let detail = format!(
+            "A failover may lose the last writes: {name} runs version {}, whose cluster bus is untested",
+            status.version
+        );
+        Finding::new(FindingKind::UntestedVersion, detail).remedy(Remedy::repair(format!(
+            "on {host}, run a version that deploy/manual/redis-cluster.md lists"
+        )))
     });
     let cut_off = view
         .current(&group.spec.name, name, now)
@@ -332,11 +347,11 @@ fn member_findings(
     let nodes: Vec<String> = cut_off.map(|(node, ..)| format!("n{node}")).collect();
     let bus = (!nodes.is_empty()).then(|| {
         let detail = format!(
-            "the cluster bus of {name} does not answer {}, so a failover to it may lose the last writes",
+            "A failover to {name} may lose the last writes: the cluster bus of {name} does not answer {}",
             nodes.join(", ")
         );
         Finding::new(FindingKind::BusUnreachable, detail).remedy(Remedy::repair(
-            "open that port to the nodes; with tls-cluster, give them a client certificate",
+            format!("open the port of the cluster bus on {host} to the nodes; with tls-cluster, give them a client certificate"),
         ))
     });
     // Not every node reads the users.

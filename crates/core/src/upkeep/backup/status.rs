@@ -150,7 +150,7 @@ impl<'a> GroupBackup<'a> {
         let why = trouble.map(|(_, why)| format!(": {why}")).unwrap_or_default();
         Pace::Behind {
             cause: trouble.map(|(trouble, _)| *trouble),
-            detail: format!("the backup on n{node} {what}{why}"),
+            detail: format!("A restore may lack the latest writes: the backup on n{node} {what}{why}"),
         }
     }
 
@@ -162,7 +162,10 @@ impl<'a> GroupBackup<'a> {
             || format!("no node that answers has [backup.stores.{}]", self.spec.store),
             |(node, why)| format!("n{node}: {why}"),
         );
-        Pace::Behind { cause: Some(Trouble::Store), detail: format!("no node records the backup: {why}") }
+        Pace::Behind {
+            cause: Some(Trouble::Store),
+            detail: format!("New writes cannot be restored, because no node records the backup: {why}"),
+        }
     }
 
     /// The nodes that name the store and cannot record.
