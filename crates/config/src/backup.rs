@@ -64,7 +64,10 @@ impl BackupStore {
         credentials_file: Option<&Path>,
         versions: Versions,
     ) -> primacy_backup_store::Result<Store> {
-        let store = self.stand_in.clone().map_or_else(|| Store::open(&self.location, credentials_file, versions), Ok)?;
+        let store = self
+            .stand_in
+            .clone()
+            .map_or_else(|| Store::open(&self.location, credentials_file, versions), Ok)?;
         Ok(if self.is_read_only { store.read_only() } else { store })
     }
 

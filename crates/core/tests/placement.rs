@@ -276,11 +276,10 @@ fn a_leader_stays_while_a_group_is_in_trouble() -> Result {
     let name = add(&mut state, &mut view, "a", &[("east", 100), ("north", 90)])?;
     let early = View { leading_since: Moment(NOW.0 - 1), ..view.clone() };
     assert_eq!(better_leader(&state, &early, NOW), None, "it has only just begun");
-    assert_eq!(
-        better_leader(&state, &early, early.leading_since.after(STAYS)),
-        None,
-        "no node has reported since"
-    );
+    let later = early.leading_since.after(STAYS);
+    assert_eq!(better_leader(&state, &early, later), Some(NodeId(2)), "only its own connections work");
+    let alone = View { without_log: [NodeId(2), NodeId(3)].into(), ..early.clone() };
+    assert_eq!(better_leader(&state, &alone, later), None, "no node has reported or acknowledged since");
 
     let late = NOW.after(Duration::from_secs(5));
     for id in 1..=3 {

@@ -118,6 +118,11 @@ impl HeldReplies {
         covered_to == EVERYTHING && tracker.is_leased()
     }
 
+    /// Notes that a client waits for the target.
+    pub(crate) fn expect_replies(&self) {
+        self.covers.borrow().expect_replies();
+    }
+
     /// Notes that the session has entered another stage.
     pub(crate) fn turned(&self) {
         self.turned.notify_one();

@@ -28,11 +28,7 @@ pub struct Port {
 
 impl Port {
     /// Gives each connection of `listener` to `admit`. `gate` is the name in the log.
-    pub fn open(
-        listener: Listener,
-        gate: String,
-        admit: impl Fn(Socket) + Send + Sync + 'static,
-    ) -> Port {
+    pub fn open(listener: Listener, gate: String, admit: impl Fn(Socket) + Send + Sync + 'static) -> Port {
         let admit: Admit = Arc::new(admit);
         let listener = Arc::new(Mutex::new(Some(listener)));
         Port { _accepting: spawn(accept(listener.clone(), gate, admit.clone())), listener, admit }

@@ -55,16 +55,14 @@ pub(crate) async fn run(
     let ended = poll_fn(|cx| {
         let stage = follower.stage(cx);
         let (forth, back) = match &mut client {
-            ClientSocket::Plain { stream, replies } => {
-                (
-                    if drain.takes_requests() {
-                        requests.poll(cx, stream, &mut target, &session, sent)?
-                    } else {
-                        Poll::Pending
-                    },
-                    replies.poll(cx, &mut target, stream, &session, received)?,
-                )
-            }
+            ClientSocket::Plain { stream, replies } => (
+                if drain.takes_requests() {
+                    requests.poll(cx, stream, &mut target, &session, sent)?
+                } else {
+                    Poll::Pending
+                },
+                replies.poll(cx, &mut target, stream, &session, received)?,
+            ),
             ClientSocket::Held { .. } if stage == Stage::Closing => {
                 return Poll::Ready(Ok(ExitReason::Replaced));
             }
@@ -80,6 +78,9 @@ pub(crate) async fn run(
             }
         };
         let read = Reads { request: take(&mut requests.has_read), reply: client.take_has_read() };
+        if let Some(hold) = session.hold().filter(|_| read.request) {
+            hold.expect_replies();
+        }
         match (forth, back) {
             _ if drain.is_done(cx, read, session.quiet()) && client.has_room() => {
                 Poll::Ready(Ok(ExitReason::Drained))

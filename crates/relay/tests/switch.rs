@@ -186,11 +186,12 @@ async fn replies_that_need_not_be_held_pass_at_once_and_in_order() {
     scene.client_hears(b"free").await;
     assert_eq!(scene.fixture.gate.stats().barriers_total, 0);
     scene.target.write_all(b"held").await.unwrap();
-    scene.holds(4).await;
+    // A later question would cover both replies.
+    let asked = soon("a question", scene.questions.recv()).await.unwrap();
     scene.target.write_all(b"free").await.unwrap();
     scene.holds(8).await;
     scene.tracker.cover_up_to(100);
-    scene.answer(Ok(StreamEnd::At(100))).await;
+    asked.send(Ok(StreamEnd::At(100))).unwrap();
     scene.client_hears(b"held").await;
     scene.answer(Ok(StreamEnd::At(100))).await;
     scene.client_hears(b"free").await;

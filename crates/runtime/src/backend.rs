@@ -30,6 +30,10 @@ pub trait Backend: Send + Sync {
     fn listen(&self, _address: SocketAddr) -> io::Result<Listener> {
         Err(io::ErrorKind::Unsupported.into())
     }
+    /// The free space for the server at `host`, if the caller runs on that host. A backend has no disks by default.
+    fn free_disk_bytes(&self, _host: &str) -> Option<u64> {
+        None
+    }
 }
 
 thread_local! {

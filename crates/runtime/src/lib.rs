@@ -10,6 +10,7 @@
 //! This crate must not know what runs on it: no Raft, no gRPC, no Redis.
 
 mod backend;
+mod disk;
 mod inbox;
 mod listener;
 pub mod names;
@@ -20,6 +21,7 @@ mod time;
 pub mod watch;
 
 pub use backend::{Backend, Installed, Job, install};
+pub use disk::free_disk_bytes;
 pub use inbox::Inbox;
 pub use listener::{BackendListener, Listener, listen};
 pub use names::addresses_of;

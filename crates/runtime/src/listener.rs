@@ -55,7 +55,9 @@ impl Listener {
     /// Like [`Listener::accept`].
     pub fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<(Socket, SocketAddr)>> {
         match &self.0 {
-            Carrier::Kernel(listener) => listener.poll_accept(cx).map_ok(|(stream, peer)| (stream.into(), peer)),
+            Carrier::Kernel(listener) => {
+                listener.poll_accept(cx).map_ok(|(stream, peer)| (stream.into(), peer))
+            }
             Carrier::Backend(listener) => {
                 listener.poll_accept(cx).map(|socket| socket.peer_addr().map(|peer| (socket, peer)))
             }
@@ -69,7 +71,8 @@ impl Listener {
                 let accepted = accept_with(listener, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC).ok()?;
                 TcpStream::from_std(accepted.into()).map(Socket::from).ok()
             }
-            Carrier::Backend(listener) => match listener.poll_accept(&mut Context::from_waker(Waker::noop())) {
+            Carrier::Backend(listener) => match listener.poll_accept(&mut Context::from_waker(Waker::noop()))
+            {
                 Poll::Ready(socket) => Some(socket),
                 Poll::Pending => None,
             },

@@ -192,6 +192,10 @@ impl BackendWriter {
 impl Drop for BackendWriter {
     fn drop(&mut self) {
         // The connection may have ended already.
+        #[expect(
+            clippy::redundant_closure,
+            reason = "the method alone is not general over the lifetime of the writer"
+        )]
         let _ = self.at_once(|to, cx| AsyncWrite::poll_shutdown(to, cx));
     }
 }

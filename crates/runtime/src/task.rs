@@ -74,7 +74,8 @@ pub fn is_simulated() -> bool {
 
 /// The number of cores that this process may use. A simulation has one, so that a seed runs alike on every machine.
 pub fn cores() -> usize {
-    static CORES: LazyLock<usize> = LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get));
+    static CORES: LazyLock<usize> =
+        LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get));
     if is_simulated() { 1 } else { *CORES }
 }
 

@@ -102,12 +102,13 @@ impl From<BackupStatus> for v1::BackupStatus {
 
 impl From<Recording> for v1::BackupRecording {
     fn from(
-        Recording { age, source, lag, windows, stored_bytes, has_rival, mut troubles }: Recording,
+        Recording { age, source, lag, stored, windows, stored_bytes, has_rival, mut troubles }: Recording,
     ) -> Self {
         Self {
             age_us: us(age),
             source: source.map(|member| member.to_string()),
             lag_us: lag.map(us),
+            stored: stored.as_ref().map(Into::into),
             windows: windows.iter().map(window).collect(),
             stored_bytes,
             has_rival,
@@ -133,6 +134,7 @@ impl TryFrom<v1::BackupRecording> for Recording {
             age: Duration::from_micros(sent.age_us),
             source: optional_parsed(sent.source.as_deref(), "source")?,
             lag: sent.lag_us.map(Duration::from_micros),
+            stored: optional(sent.stored, "stored")?,
             windows: sent.windows.into_iter().map(time).collect(),
             stored_bytes: sent.stored_bytes,
             has_rival: sent.has_rival,

@@ -63,7 +63,8 @@ pub(crate) async fn take(shared: &Shared, standby: &Standby) -> Result<Base> {
 /// Makes the standby fork, and returns the offset of its snapshot.
 async fn request(session: &mut Session, replid: &str) -> Result<u64> {
     session.demand(&["REPLCONF", "rdb-only", "1"]).await?;
-    session.standby_of(replid).await?;
+    let ping_period = session.ping_period().await?;
+    session.current_standby_of(replid, ping_period).await?;
     session.send(&["PSYNC", "?", "-1"]).await?;
     session.patience = PATIENCE;
     let answer = session.line().await?;

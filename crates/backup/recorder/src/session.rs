@@ -17,6 +17,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 pub const CLIENT_NAME: &str = "primacy-backup";
 /// The most that is read ahead.
 pub(crate) const BUFFER_BYTES_MAX: usize = 256 << 10;
+/// A standby that has missed so many pings has lost its primary, although it may not know that yet.
+pub(crate) const PINGS_MISSED_MAX: u32 = 3;
 const LIMITS: Limits = Limits {
     depth_max: 2,
     items_max: 8,
@@ -69,6 +71,20 @@ impl Session {
         ensure!(info.text("master_link_status") == Some("up"), "it has no link to the primary");
         ensure!(info.text("master_replid") == Some(replid), "it does not have the history of the primary");
         Ok(info)
+    }
+
+    /// Like `standby_of`, and the standby has heard from its primary lately. Otherwise old data would get the present time.
+    pub(crate) async fn current_standby_of(&mut self, replid: &str, ping_period: Duration) -> Result<Info> {
+        let info = self.standby_of(replid).await?;
+        let silent = Duration::from_secs(info.number("master_last_io_seconds_ago").unwrap_or_default());
+        ensure!(silent < PINGS_MISSED_MAX * ping_period, "it has stopped hearing from the primary");
+        Ok(info)
+    }
+
+    /// How often the primary sends something, if it has the same setting as this server.
+    pub(crate) async fn ping_period(&mut self) -> Result<Duration> {
+        let seconds = self.setting("repl-ping-replica-period").await?.unwrap_or(10);
+        Ok(Duration::from_secs(seconds.clamp(1, 60).into()))
     }
 
     /// A number of the configuration, if the server tells it.

@@ -7,7 +7,7 @@
 //!
 //! A leader that does not reach a Redis primary can neither make it accept writes nor set its `min_replicas`.
 //! A leader that does not reach another member that accepts writes cannot fence it. Such a leader hands over
-//! to a node that reaches them, even during a transition.
+//! to a node that reaches them, even during a transition. So does a leader to which no node can connect.
 //!
 //! Each move costs an election, and the next leader starts without observations. So the leader moves only
 //! while no group is in trouble, and only to a node that reaches every member that it reaches itself. The site of
@@ -29,6 +29,8 @@ use std::time::Duration;
 pub const STAYS: Duration = Duration::from_secs(10);
 /// How long the leader may fail to reach a primary that another node reaches.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a leader that has a majority may get no report.
+const UNREACHED_MAX: Duration = Duration::from_secs(5);
 /// How long a node may take to report to a new leader, besides three round trips.
 const FIRST_REPORTS_WITHIN: Duration = Duration::from_millis(250);
 
@@ -40,6 +42,9 @@ pub fn better_leader(state: &State, view: &View, now: Moment) -> Option<NodeId> 
     }
     if now < view.leading_since.after(STAYS) {
         return None;
+    }
+    if let Some(node) = behind_closed_port(view, now) {
+        return Some(node);
     }
     let site = view.nodes.get(&view.me)?;
     let elsewhere = view.nodes.values().filter(|at| *at != site).count();
@@ -56,6 +61,13 @@ pub fn better_leader(state: &State, view: &View, now: Moment) -> Option<NodeId> 
     let better = better.filter(|((is_avoided, ..), id)| !is_avoided && !view.leaving.contains(id));
     let (_, best) = better.filter(|(_, id)| view.is_heard(*id, now) && sees_as_much(view, *id)).min()?;
     state.groups.values().all(|group| is_calm(group, view, now)).then_some(best)
+}
+
+/// A node that acknowledges the log, if none can connect to this leader to report. Without reports no primary counts as down.
+fn behind_closed_port(view: &View, now: Moment) -> Option<NodeId> {
+    let mut others = view.nodes.keys().copied().filter(|node| *node != view.me);
+    let is_unreached = others.clone().all(|node| now.since(view.heard_at(node)) > UNREACHED_MAX);
+    others.find(|node| is_unreached && !view.without_log.contains(node))
 }
 
 /// Whether this leader is so new that the first report of a voter may still be on its way. Until then it would refuse

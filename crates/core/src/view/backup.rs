@@ -1,6 +1,6 @@
 //! What a node reports of the backup of one group.
 
-use crate::{BackupSpec, MemberName, Moment, NodeId, RestoreTest, WallTime};
+use crate::{BackupSpec, MemberName, Moment, NodeId, Position, RestoreTest, WallTime};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
@@ -51,6 +51,8 @@ pub struct Recording {
     pub source: Option<MemberName>,
     /// The age of the newest moment that can be restored; none if there is none.
     pub lag: Option<Duration>,
+    /// All writes up to here are stored; none if the recorder does not tell.
+    pub stored: Option<Position>,
     /// The times that can be restored, the oldest first. Gaps lie between them.
     pub windows: Vec<Range<WallTime>>,
     /// The size of all objects.

@@ -50,6 +50,8 @@ pub struct Condition {
 pub struct LocalFacts {
     /// The memory limit of its container or its unit.
     pub container_bytes: Option<u64>,
+    /// The free space on the disk of its data, in whole MiB.
+    pub disk_free_bytes: Option<u64>,
     /// How `appendonly` in its files differs from the setting in force.
     pub log_at_start: Option<LogAtStart>,
     /// The users of applications whose logins differ from its files.

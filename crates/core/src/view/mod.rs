@@ -10,6 +10,7 @@ mod condition;
 mod current;
 pub mod direct_clients;
 mod entrance;
+mod failed_copies;
 pub mod failing_sites;
 mod group_entries;
 mod growth;
@@ -34,6 +35,7 @@ pub use canary::{CanaryFailure, CanaryMeasure, CanaryPath, CanaryReport};
 pub use condition::{Condition, DataMark, LocalFacts, LogAtStart, Persistence, UnsavedUsers};
 pub use current::{CURRENT_WITHIN, IDLE_EVERY, NODE_SILENCE_MAX, PROBE_EVERY, UNWATCHED_AFTER};
 pub use entrance::{Bypass, BypassKind, EntranceReport};
+pub use failed_copies::FullCopies;
 pub use group_entries::{GroupKey, MemberKey, group_entries, retain_in_group};
 pub use growth::Growth;
 pub use home::HealthyHome;
@@ -239,6 +241,8 @@ pub struct View {
     pub learners: BTreeMap<NodeId, SiteName>,
     /// The nodes that have not acknowledged the log lately. They may still report.
     pub without_log: BTreeSet<NodeId>,
+    /// The pairs of running nodes of which the first does not reach the second.
+    pub cut_lines: BTreeSet<(NodeId, NodeId)>,
     /// The versions of the other nodes, as far as they have reported them.
     pub versions: BTreeMap<NodeId, NodeVersion>,
     /// The nodes that are about to stop.
@@ -268,6 +272,8 @@ pub struct View {
     pub growth: BTreeMap<GroupName, Growth>,
     /// The standbys that have no link to a source.
     pub unlinked: BTreeMap<MemberKey, UnlinkedStandby>,
+    /// The standbys that have begun a full copy, and have had no link since.
+    pub full_copies: BTreeMap<MemberKey, FullCopies>,
     /// The healthy homes of the groups that are to return to them.
     pub homes: BTreeMap<GroupName, HealthyHome>,
     /// How long the event loop of a group's primary takes for a turn.
@@ -433,6 +439,7 @@ impl View {
         }
         let key = (name.clone(), member.clone());
         self.note_link(&key, &observation);
+        self.note_copy(&key, &observation);
         self.seen.entry(key).or_default().insert(node, observation);
     }
 

@@ -106,7 +106,14 @@ fn with_gates() -> Scene {
 fn a_node_without_a_majority_says_serving_only_while_clients_can_write() {
     let alone = |silent: Option<&str>| {
         let mut scene = with_gates();
-        silent.inspect(|name| scene.silent(name, ago(9_000)));
+        if let Some(name) = silent {
+            scene.silent(name, ago(9_000));
+            scene
+                .view
+                .gates
+                .values_mut()
+                .for_each(|gate| (gate.open, gate.shut_since) = (false, Some(ago(6_000))));
+        }
         scene.without_node(1);
         scene.without_node(3);
         scene
@@ -138,6 +145,12 @@ fn the_loss_of_a_site_is_forecast_with_the_majority() {
     let mut reports_only = with_gates();
     reports_only.view.without_log.insert(NodeId(3));
     assert_eq!(losses(&reports_only)[0], (Stops, true));
+    let mut apart = with_gates();
+    apart.view.cut_lines.insert((NodeId(3), NodeId(2)));
+    assert_eq!(losses(&apart), [(Stops, true), (Serves, false), (Serves, false)]);
+    assert!(
+        apart.findings(FindingKind::WouldBlock)[0].contains("Mend the network between n3 at west and n2")
+    );
     scene.without_node(3);
     assert_eq!(losses(&scene), [(Stops, true), (Stops, true), (Serves, false)]);
     let forecasts = scene.assessed().outlook.unwrap().forecasts;
@@ -218,4 +231,25 @@ fn a_block_keeps_its_begin_when_the_reason_changes() {
         let reason = BlockReason::FenceUnproven { member: member("east") };
         assert_eq!(scene.group.blocked, Some(Block { reason, since }));
     }
+}
+
+#[test]
+fn copies_that_break_off_again_and_again_are_no_copy_under_way() {
+    let mut scene = redis();
+    let copy = |scene: &mut Scene, ago_ms, syncing| {
+        scene.answers("west", ago(ago_ms), |status| {
+            (status.role, status.condition.syncing) = (replica_of("10.0.0.1", 6379, false, 0), syncing);
+        });
+    };
+    for began_ms in [15_000, 10_000, 5_000] {
+        copy(&mut scene, began_ms, true);
+        assert_eq!(scene.findings(FindingKind::CannotAttach), [""; 0]);
+        copy(&mut scene, began_ms - 1_000, false);
+    }
+    copy(&mut scene, 0, true);
+    let found = scene.findings(FindingKind::CannotAttach).concat();
+    assert!(found.contains("Its copy has failed for 15 s") && found.contains("10.0.0.3"), "{found}");
+    assert_eq!(scene.findings(FindingKind::StandbyUnready), [""; 0]);
+    scene.answers("west", NOW, |_| {});
+    assert_eq!(scene.findings(FindingKind::CannotAttach), [""; 0]);
 }

@@ -164,6 +164,23 @@ fn the_lag_of_the_standby_counts_as_lag_of_the_backup() {
 }
 
 #[test]
+fn a_backup_is_behind_since_the_primary_last_had_no_more_than_is_stored() {
+    let behind = |offset_bytes| {
+        let mut scene = backed_up();
+        scene.view.growth.clear();
+        scene.answers("east", ago(20_000), |_| {});
+        for name in ["east", "north"] {
+            scene.answers(name, NOW, |status| status.offset_bytes = 9_000);
+        }
+        let stored = Some(primacy_core::Position { replid: "h1".to_owned(), offset_bytes });
+        scene.orders(NOW, [&idle(), &recording(|r| r.stored = stored), &idle()]);
+        scene.findings(FindingKind::BackupBehind).concat()
+    };
+    assert!(behind(5_000).contains("is 20s behind"), "the recorder's report has come late");
+    assert_eq!(behind(9_000), "");
+}
+
+#[test]
 fn each_fault_of_a_backup_gives_one_alert_whichever_node_leads() {
     let (mut scene, mut journal, hour) =
         (backed_up(), Journal::default(), |n: u64| WALL.after(Duration::from_hours(n)));

@@ -3,7 +3,7 @@
 use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, WEST, ago, member, redis, replica_of, without, witness};
 use primacy_core::ActionVerb;
-use primacy_core::view::{Failure, MemberRole, MemberStatus, Reach};
+use primacy_core::view::{Failure, MemberRole, MemberStatus};
 use primacy_core::{
     ActionKey, Cause, Durability, FencePolicy, NodeId, OnNoSite, Pause, Phase, SiteName, TransitionOutcome,
 };
@@ -38,16 +38,9 @@ fn a_node_at_another_site_is_the_witness_while_none_is_at_the_primarys_site() {
     scene.primary().witness = Some(NodeId(3));
     assert!(scene.steps().is_empty(), "it stays");
     let unseen = scene.view.seen.clone();
-    let seen = scene.view.seen.get_mut(&(scene.name(), member("east"))).unwrap();
-    seen.get_mut(&NodeId(3)).unwrap().reach = Reach::Down {
-        since: NOW,
-        ended: None,
-        connect: None,
-        exited_pid: None,
-        access: None,
-        busy_since: None,
-        detail: String::new(),
-    };
+    scene.misses(3, "east", 0);
+    assert!(scene.steps().is_empty(), "the answer to n2 is older, and the primary may have died since");
+    scene.misses(3, "east", 100);
     assert_eq!(scene.steps(), ["n2 is the witness"], "n3 does not reach the primary");
     scene.view.seen = unseen;
     scene.view.heard.insert(NodeId(1), NOW);

@@ -90,7 +90,10 @@ fn a_partition_without_a_leader_is_an_outage_only_in_an_unavailable_cluster() {
         cluster.leaderless.push("orders", 3);
     });
     assert_eq!(scene.outage(), None);
-    assert!(scene.findings(FindingKind::KafkaProblem)[0].starts_with("orders/3 of east have no leader"));
+    assert!(
+        scene.findings(FindingKind::KafkaProblem)[0]
+            .starts_with("Some partitions serve no client: orders/3 of east have no leader")
+    );
     scene.gate_of(1, Some(ago(5_000)));
     assert!(scene.outage().unwrap().starts_with("gates: no gate leads"));
     scene.answers("east", NOW, |status| {
@@ -111,7 +114,8 @@ fn a_group_of_any_kind_has_an_outage_when_none_of_its_gates_leads() {
         scene.view.heard.insert(NodeId(3), ago(4_000));
         assert_eq!(
             scene.outage().unwrap(),
-            "gates: no gate leads to the primary: n1 has closed its gates, n3 does not answer"
+            "gates: no gate leads to the primary: n1 has closed its gates, because it gets no lease or no confirmation of a \
+             copy, n3 does not answer"
         );
     }
 }
@@ -120,7 +124,7 @@ fn a_group_of_any_kind_has_an_outage_when_none_of_its_gates_leads() {
 fn replies_that_no_copy_and_no_standbys_release_are_an_outage_of_gates() {
     for (durability, lack) in [
         (Durability::Site, "a second site, but none confirms one (west does not answer)"),
-        (Durability::Local, "the witness or at every standby, and neither confirms one"),
+        (Durability::Local, "a node or at every standby, and none confirms one"),
     ] {
         let mut scene = scene::redis();
         scene.group.spec.keys().durability = durability;

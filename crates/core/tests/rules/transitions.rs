@@ -501,6 +501,24 @@ fn a_promotion_over_budget_is_rolled_back_if_the_old_primary_answers() {
 }
 
 #[test]
+fn a_switchover_is_rolled_back_if_its_candidate_has_begun_to_refuse_writes() {
+    let full =
+        |s: &mut MemberStatus| s.condition.obstacle = Some(primacy_core::WriteObstacle::SnapshotFailed);
+    let rolls_back = |cause, planned, refusing: &[&str]| {
+        let mut scene = redis();
+        scene.in_phase(Phase::Promote, cause).planned = planned;
+        for name in refusing {
+            scene.answers(name, NOW, full);
+        }
+        scene.steps().concat().starts_with("roll back: north would refuse writes")
+    };
+    assert!(rolls_back(Cause::Failback, true, &["north"]));
+    assert!(rolls_back(Cause::Refusal, true, &["north", "east"]));
+    assert!(!rolls_back(Cause::Failback, true, &["north", "east"]), "the move does no harm");
+    assert!(!rolls_back(Cause::Death, false, &["north"]), "there is no way back");
+}
+
+#[test]
 fn the_new_primary_opens_when_no_other_member_accepts_writes() {
     let mut scene = redis();
     scene.taken_over(Phase::Redirect);

@@ -164,7 +164,8 @@ impl Api {
         request.requested_by.clone_from(&requester.by);
         request.ungraceful &= kind == RunKind::Evacuation;
         request.reason = request.reason.map(|reason| reason.chars().take(500).collect());
-        self.services.compare_now(self.consensus.read(|state| groups_to_compare(state, &request))).await;
+        let moving = self.consensus.read(|state| groups_to_compare(state, &request));
+        futures::join!(self.services.compare_now(moving.clone()), self.services.look_now(&moving));
         let (_writing, mut draft) = self.recovery.draft().await;
         let rtt = self.neighbours.times().rtt();
         let planned = self

@@ -419,17 +419,26 @@ impl Site for SiteService {
         let request = request.into_inner();
         let group = group_of(&request.group)?;
         let of = Epoch(request.of_epoch);
-        if self.0.services.acknowledged(&group, of).is_none() {
+        let relay_to = request.relay_to_node.map(NodeId);
+        if relay_to.is_none() && self.0.services.acknowledged(&group, of).is_none() {
             return Err(status(&TailError::Unknown { group, epoch: of }));
         }
         let (ends, outgoing) = mpsc::channel(1);
         let (mut stopping, services) = (self.0.stopping.clone(), self.0.services.clone());
         let sending = async move {
+            let watching = async {
+                match relay_to {
+                    Some(node) => {
+                        site::relay_remote_copy(&services, node, request, &ends).await.unwrap_or(());
+                    }
+                    None => site::watch_remote_copy(&services, &group, of, &ends).await,
+                }
+            };
             tokio::select! {
                 biased;
                 _ = stopping.wait_for(|stop| *stop) => {}
                 () = ends.closed() => {}
-                () = site::watch_remote_copy(&services, &group, of, &ends) => {}
+                () = watching => {}
             }
         };
         // Ends with its receiver, the remote copy or this node.

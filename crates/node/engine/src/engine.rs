@@ -172,11 +172,6 @@ impl Engine {
     pub fn stop(self) {
         self.stop.send(true);
     }
-
-    /// For how many members this node relies on the node at their site.
-    pub fn members_vouched(&self) -> usize {
-        self.services.cluster_view.vouches.members()
-    }
 }
 
 /// The part of a node's configuration that consensus needs.

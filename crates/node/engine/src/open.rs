@@ -30,7 +30,8 @@ impl Engine {
         Box::pin(async move {
             telemetry::metrics();
             open_files::permit(&config.gates);
-            let (mut engine, reloader) = Engine::open_on(config.clone(), Box::pin(join(config.clone()))).await?;
+            let (mut engine, reloader) =
+                Engine::open_on(config.clone(), Box::pin(join(config.clone()))).await?;
             let (consensus, peers) = (engine.services.consensus.clone(), engine.services.peers.clone());
             engine.tasks.add("telemetry", spawn(telemetry::upkeep()));
             let (series, dir) = (engine.recovery.series.clone(), config.node.data_dir.clone());

@@ -112,7 +112,7 @@ impl RedisGate {
         match route.map(|route| &route.stage) {
             Some(Stage::Open(_)) => drop(leading.loading.take_if(|loading| *loading.is_done.borrow())),
             Some(Stage::Leaving { next, .. }) => drop(leading.load_scripts(next, &self.shared)),
-            Some(Stage::Closed | Stage::Opening) | None => {}
+            Some(Stage::Closed | Stage::Stalled { .. } | Stage::Opening) | None => {}
         }
         if view.closed_since.is_some() != before.closed_since.is_some() {
             let (gate, epoch) = (&self.shared.options.name, route.map(|route| route.epoch.0));

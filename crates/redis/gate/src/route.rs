@@ -97,6 +97,13 @@ pub enum Stage {
     Open(Option<Moment>),
     /// Requests wait: the node has no lease, and the members do not confirm the primary.
     Closed,
+    /// Like `Closed`, but no reply has passed since this moment, so the time of waiting counts from there.
+    Stalled {
+        /// When replies stopped.
+        since: Moment,
+        /// Whether the primary may still work on the requests that it has, so that their clients stay.
+        may_answer: bool,
+    },
     /// Requests wait: `next` is about to replace the primary.
     Leaving {
         /// The candidate.

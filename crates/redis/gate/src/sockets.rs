@@ -8,7 +8,9 @@ use crate::traffic::OpenSource;
 use futures::future::BoxFuture;
 use primacy_core::{Address, Moment};
 use primacy_relay::ConnectionSlot;
-use primacy_runtime::{DetachedSocket, Sleep, Stream, Unsent, now, open_socket, sleep_until, timeout, yield_now};
+use primacy_runtime::{
+    DetachedSocket, Sleep, Stream, Unsent, now, open_socket, sleep_until, timeout, yield_now,
+};
 use primacy_tls::explained;
 use rustls::pki_types::ServerName;
 use std::cell::RefCell;

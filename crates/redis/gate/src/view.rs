@@ -27,6 +27,8 @@ pub(crate) struct View {
     pub(crate) may_connect: bool,
     /// None while the gate is open.
     pub(crate) closed_since: Option<Moment>,
+    /// Whether a client with a request at the primary waits on, although the gate is closed for long.
+    pub(crate) awaits_sent: bool,
     pub(crate) commands: Arc<Commands>,
     pub(crate) is_draining: bool,
     pub(crate) is_ended: bool,
@@ -43,6 +45,7 @@ impl View {
             switchover_at: None,
             may_connect: false,
             closed_since: Some(at),
+            awaits_sent: false,
             commands: Arc::new(Commands::new(&[], &[])),
             is_draining: false,
             is_ended: false,
@@ -79,7 +82,7 @@ impl View {
     /// What a route decides.
     fn summary(&self) -> impl PartialEq {
         let primaries = [&self.primary, &self.left].map(|primary| primary.as_ref().map(Arc::as_ptr));
-        let stage = (&self.next, self.may_connect, self.closed_since, self.switchover_at);
+        let stage = (&self.next, self.may_connect, self.closed_since, self.awaits_sent, self.switchover_at);
         (primaries, self.standby.as_ref().map(Arc::as_ptr), stage)
     }
 }
@@ -101,6 +104,7 @@ impl Shared {
         let is_news = led.as_ref().is_some_and(|(route, primary)| self.renew(route, primary, &mut view, at));
         let stage = led.map_or(&Stage::Closed, |(route, _)| &route.stage);
         let is_stopping = matches!(stage, Stage::Leaving { is_planned: true, .. });
+        view.awaits_sent = matches!(stage, Stage::Stalled { may_answer: true, .. });
         view.may_connect = matches!(stage, Stage::Open(_) | Stage::Opening);
         (view.next, view.closed_since) = (None, view.closed_since.or(Some(at)));
         match stage {
@@ -111,6 +115,7 @@ impl Shared {
                 let since = view.switchover_at.filter(|_| view.stopping.is_some());
                 view.switchover_at = is_stopping.then(|| since.unwrap_or(at));
             }
+            Stage::Stalled { since, .. } => view.closed_since = view.closed_since.min(Some(*since)),
             Stage::Closed | Stage::Opening => {}
         }
         if is_news || view.summary() != before.summary() {
@@ -129,7 +134,7 @@ impl Shared {
         self.standbys.lock().clone_from(&route.standbys);
         let until_us = match route.stage {
             Stage::Open(until) => until.map_or(u64::MAX, |until| until.0),
-            Stage::Leaving { .. } | Stage::Closed | Stage::Opening => 0,
+            Stage::Leaving { .. } | Stage::Closed | Stage::Stalled { .. } | Stage::Opening => 0,
         };
         let has_changed = primary.durability.renew(route.tracker.as_ref(), route.holds_replies);
         let was_over = primary.until_us.swap(until_us, Ordering::SeqCst) <= at.0;

@@ -40,6 +40,7 @@ impl From<&Condition> for v1::Condition {
             mark: condition.mark.as_ref().map(mark),
             shard: condition.shard.as_deref().map(Into::into),
             container_bytes: condition.local.container_bytes,
+            disk_free_bytes: condition.local.disk_free_bytes,
             log_at_start: condition.local.log_at_start.map(|change| change == LogAtStart::SwitchedOn),
             unsaved_users: unsaved.map(|users| users.names.clone()).unwrap_or_default(),
             config_file: unsaved.map(|users| users.config_file.clone()).unwrap_or_default(),
@@ -64,6 +65,7 @@ impl From<v1::Condition> for Condition {
             shard: condition.shard.map(|shard| Arc::new(shard.into())),
             local: LocalFacts {
                 container_bytes: condition.container_bytes,
+                disk_free_bytes: condition.disk_free_bytes,
                 log_at_start,
                 unsaved_users: UnsavedUsers::new(condition.unsaved_users, &condition.config_file),
             },

@@ -107,10 +107,10 @@ fn condition() -> impl Strategy<Value = Condition> {
     });
     let log_at_start =
         option::of(proptest::sample::select(vec![LogAtStart::SwitchedOn, LogAtStart::SwitchedOff]));
-    let local = (any::<Option<u64>>(), log_at_start, option::of("[a-z]{1,8}")).prop_map(
-        |(container_bytes, log_at_start, user)| {
+    let local = (any::<(Option<u64>, Option<u64>)>(), log_at_start, option::of("[a-z]{1,8}")).prop_map(
+        |((container_bytes, disk_free_bytes), log_at_start, user)| {
             let unsaved_users = primacy_core::view::UnsavedUsers::new(user, "/etc/redis.conf");
-            LocalFacts { container_bytes, log_at_start, unsaved_users }
+            LocalFacts { container_bytes, disk_free_bytes, log_at_start, unsaved_users }
         },
     );
     (

@@ -6,7 +6,7 @@
 use super::CLOCK_STEP_MAX;
 use crate::Standby;
 use crate::cutter::{Arrival, Cutter, LATE_AFTER};
-use crate::session::{BUFFER_BYTES_MAX, Session};
+use crate::session::{BUFFER_BYTES_MAX, PINGS_MISSED_MAX, Session};
 use crate::shared::Shared;
 use crate::uploader::Queue;
 use anyhow::{Result, ensure};
@@ -176,7 +176,7 @@ impl Link {
         if length > 0 {
             self.heard_at = arrived;
         }
-        ensure!(began.since(self.heard_at) < 3 * self.ping_period, "it sends nothing");
+        ensure!(began.since(self.heard_at) < PINGS_MISSED_MAX * self.ping_period, "it sends nothing");
         if (1..BUFFER_BYTES_MAX / 8).contains(&length) {
             sleep(COLLECT_FOR).await;
         }

@@ -145,11 +145,11 @@ impl Reader {
     async fn attach(&mut self, source: &Source, standby: &Standby, start: Start) -> Result<Option<Link>> {
         let mut session = Session::open(standby).await?;
         let ancestry = source.ancestry(session.standby_of(&source.replid).await?.left());
-        let ping_period_s = session.setting("repl-ping-replica-period").await?.unwrap_or(10);
+        let ping_period = session.ping_period().await?;
         let end = self.end(&ancestry, start).await?;
         let asked_at = wall();
         // The store may have taken a while, and a request outside the backlog makes the server fork.
-        let info = session.standby_of(&source.replid).await?;
+        let info = session.current_standby_of(&source.replid, ping_period).await?;
         let present = info.number("master_repl_offset").context("it tells no offset")?;
         let offset_bytes = end.map_or(present, |(_, mark)| mark.offset_bytes);
         ensure!(offset_bytes <= present, "it has less than the backup");
@@ -170,7 +170,6 @@ impl Reader {
         self.continue_at(source, fork, offset_bytes, end.map(|(_, mark)| mark)).await;
         // An idle backup would otherwise end in the late stretch.
         self.shared.state.lock().flush_through.get_or_insert(present);
-        let ping_period = Duration::from_secs(ping_period_s.clamp(1, 60).into());
         Ok(Some(Link::new(standby.clone(), session, present, asked_at, ping_period)))
     }
 

@@ -9,8 +9,6 @@ use primacy_wire::v1;
 use std::time::{Duration, Instant};
 
 const STORED_WITHIN: Duration = Duration::from_secs(10);
-/// The lag omits the time in which the report of the recorder reaches the leader.
-const REPORT_TAKES: Duration = Duration::from_secs(1);
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
 /// Whether the backup has the wanted writes.
@@ -49,7 +47,7 @@ pub(crate) async fn catch_up(
                 return Ok(Reach::Complete);
             }
             // Two durations, so the clocks of the hosts may differ.
-            if backup.lag_us.is_some_and(|lag_us| Duration::from_micros(lag_us) + REPORT_TAKES <= waited) {
+            if backup.lag_us.is_some_and(|lag_us| Duration::from_micros(lag_us) <= waited) {
                 return Ok(wanted
                     .filter(|wanted| *wanted <= present)
                     .map_or(Reach::Complete, |_| Reach::IdleSince(end)));

@@ -81,7 +81,8 @@ pub fn way_out(group: &Group, view: &View, now: Moment, wall: WallTime) -> Optio
     let (c, subjects) = (context(group, view, now, wall), subjects(group, view, now, wall));
     let may_be_off = |m: &&MemberSpec| {
         detect::verdict(group, &m.name, view, now).health == Health::Silent
-            && sign_of_life(group, &m.name, view, now).is_none()
+            && (sign_of_life(group, &m.name, view, now).is_none()
+                || detect::host::seems_stopped(group, &m.name, view, now))
     };
     if !group.spec.is_redis() || subjects.is_empty() || !subjects.iter().all(may_be_off) {
         return None;
@@ -103,9 +104,16 @@ fn check_silence(
     signs: &[(MemberName, SignOfLife)],
 ) {
     let Context { group, view, now, .. } = *c;
+    let found = |member: &MemberName| signs.iter().find(|(of, _)| of == member).map(|(_, sign)| sign.clone());
+    let is_stopped = |member: &MemberName| {
+        group.spec.is_redis()
+            && found(member) != Some(SignOfLife::Server)
+            && detect::host::seems_stopped(group, member, view, now)
+    };
     let objection = |member: &MemberName| {
-        let found = signs.iter().find(|(of, _)| of == member).map(|(_, sign)| sign.clone());
-        if let Some(sign) = sign_of_life(group, member, view, now).or(found) {
+        if let Some(sign) =
+            sign_of_life(group, member, view, now).or(found(member)).filter(|_| !is_stopped(member))
+        {
             return Some(format!("the host of {member} is not off: {sign}"));
         }
         (detect::verdict(group, member, view, now).health != Health::Silent)
@@ -120,9 +128,16 @@ fn check_silence(
     } else {
         String::new()
     };
-    let risk = format!(
-        "nothing answers at {names}; a host that is only cut off may accept writes, which are lost{alone}"
-    );
+    let risk = if off.iter().any(is_stopped) {
+        format!(
+            "no server answers at {names}, but a host refuses connections; you vouch that Redis is stopped there, and not \
+             behind a firewall, where it may accept writes that are lost{alone}"
+        )
+    } else {
+        format!(
+            "nothing answers at {names}; a host that is only cut off may accept writes, which are lost{alone}"
+        )
+    };
     list.check(Rule::HostIsOff, objection.is_none(), objection.unwrap_or(risk));
     // A silent node may be on the host that is off. If an older one leads later, it waits for a real proof.
     let mut versions = view.versions.iter();

@@ -1,21 +1,42 @@
-//! Whether the nodes keep their majority if a site is lost.
+//! Whether the nodes keep their majority if a site is lost, or a node is removed.
 
+use crate::decide::writes::absent;
 use crate::state::findings::Remedy;
 use crate::view::{NODE_SILENCE_MAX, View};
 use crate::{Moment, NodeId, SiteName};
 
-/// Whether the voters that answer at the other sites are no majority.
+/// Whether no voter at the other sites could lead: too few of them answer, or they do not reach each other.
 pub(crate) fn ends_majority(view: &View, site: &SiteName, now: Moment) -> bool {
-    let left = view.nodes.iter().filter(|(node, at)| *at != site && answers(view, **node, now));
-    2 * left.count() <= view.nodes.len()
+    let left = view.nodes.iter().filter(|(_, at)| *at != site).map(|(node, _)| *node);
+    !can_elect(view, left, view.nodes.len(), now)
+}
+
+/// What to do first, if a cut line would keep the other voters from electing a leader after the removal of `node`.
+pub fn removal_needs(view: &View, node: NodeId, now: Moment) -> Option<Remedy> {
+    let left = view.nodes.keys().copied().filter(|other| *other != node);
+    let (from, to) = view.cut_lines.iter().find(|(from, to)| *from != node && *to != node)?;
+    let [from, to] = [from, to].map(|node| absent::node(*node, view));
+    (view.nodes.contains_key(&node) && !can_elect(view, left, view.nodes.len() - 1, now))
+        .then(|| Remedy::repair(format!("mend the network between {from} and {to}")))
+}
+
+/// Whether one of the nodes `left` reaches more than half of so many voters among them.
+fn can_elect(view: &View, left: impl Iterator<Item = NodeId>, voters: usize, now: Moment) -> bool {
+    let left: Vec<NodeId> = left.filter(|node| answers(view, *node, now)).collect();
+    let are_linked =
+        |one, other| !view.cut_lines.contains(&(one, other)) && !view.cut_lines.contains(&(other, one));
+    left.iter().any(|leader| 2 * left.iter().filter(|node| are_linked(*leader, **node)).count() > voters)
 }
 
 /// What lets the majority outlast the loss of any site. `locate` names a node and where it is.
 pub(crate) fn majority_remedy(view: &View, now: Moment, locate: impl Fn(NodeId) -> String) -> Remedy {
     let silent = view.nodes.keys().filter(|node| !answers(view, **node, now));
-    let silent: Vec<String> = silent.copied().map(locate).collect();
-    match silent[..] {
-        [] => Remedy::repair("add nodes at other sites, until each site has less than half of them"),
+    let silent: Vec<String> = silent.copied().map(&locate).collect();
+    match (&silent[..], view.cut_lines.first()) {
+        ([], Some((from, to))) => {
+            Remedy::repair(format!("mend the network between {} and {}", locate(*from), locate(*to)))
+        }
+        ([], None) => Remedy::repair("add nodes at other sites, until each site has less than half of them"),
         _ => Remedy::repair(format!("bring back {}", silent.join(" and "))),
     }
 }

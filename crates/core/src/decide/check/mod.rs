@@ -1,5 +1,6 @@
 //! The conditions for a transition that an operator requests. `--dry-run` prints them.
 
+mod acknowledgement;
 mod common;
 mod endpoint;
 pub mod forecast;
@@ -11,10 +12,12 @@ mod redis;
 mod rule;
 mod seen;
 
+pub use acknowledgement::{WouldStop, would_stop};
 pub(crate) use kafka::blocking_differences;
 pub use kafka::standby_findings;
 pub(crate) use lost_host::lost_majority;
 pub use lost_host::{blocks_under_load, lost_host};
+pub use majority::removal_needs;
 pub(crate) use redis::switchover as redis_switchover;
 pub use rule::Rule;
 pub use seen::unchanged_since;

@@ -41,7 +41,9 @@ fn redis_fault(group: &Group, home: &MemberSpec, view: &View, now: Moment) -> Op
     let member = &home.name;
     let unready = why_unready(group, member, view, now).map(|why| format!("{member} is not in sync: {why}"));
     let refuses = || hindrances::would_refuse(group, member, view);
-    unready
+    crate::decide::writes::absent::failing_copy(group, home, view, now)
+        .map(|copy| format!("{member} gets no copy of the data: {}", copy.why))
+        .or(unready)
         .or_else(|| why_not(group, member, view, now).map(|why| format!("{member} {why}")))
         .or_else(|| refuses().map(|obstacle| format!("{member} would refuse writes: {obstacle}")))
 }

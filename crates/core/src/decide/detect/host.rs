@@ -48,6 +48,17 @@ pub fn sign_of_life(group: &Group, member: &MemberName, view: &View, now: Moment
         .then_some(SignOfLife::Refusal)
 }
 
+/// Whether the server seems stopped on a host that runs: nothing shows that it runs, and its port refuses a node at its own
+/// site. That is no proof for nodes that did not see it end, because a firewall refuses too. So an operator may vouch for it.
+pub fn seems_stopped(group: &Group, member: &MemberName, view: &View, now: Moment) -> bool {
+    let site = group.spec.member(member).map(|member| &member.site);
+    let mut beside = view.current(&group.spec.name, member, now).filter(|(_, at, _)| Some(*at) == site);
+    beside
+        .any(|(_, _, seen)| matches!(seen.reach, Reach::Down { connect: Some(ConnectFailure::Refused), .. }))
+        && !server_runs(group, member, view, now)
+        && super::verdict(group, member, view, now).health == super::Health::Silent
+}
+
 /// Whether the probes show that the server itself runs.
 pub fn server_runs(group: &Group, member: &MemberName, view: &View, now: Moment) -> bool {
     matches!(sign_of_life(group, member, view, now), Some(SignOfLife::Server | SignOfLife::Link(_)))

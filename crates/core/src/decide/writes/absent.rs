@@ -2,9 +2,10 @@
 
 use crate::decide::detect::{self, Health};
 use crate::decide::short_leases::Obstacle;
+use crate::decide::tuning::MIB;
 use crate::decide::{lost_sites, standby_confirmation};
 use crate::state::findings::Remedy;
-use crate::view::View;
+use crate::view::{MemberStatus, View};
 use crate::{Group, MemberSpec, Moment, NodeId, SiteName};
 
 /// What is wrong, and the work that ends it.
@@ -14,6 +15,11 @@ type Absence = (String, String);
 pub(crate) fn all_members(group: &Group, view: &View, now: Moment) -> Option<Remedy> {
     let missing = group.spec.members.iter().filter_map(|member| absence(group, member, view, now));
     joined(missing).map(|(_, work)| Remedy::Repair(work))
+}
+
+/// The work that brings one member back, with the nodes beside it; none if nothing of that is missing.
+pub(crate) fn work(group: &Group, member: &MemberSpec, view: &View, now: Moment) -> Option<Remedy> {
+    absence(group, member, view, now).map(|(_, work)| Remedy::Repair(work))
 }
 
 /// One remedy for each `wanted` standby that is missing. If none is, one for each that has yet to catch up.
@@ -99,7 +105,9 @@ fn server(group: &Group, member: &MemberSpec, view: &View, now: Moment) -> Optio
     let (primary, source) = group.primary.as_ref().zip(group.primary_member())?;
     let can_follow = group.spec.is_redis() && source.name != *name && health(source) == Health::Up;
     let why = standby_confirmation::offset(primary, source, status.into()).err().filter(|_| can_follow)?;
-    Some(if status.condition.syncing || status.loading {
+    Some(if let Some(FailingCopy { why, remedy, .. }) = failing_copy(group, member, view, now) {
+        (format!("{name} gets no copy of the data, because {why}"), remedy.to_string())
+    } else if status.condition.syncing || status.loading {
         (
             format!("{name} still loads its data"),
             format!("wait until {} has its data", group.spec.locate(name)),
@@ -107,6 +115,50 @@ fn server(group: &Group, member: &MemberSpec, view: &View, now: Moment) -> Optio
     } else {
         (format!("{name} {why}"), catch_up(group, source, member))
     })
+}
+
+/// A standby that gets no full copy of the data.
+pub(crate) struct FailingCopy {
+    pub(crate) since: Moment,
+    pub(crate) why: String,
+    pub(crate) remedy: Remedy,
+}
+
+/// None unless the disk of a standby has no room for a copy, or its copies break off again and again.
+pub(crate) fn failing_copy(
+    group: &Group,
+    member: &MemberSpec,
+    view: &View,
+    now: Moment,
+) -> Option<FailingCopy> {
+    let name = &group.spec.name;
+    let (_, status) = view.answer(name, &member.name, now)?;
+    let fails_since = view.copies_fail_since(name, &member.name);
+    let unattached_since =
+        view.unattached.get(&(name.clone(), member.name.clone())).filter(|_| !status.loading);
+    let since = fails_since.or(unattached_since.copied())?;
+    if let Some(why) = lacks_disk(group, member, status, view) {
+        return Some(FailingCopy { since, why, remedy: Remedy::free_disk(member) });
+    }
+    let hosts = format!("{} and {}", member.address.host, group.primary_member()?.address.host);
+    let remedy = Remedy::repair(format!(
+        "read the cause in the logs of Redis on {hosts}; often it is a full disk, too little memory, or \
+         client-output-buffer-limit for replicas"
+    ));
+    fails_since.map(|since| FailingCopy { since, why: "each attempt breaks off".to_owned(), remedy })
+}
+
+/// Why the disk of a standby has no room for a copy; none if it has, or if no node sees it.
+fn lacks_disk(group: &Group, member: &MemberSpec, status: &MemberStatus, view: &View) -> Option<String> {
+    /// A snapshot is seldom smaller than this part of the memory that its data takes.
+    const SNAPSHOT_PART: u64 = 10;
+    let (name, primary) = (&group.spec.name, &group.primary.as_ref()?.member);
+    let data = view.freshest(name, primary).and_then(|(_, status)| status.condition.resources);
+    match view.local_facts(name, &member.name, status).disk_free_bytes? {
+        0 => Some("its disk is full".to_owned()),
+        free => (free < data?.data_bytes() / SNAPSHOT_PART)
+            .then(|| format!("its disk has only {} MiB free", free / MIB)),
+    }
 }
 
 fn silent_site(site: &SiteName, view: &View, now: Moment) -> Option<Absence> {

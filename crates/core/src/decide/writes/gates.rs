@@ -3,8 +3,8 @@
 use super::{OutageCause, Writes, absent};
 use crate::decide::standby_confirmation;
 use crate::state::findings::Remedy;
-use crate::view::{Facts, View};
-use crate::{Group, Moment, RepliesOn};
+use crate::view::{Facts, NODE_SILENCE_MAX, UNWATCHED_AFTER, View};
+use crate::{Group, MemberSpec, Moment, NodeId, RepliesOn, WallTime};
 
 /// One gate that passes writes is enough, because a client can have the addresses of all.
 pub(super) fn writes(&Facts { state, view, now, wall }: &Facts<'_>, group: &Group) -> Writes {
@@ -22,11 +22,12 @@ pub(super) fn writes(&Facts { state, view, now, wall }: &Facts<'_>, group: &Grou
     let mut remedies = Vec::new();
     for node in nodes {
         let report = view.gates.get(&(name.clone(), *node));
-        let (shut_since, state, work) = match report.map(|report| report.shut_since) {
+        let (shut_since, (state, remedy)) = match report.map(|report| report.shut_since) {
             _ if now >= view.times.lease_over(view.heard_at(*node)) => {
-                (view.heard_at(*node), "does not answer", "start the node")
+                let start = Remedy::repair(format!("start the node {}", absent::node(*node, view)));
+                (view.heard_at(*node), ("does not answer".to_owned(), start))
             }
-            Some(Some(since)) => (since, "has closed its gates", "see why in the log of"),
+            Some(Some(since)) => (since, why_gate_is_shut(group, *node, view, now)),
             Some(None) if view.is_heard(*node, now) => return Writes::Pass,
             Some(None) | None => {
                 is_known = false;
@@ -35,12 +36,57 @@ pub(super) fn writes(&Facts { state, view, now, wall }: &Facts<'_>, group: &Grou
         };
         since = since.max(shut_since);
         states.push(format!("n{node} {state}"));
-        remedies.push(Remedy::repair(format!("{work} {}", absent::node(*node, view))));
+        remedies.push(remedy);
     }
     if !is_known {
         return Writes::Unknown;
     }
     fail((format!("no gate leads to the primary: {}", states.join(", ")), remedies), Some(since))
+}
+
+/// Since when no gate of a Redis group has passed a reply, if each one says so or has no node that may have a lease.
+pub(super) fn all_shut_since(facts: &Facts<'_>, group: &Group) -> Option<WallTime> {
+    shut_since(facts, group, facts.view.leading_since)
+}
+
+/// The same, once writes are known to fail. A node that this leader has never heard fell silent before its election.
+pub(crate) fn failing_since(facts: &Facts<'_>, group: &Group) -> Option<WallTime> {
+    shut_since(facts, group, facts.view.leading_since.before(UNWATCHED_AFTER))
+}
+
+fn shut_since(
+    &Facts { state, view, now, wall }: &Facts<'_>,
+    group: &Group,
+    unheard_since: Moment,
+) -> Option<WallTime> {
+    let name = &group.spec.name;
+    let nodes = state.admin.journal.progress.gate_nodes.get(name).filter(|_| group.spec.is_redis())?;
+    let shut_since = |node: &NodeId| match view.gates.get(&(name.clone(), *node)) {
+        Some(report) if view.is_heard(*node, now) => report.shut_since,
+        Some(_) | None => Some(*view.heard.get(node).unwrap_or(&unheard_since))
+            .filter(|at| now.since(*at) > NODE_SILENCE_MAX),
+    };
+    let since = nodes.iter().map(shut_since).collect::<Option<Vec<_>>>()?.into_iter().max()?;
+    Some(wall.before(now.since(since)))
+}
+
+/// Why the gates of a node that reports pass no writes, as a clause about that node, and the remedy.
+pub(crate) fn why_gate_is_shut(group: &Group, node: NodeId, view: &View, now: Moment) -> (String, Remedy) {
+    let is_missed = |member: &&MemberSpec| {
+        view.current(&group.spec.name, &member.name, now)
+            .any(|(by, _, seen)| by == node && seen.status().is_none())
+    };
+    let node = absent::node(node, view);
+    match group.primary_member().filter(is_missed) {
+        Some(primary) => (
+            format!("does not reach the primary {}", primary.name),
+            Remedy::repair(format!("let {node} reach {}", primary.address.host)),
+        ),
+        None => (
+            "has closed its gates, because it gets no lease or no confirmation of a copy".to_owned(),
+            Remedy::repair(format!("let {node} reach the other nodes and the standbys, and see its log")),
+        ),
+    }
 }
 
 /// The reason and the remedy, if gates hold replies that neither a copy of the stream nor the standbys release.
@@ -73,7 +119,7 @@ fn why_replies_wait(group: &Group, view: &View, now: Moment) -> Option<(String, 
     let host = &group.primary_member()?.address.host;
     let remedy = absent::all_members(group, view, now)
         .unwrap_or_else(|| Remedy::repair(format!("let the nodes reach {host}")));
-    let why = "each write needs a copy at the witness or at every standby, and neither confirms one";
+    let why = "each write needs a copy at a node or at every standby, and none confirms one";
     Some((why.to_owned(), vec![remedy]))
 }
 

@@ -4,7 +4,7 @@ pub(crate) mod absent;
 mod gates;
 mod remedies;
 
-pub(crate) use gates::standbys_confirm;
+pub(crate) use gates::{failing_since, standbys_confirm, why_gate_is_shut};
 pub use remedies::block_remedies;
 pub(crate) use remedies::hindrance_remedies;
 
@@ -125,6 +125,10 @@ pub(crate) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
         Health::Busy => down("works on one command", Certainty::Suspected),
         Health::Suspected if is_seen_by_quorum(group, primary, view, now, |status| status.is_none()) => {
             down("does not answer", Certainty::Suspected)
+        }
+        // Too few sites report for a verdict. The gates may still know that nothing passes.
+        Health::Suspected | Health::Unseen if gates::all_shut_since(facts, group).is_some() => {
+            down("is not reached from enough sites", Certainty::Suspected)
         }
         Health::Suspected | Health::Unseen => Writes::Unknown,
         Health::Up => refusal(facts, group, primary).unwrap_or_else(|| through_gates(facts, group)),

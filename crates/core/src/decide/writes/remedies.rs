@@ -144,7 +144,12 @@ fn host_is_off(&Facts { view, now, wall, .. }: &Facts<'_>, group: &Group) -> Vec
     };
     let to = to.map(|to| format!(" --to {to}")).unwrap_or_default();
     let (loss, flag) = if allow_data_loss { (", and you accept the loss", ALLOW_LOSS) } else { ("", "") };
-    let purpose = format!("if the silent host is off for certain{loss}");
+    let stopped =
+        group.primary_member().filter(|primary| detect::host::seems_stopped(group, &primary.name, view, now));
+    let purpose = match stopped {
+        Some(primary) => format!("if no Redis runs at {} for certain{loss}", primary.address),
+        None => format!("if the silent host is off for certain{loss}"),
+    };
     vec![Remedy::run(purpose, format!("failover {}{to} --host-is-off{flag}", group.spec.name))]
 }
 

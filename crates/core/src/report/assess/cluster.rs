@@ -86,7 +86,12 @@ fn node_down(around: &Surroundings, id: NodeId, node: &NodeFacts) -> Finding {
             let open = Remedy::repair(format!("let the other nodes connect to {address}"));
             let moved = "if its host has a new address, run in the directory of `primacy init`";
             let replace = Remedy::run(moved, format!("site replace {site}=ADDRESS"));
-            ("runs, but the leader does not reach it, so it does not count".to_owned(), vec![open, replace])
+            // A node that cannot write its log ends, and is started again and again.
+            let free = Remedy::repair(format!("if its log says so, free disk space on {host}"));
+            (
+                "runs, but the leader does not reach it, so it does not count".to_owned(),
+                vec![open, free, replace],
+            )
         }
         (Some(LogFault::Stalled), _) => {
             let look = format!(

@@ -1,8 +1,8 @@
 //! The assessment of one group.
 
 use super::{
-    GROUP_RULES, ShardAssessment, SiteLoss, Source, Surroundings, WriteAccess, backup, entrance, kafka,
-    objectives, orphans, own_view, restarts, servers, shard, site_loss, standbys,
+    GROUP_RULES, ShardAssessment, SiteLoss, Source, Surroundings, WriteAccess, backup, entrance, gates,
+    kafka, objectives, orphans, own_view, restarts, servers, shard, site_loss, standbys,
 };
 use super::{writes, writes::Service};
 use crate::decide::shards;
@@ -69,6 +69,7 @@ pub(super) fn assemble(
     findings.extend(restarts::findings(facts, around, group));
     findings.extend(servers::findings(facts, around, group));
     findings.extend(entrance::findings(facts, around, group));
+    findings.extend(gates::findings(facts, around, group, writes));
     findings.extend(kafka::findings(facts, around, group));
     findings.extend(standbys::findings(facts, group, &following, &findings));
     findings.extend(orphans::findings(facts, &around.orphan_files, group));

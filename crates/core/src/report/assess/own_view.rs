@@ -89,14 +89,17 @@ fn at_primary(
     if let Some(why) = failure {
         return Err(for_all(why));
     }
-    let has_gates = gates.is_some_and(GateReport::has_gates)
-        || facts.state.admin.journal.progress.gate_nodes.contains_key(&group.spec.name);
+    // A gate of this node may get its lease through a third node, and says whether it serves.
+    let other_gates = facts.state.admin.journal.progress.gate_nodes.get(&group.spec.name);
+    let other_gates = other_gates.filter(|_| !gates.is_some_and(GateReport::has_gates));
     let lack_lease =
-        has_gates && group.spec.gates_need_lease() && !writes::standbys_confirm(group, view, now);
+        other_gates.is_some() && group.spec.gates_need_lease() && !writes::standbys_confirm(group, view, now);
     if are_shut || lack_lease {
         return Err(OutageCause { gates_only: true, ..for_all("the gates get no lease".to_owned()) });
     }
-    Ok(WriteAccess::Pass)
+    let answers = |node| around.nodes.get(node).is_some_and(|facts| facts.answers);
+    let may_have_no_gate = other_gates.is_some_and(|nodes| !nodes.iter().any(answers));
+    Ok(if may_have_no_gate { WriteAccess::Unknown } else { WriteAccess::Pass })
 }
 
 fn for_all(reason: String) -> OutageCause {

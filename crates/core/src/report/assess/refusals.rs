@@ -1,5 +1,6 @@
 //! Running Redis servers that refuse writes of clients, the nodes, a standby, or the mark in their data.
 
+use crate::decide::writes::absent::{self, FailingCopy};
 use crate::decide::writes::hindrance_remedies;
 use crate::decide::{hindrances, shards};
 use crate::state::findings::{Finding, FindingKind, Remedy};
@@ -74,6 +75,13 @@ fn cannot_attach(
     status: &MemberStatus,
 ) -> Option<Finding> {
     let (Facts { view, now, .. }, name, primary) = (*facts, &group.spec.name, group.primary_member()?);
+    if let Some(FailingCopy { since, why, remedy }) =
+        absent::failing_copy(group, group.spec.member(member)?, view, now)
+    {
+        let seconds = now.since(since).as_secs();
+        let detail = format!("{member} cannot take over. Its copy has failed for {seconds} s: {why}");
+        return Some(Finding::new(FindingKind::CannotAttach, detail).remedy(remedy));
+    }
     let since = view.unattached.get(&(name.clone(), member.clone()))?;
     let fails = !status.loading
         && !status.condition.syncing

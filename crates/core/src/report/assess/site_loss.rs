@@ -4,7 +4,7 @@ use crate::decide::check::majority::{answers, ends_majority};
 use crate::decide::standby_confirmation;
 use crate::report::record::Outlook;
 use crate::view::Facts;
-use crate::{Durability, Group, MemberSpec, NodeId, SiteName};
+use crate::{Group, MemberSpec, NodeId, SiteName};
 
 /// The loss of one site, with its nodes and members.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,11 +39,6 @@ impl SiteEffect {
     }
 }
 
-/// Whether gates acknowledge nothing unless a second site has it.
-pub(crate) fn needs_second_site(group: &Group) -> bool {
-    group.spec.durability() == Durability::Site && !group.may_degrade()
-}
-
 pub(super) fn all(
     facts: &Facts<'_>,
     group: &Group,
@@ -69,8 +64,16 @@ pub(super) fn all(
             let has_node = view.nodes.iter().any(|(node, at)| *at == standby.site && stays(node));
             standby.site != home.site && standby.priority > 0 && (has_node || !group.spec.is_redis())
         };
-        let lacks_copy = needs_second_site(group) && !all_confirm && !left.iter().any(holds_copy);
-        let effect = if gates.is_some_and(|nodes| !nodes.iter().any(stays)) {
+        let lacks_copy = group.needs_second_site() && !all_confirm && !left.iter().any(holds_copy);
+        // A gate that does not reach the present primary may reach the next one.
+        let is_shut = |node: &NodeId| {
+            *site != home.site
+                && view
+                    .gates
+                    .get(&(group.spec.name.clone(), *node))
+                    .is_some_and(|gate| gate.shut_since.is_some())
+        };
+        let effect = if gates.is_some_and(|nodes| !nodes.iter().any(|node| stays(node) && !is_shut(node))) {
             SiteEffect::Stops
         } else if *site == home.site {
             if outlook.survives_site() { SiteEffect::FailsOver } else { SiteEffect::Stops }

@@ -6,7 +6,7 @@ use crate::decide::check::forecast::{self, Forecast};
 use crate::decide::writes::{absent, block_remedies};
 use crate::decide::{detect, plan, shards, short_leases, sync_standby};
 use crate::report::run::schedule::AnnouncedDrill;
-use crate::report::{assess, canary, run};
+use crate::report::{canary, run};
 use crate::state::findings::{Finding, FindingKind, Remedy};
 use crate::view::{Facts, MemberRole, View};
 use crate::{
@@ -226,11 +226,13 @@ fn forecasts(
         );
     }
     let would_block = would_block.or_else(|| check::lost_majority(group, view, now));
-    if assess::needs_second_site(group) {
+    if group.needs_second_site() {
         let add = unlinked.is_empty().then(|| Remedy::edit_groups("add a member at a third site"));
         let remedies: Vec<Remedy> = unlinked.into_iter().chain(add).chain([Remedy::degrade()]).collect();
         // The next primary needs a standby at another site than its own.
-        let mut sites: BTreeSet<&SiteName> = following.map(|link| &link.site).collect_ordered();
+        let counts = |link: &&LinkDelay| would_follow_next(group, link, view, now);
+        let mut sites: BTreeSet<&SiteName> =
+            links.iter().filter(counts).map(|link| &link.site).collect_ordered();
         if sites.len() < 2 {
             need_operator(forecasts.iter_mut().filter(|forecast| forecast.ms.is_some()), &remedies);
         }
@@ -251,6 +253,30 @@ fn forecasts(
         forecasts.push(forecast::standby_site_lost(spec, election, times.rtt()));
     }
     (forecasts, would_block)
+}
+
+/// Whether a standby would be the next primary, or follow it. For Redis that depends on the line to the best candidate,
+/// and not on the one to the present primary.
+fn would_follow_next(group: &Group, link: &LinkDelay, view: &View, now: Moment) -> bool {
+    let (name, follows) = (&group.spec.name, link.processing.is_some());
+    let next = detect::candidates(group, view, now)
+        .first()
+        .map(|best| best.member)
+        .filter(|_| group.spec.is_redis());
+    let Some((next, member)) = next.zip(group.spec.member(&link.member)) else { return follows };
+    let mut seen = view.current(name, &next.name, now).filter(|(_, site, _)| **site == link.site).peekable();
+    // An idle group is probed only from its own sites.
+    let reaches =
+        if seen.peek().is_some() { seen.any(|(_, _, seen)| seen.status().is_some()) } else { follows };
+    let mut from_next =
+        view.current(name, &link.member, now).filter(|(_, site, _)| **site == next.site).peekable();
+    let is_reached = from_next.peek().is_none() || from_next.any(|(_, _, seen)| seen.status().is_some());
+    let is_fit =
+        view.answer(name, &link.member, now).is_some_and(|(_, status)| status.condition.obstacle.is_none());
+    reaches
+        && is_reached
+        && (follows
+            || (is_fit && member.priority > 0 && absent::failing_copy(group, member, view, now).is_none()))
 }
 
 fn link(

@@ -17,6 +17,8 @@ use std::time::Duration;
 
 /// A cause that also appears for a moment while all is well begins an outage only when it lasts.
 const OUTAGE_LASTS: Duration = Duration::from_secs(1);
+/// A leader has closed an outage so long after its end, or has lost its leadership before.
+const CLOSED_WITHIN: Duration = Duration::from_secs(3);
 /// A risk begins and ends a period only when it lasts.
 pub(super) const LASTS: Duration = Duration::from_secs(5);
 /// How often an idle group is looked at, while nothing is wrong with it.
@@ -146,6 +148,8 @@ impl Recorder {
             troubled.filter_map(|period| Some((period.group.clone()?, period.kind))).collect_ordered();
         let (mut present, mut due, mut outlooks) = (PresentPeriods::new(), Vec::new(), Vec::new());
         let outages = state.admin.journal.progress.outages();
+        let inherited_at =
+            self.gap.as_ref().map_or(wall.before(now.since(view.leading_since)), |(gap, _)| gap.start);
         for (name, group) in &state.groups {
             let memory = self.groups.entry(name.clone()).or_default();
             memory.copy_transitions(state, group, self.decode, draft);
@@ -155,9 +159,8 @@ impl Recorder {
             if group.primary.is_some() || group.has_served() {
                 add(period(PeriodKind::Managed, (wall, String::new())));
             }
-            if let Some(outage) =
-                memory.outage(facts, group, open.contains(&(name.clone(), PeriodKind::Outage)))
-            {
+            let is_open = open.contains(&(name.clone(), PeriodKind::Outage));
+            if let Some(outage) = memory.outage(facts, group, is_open, inherited_at) {
                 add(outage);
             }
             if now < memory.rests_until && memory.failing.is_none() && view.is_idle(group, now) {
@@ -240,8 +243,15 @@ impl GroupMemory {
         }
     }
 
-    /// The outage that holds now. `is_open` says whether the record has it already.
-    fn outage(&mut self, facts: &Facts<'_>, group: &Group, is_open: bool) -> Option<Period> {
+    /// The outage that holds now. `is_open` says whether the record has it already. The previous leader watched until
+    /// `inherited_at`.
+    fn outage(
+        &mut self,
+        facts: &Facts<'_>,
+        group: &Group,
+        is_open: bool,
+        inherited_at: WallTime,
+    ) -> Option<Period> {
         let Facts { now, wall, .. } = *facts;
         let period = |from, detail, gates_only| Period {
             rto_ms: group.spec.policy.rto_ms,
@@ -249,16 +259,25 @@ impl GroupMemory {
             ..Period::new(PeriodKind::Outage, Some(group.spec.name.clone()), from, detail)
         };
         let opened_at = group.newest_first().next().and_then(|t| t.outage_ended_at().or(t.opened_at));
+        // The gates know when their last reply passed, also where the leader has seen the cause only later.
+        let shut_since =
+            writes::failing_since(facts, group).map(|since| since.max(opened_at.unwrap_or_default()));
         let (cause, since, is_certain) = match writes::writes(facts, group) {
-            Writes::Fail { cause, since, is_certain } => (cause, since, is_certain),
+            Writes::Fail { cause, since, is_certain } if group.transition.is_some() => {
+                (cause, since, is_certain)
+            }
+            Writes::Fail { cause, since, is_certain } => {
+                let has_lasted = shut_since.is_some_and(|since| wall.since(since) >= OUTAGE_LASTS);
+                (cause, since.into_iter().chain(shut_since).min(), is_certain || has_lasted)
+            }
             Writes::Unknown if is_open => return Some(period(wall, String::new(), true)),
             Writes::Unknown => {
                 self.failing = None;
                 return None;
             }
             Writes::Pass => {
-                let failed_at = self.failing.take().map(|(_, at)| at);
-                self.reopened_at = opened_at.filter(|at| Some(*at) >= failed_at);
+                let failed_at = self.failing.take().map_or(inherited_at.before(CLOSED_WITHIN), |(_, at)| at);
+                self.reopened_at = opened_at.filter(|at| *at >= failed_at);
                 return None;
             }
         };

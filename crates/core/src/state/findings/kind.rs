@@ -37,6 +37,7 @@ kinds! {
     NoLeader = "no_leader", Risk, "A majority of the nodes answers, but no leader does.";
     NodeDown = "node_down", Risk, "A node does not answer, or does not acknowledge the log.";
     MajorityAtRisk = "majority_at_risk", Risk, "The loss of one more site would end the majority.";
+    GateClosed = "gate_closed", Risk, "A gate passes no writes, although another gate does.";
     GroupRemoved = "group_removed", Risk, "A gate is closed, because its group was removed.";
     AssessmentDropped = "assessment_dropped", Risk, "A node of version 0.4.0 has passed on the answer of a later leader without its findings.";
     WritesUnknown = "writes_unknown", Risk, "The answering node cannot tell whether clients can write.";

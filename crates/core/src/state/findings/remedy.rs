@@ -72,6 +72,10 @@ impl Remedy {
         })
     }
 
+    pub(crate) fn free_disk(member: &MemberSpec) -> Remedy {
+        Remedy::repair(format!("free disk space on {}", member.address.host))
+    }
+
     pub(crate) fn resume(group: &GroupName) -> Remedy {
         Remedy::run("", format!("resume {group}"))
     }

@@ -40,6 +40,11 @@ impl Group {
         self.spec.may_degrade() || self.lost_sites.waiver == SiteWaiver::InForce
     }
 
+    /// Whether gates acknowledge nothing unless a second site has it.
+    pub fn needs_second_site(&self) -> bool {
+        self.spec.durability() == crate::Durability::Site && !self.may_degrade()
+    }
+
     /// Whether that was allowed at some time under the present primary.
     pub(crate) fn may_have_degraded(&self) -> bool {
         self.may_degrade()

@@ -1,8 +1,7 @@
 //! How far a backup reaches, and when it is tested.
 
-use crate::view::Facts;
-use crate::view::{BackupReport, Recording, StoreAccess, Trouble};
-use crate::{BackupNotes, BackupSpec, Group, MemberName, NodeId, RestoreTest, State, WallTime};
+use crate::view::{BackupReport, Facts, Recording, StoreAccess, Trouble, View};
+use crate::{BackupNotes, BackupSpec, Group, MemberName, Moment, NodeId, RestoreTest, State, WallTime};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -90,6 +89,16 @@ pub fn is_test_due(spec: &BackupSpec, last: Option<&RestoreTest>, loaded_at: Wal
     })
 }
 
+/// The time since the primary last had no more than is stored. Unlike the recorder's own figure, it leaves out no delay
+/// of the standby or of the report. None unless the primary answers, and the recorder stores its history.
+fn unstored_for(group: &Group, recording: &Recording, view: &View, now: Moment) -> Option<Duration> {
+    let (_, status) = view.answer(&group.spec.name, &group.primary.as_ref()?.member, now)?;
+    let stored = recording.stored.as_ref().filter(|stored| stored.replid == status.replid)?;
+    let growth = view.growth_of_primary(group)?;
+    let level_at = growth.last_within(stored.offset_bytes).or(growth.offsets().first().map(|(at, _)| *at))?;
+    Some(now.since(level_at))
+}
+
 impl<'a> GroupBackup<'a> {
     pub(crate) fn of(&Facts { state, view, now, .. }: &Facts<'a>, group: &'a Group) -> Option<Self> {
         let (spec, known) = (group.spec.backup()?, view.backups.get(&group.spec.name));
@@ -112,7 +121,8 @@ impl<'a> GroupBackup<'a> {
                 (status.offset_bytes < end_bytes).then(|| at.since(was_level_at))
             });
             let age = now.since(known?.reports.get(&node)?.0);
-            Some(recording.lag?.saturating_add(age + of_standby.unwrap_or_default()))
+            let reported = recording.lag?.saturating_add(age + of_standby.unwrap_or_default());
+            Some(reported.max(unstored_for(group, recording, view, now).unwrap_or_default()))
         });
         let is_complete = outdated.is_empty()
             && !reports.is_empty()

@@ -8,6 +8,7 @@ use crate::guard::APPLY;
 use crate::trail::{Operation, Requester};
 use primacy_config::{Problem, problem_of};
 use primacy_core::decide::approval::{self, Effect};
+use primacy_core::decide::check::{WouldStop, would_stop};
 use primacy_core::state::apply::{Unlisted, check_groups};
 use primacy_core::{AccessRole, CollectOrdered, Command, GroupName, GroupSpec, SiteName, State, Term};
 use primacy_runtime::wall;
@@ -74,6 +75,7 @@ impl Api {
         }
         problems.extend(self.consensus.read(|state| unknown_predecessors(state, &groups, prune)));
         problems.extend(self.versions.check_groups(&groups));
+        problems.extend(self.stopped_groups(&groups).await);
         if problems.is_empty() {
             let known = self.consensus.read(members::known);
             let results = members::inspect_new(self, &groups, &known).await;
@@ -112,6 +114,24 @@ impl Api {
         // The notes are about the changes as they were during the inspection.
         let changes = if self::operation(&latest).detail == operation.detail { changes } else { latest };
         Ok(v1::ApplyGroupsResponse { changes, problems: vec![], revision })
+    }
+
+    /// The groups whose gates would acknowledge no write after their change.
+    async fn stopped_groups(&self, groups: &[GroupSpec]) -> Vec<Problem> {
+        let differs = |spec: &&GroupSpec| {
+            self.consensus
+                .read(|state| state.groups.get(&spec.name).is_some_and(|group| group.spec != **spec))
+        };
+        let changed: Vec<&GroupSpec> = groups.iter().filter(differs).collect();
+        self.services.look_now(&changed.iter().map(|spec| spec.name.clone()).collect::<Vec<_>>()).await;
+        self.with_facts(|facts, _| {
+            let problems = changed.iter().filter_map(|spec| {
+                let WouldStop { reason, remedy } =
+                    would_stop(facts, facts.state.groups.get(&spec.name)?, spec, None)?;
+                Some(Problem { key: format!("{}.{}", spec.kind, spec.name), reason, remedy })
+            });
+            problems.collect()
+        })
     }
 
     /// A note for each removed group that has gates.

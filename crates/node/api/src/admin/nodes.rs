@@ -2,12 +2,13 @@
 
 use crate::{Api, refuse};
 use primacy_consensus::{ChangeError, NodeChange, Peer};
+use primacy_core::decide::check::{WouldStop, removal_needs, would_stop};
 use primacy_core::report::assess::{self, Source, Surroundings};
 use primacy_core::state::findings::Finding;
 use primacy_core::{NodeId, SiteName};
 use primacy_runtime::{now, sleep};
 use primacy_wire::v1::admin_client::AdminClient;
-use primacy_wire::{WireError, v1};
+use primacy_wire::{Refusal, WireError, v1};
 use std::time::Duration;
 use tonic::metadata::MetadataMap;
 use tonic::{Response, Status};
@@ -92,9 +93,31 @@ impl Api {
         id: NodeId,
         within: Duration,
     ) -> Result<v1::ClusterStatusResponse, Status> {
-        self.archivist.check_removal(id).await?;
+        self.check_removal(id).await?;
+        let may_leave = self.consensus.check_change(NodeChange::Remove(id), within).await.is_ok();
+        let _relieved = if may_leave { Some(self.services.relieve(id).await) } else { None };
         self.consensus.remove(id, within).await.map_err(refuse::change)?;
         Ok(self.cluster_status())
+    }
+
+    /// Refuses the removal of a node that the archive, the majority or the writes of a group depend on.
+    async fn check_removal(&self, id: NodeId) -> Result<(), Status> {
+        self.archivist.check_removal(id).await?;
+        let with_gates: Vec<_> =
+            self.consensus.read(|state| state.admin.journal.progress.gate_nodes.keys().cloned().collect());
+        self.services.look_now(&with_gates).await;
+        let stop = self.with_facts(|facts, _| {
+            let without_leader = removal_needs(facts.view, id, facts.now).map(|remedy| WouldStop {
+                reason: "the other nodes do not reach each other, so they could elect no leader".to_owned(),
+                remedy: format!("first {remedy}"),
+            });
+            let mut groups = facts.state.groups.values();
+            without_leader
+                .or_else(|| groups.find_map(|group| would_stop(facts, group, &group.spec, Some(id))))
+        });
+        stop.map_or(Ok(()), |WouldStop { reason, remedy }| {
+            Err(Refusal::rule("would_stop_writes", format!("n{id} is needed: {reason}; {remedy}")).into())
+        })
     }
 
     pub(super) async fn transfer(
@@ -134,7 +157,7 @@ impl Api {
     ) -> Result<Option<String>, Status> {
         match &change {
             NodeChange::Add(node) => self.guard.check_not_retired(node.id)?,
-            NodeChange::Remove(id) => self.archivist.check_removal(*id).await?,
+            NodeChange::Remove(id) => self.check_removal(*id).await?,
             NodeChange::Promote(_) | NodeChange::Transfer(_) => {}
         }
         let fit_until = now().after(within / 2);

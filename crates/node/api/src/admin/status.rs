@@ -50,7 +50,8 @@ impl Api {
         let mut gates = self.neighbours.gates.of(group.as_str());
         for gate in &mut gates {
             let report = view.gates.get(&(group.clone(), primacy_core::NodeId(gate.node_id)));
-            gate.open = !gate.lost && report.map_or(gate.open, |report| report.open);
+            gate.open =
+                !gate.lost && report.map_or(gate.open, |report| report.open && report.shut_since.is_none());
         }
         gates
     }

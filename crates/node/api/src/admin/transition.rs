@@ -134,7 +134,7 @@ impl TransitionCall {
         let is_switchover = matches!(kind, Kind::Switchover);
         let takes_a_risk = !is_switchover && (request.allow_data_loss || host_is_off);
         if is_switchover {
-            api.services.compare_now(groups.clone()).await;
+            futures::join!(api.services.compare_now(groups.clone()), api.services.look_now(&groups));
         }
         let term = api.read_as_leader(requester).await?;
         let turn = if takes_a_risk && !dry_run { Some(api.turn(term, requester).await?) } else { None };

@@ -226,7 +226,11 @@ impl<'a> Round<'a> {
         self.nodes_at = slot_within(NODES_EVERY);
         self.starts.note_round_trip(self.lead.neighbours.round_trip_max());
         self.lead.cluster_view.set_nodes(voters(&self.lead.consensus), learners(&self.lead.consensus));
-        self.lead.cluster_view.note_acknowledgements(&self.lead.consensus.membership(), at);
+        self.lead.cluster_view.note_reach(
+            &self.lead.consensus.membership(),
+            self.lead.neighbours.cut_lines(),
+            at,
+        );
         let heard = self.lead.cluster_view.read(|view| {
             view.nodes
                 .keys()

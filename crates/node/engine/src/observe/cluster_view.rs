@@ -116,6 +116,8 @@ struct ViewState {
     groups_with_news: BTreeSet<GroupName>,
     /// The version of each other node, by its last report to this node.
     versions: BTreeMap<NodeId, String>,
+    /// The nodes that this leader is about to remove.
+    removing: BTreeSet<NodeId>,
     leader_state: Option<LeaderState>,
 }
 
@@ -364,14 +366,26 @@ impl ClusterView {
         }
     }
 
-    /// Notes which nodes have not acknowledged the log lately, if this node leads.
-    pub(crate) fn note_acknowledgements(&self, membership: &Membership, at: Moment) {
+    /// Notes which nodes have not acknowledged the log lately, and which do not reach each other, if this node leads.
+    pub(crate) fn note_reach(
+        &self,
+        membership: &Membership,
+        cut_lines: BTreeSet<(NodeId, NodeId)>,
+        at: Moment,
+    ) {
+        /// A node answers a new leader within this time and two round trips.
+        const FIRST_ANSWER: Duration = Duration::from_millis(500);
         let mut guard = self.lock();
         let Some(LeaderState { view, .. }) = guard.leader_state.as_mut() else { return };
-        let led = at.since(view.leading_since);
-        let is_late = |member: &Member| member.last_ack_age.unwrap_or(led) > NODE_SILENCE_MAX;
-        view.without_log =
-            membership.nodes.iter().filter(|(_, member)| is_late(member)).map(|(id, _)| *id).collect();
+        let is_due = at.since(view.leading_since) > FIRST_ANSWER + 2 * view.times.rtt;
+        let is_late = |member: &Member| member.last_ack_age.map_or(is_due, |age| age > NODE_SILENCE_MAX);
+        view.cut_lines = cut_lines;
+        view.without_log = membership
+            .nodes
+            .iter()
+            .filter(|(id, member)| **id != view.me && is_late(member))
+            .map(|(id, _)| *id)
+            .collect();
     }
 
     /// Follows the committed state: changed groups become due, removed ones are forgotten.
@@ -472,7 +486,29 @@ impl ClusterView {
     /// Notes whether a node is about to stop, which may be this one.
     pub fn report_leaving(&self, node: NodeId, is_leaving: bool) {
         self.is_leaving.fetch_or(is_leaving && node == self.me, Ordering::Relaxed);
-        if let Some(leader_state) = self.lock().leader_state.as_mut() {
+        self.note_leaving(node, is_leaving);
+    }
+
+    /// While the result lives, the rules take the tasks of a node away, as if it were about to stop.
+    pub(crate) fn begin_removal(self: &Arc<Self>, node: NodeId) -> impl Send + use<> {
+        struct Removal(Arc<ClusterView>, NodeId);
+        impl Drop for Removal {
+            fn drop(&mut self) {
+                let Removal(cluster_view, node) = self;
+                cluster_view.lock().removing.remove(node);
+                // The next report of another node says whether it is about to stop.
+                cluster_view.note_leaving(*node, *node == cluster_view.me && cluster_view.is_leaving());
+            }
+        }
+        self.lock().removing.insert(node);
+        self.note_leaving(node, true);
+        Removal(self.clone(), node)
+    }
+
+    fn note_leaving(&self, node: NodeId, is_stopping: bool) {
+        let mut view_state = self.lock();
+        let is_leaving = is_stopping || view_state.removing.contains(&node);
+        if let Some(leader_state) = view_state.leader_state.as_mut() {
             let leaving = &mut leader_state.view.leaving;
             let is_news = if is_leaving { leaving.insert(node) } else { leaving.remove(&node) };
             if is_news {

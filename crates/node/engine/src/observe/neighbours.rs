@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use primacy_config::NodeConfig;
 use primacy_consensus::{Consensus, Peer};
 use primacy_core::report::record::{ClusterTimes, SiteDelay, Trend};
+use primacy_core::view::NODE_SILENCE_MAX;
 use primacy_core::{CollectOrdered, Moment, NodeId, SiteName};
 use primacy_runtime::{addresses_of, blocking, interval, now, timeout};
 use primacy_wire::refusal::RETIRED_NODE;
@@ -44,6 +45,9 @@ pub struct Neighbours {
 struct NodeReports {
     /// The last answer of each other node, and its time.
     facts: BTreeMap<NodeId, (v1::NodeFacts, Moment)>,
+    /// Since when each of them has answered without a gap.
+    answers_since: BTreeMap<NodeId, Moment>,
+    unreached: Vec<u64>,
     round_trips: BTreeMap<SiteName, Trend>,
     watched_until: Option<Moment>,
     tls_problem: Option<String>,
@@ -152,6 +156,7 @@ impl Neighbours {
             gates: Vec::new(),
             records: None,
             retired_nodes: Vec::new(),
+            unreached_nodes: known.unreached.clone(),
             file_problems: known.file_problems.values().cloned().collect(),
         }
     }
@@ -159,6 +164,24 @@ impl Neighbours {
     /// When each other node last answered.
     pub fn answered_at(&self) -> BTreeMap<NodeId, Moment> {
         self.known.lock().facts.iter().map(|(id, (_, at))| (*id, *at)).collect_ordered()
+    }
+
+    /// The pairs of nodes that answer this one, and of which the first does not reach the second.
+    pub(crate) fn cut_lines(&self) -> BTreeSet<(NodeId, NodeId)> {
+        let known = self.known.lock();
+        // The others need a moment to find a node that has just come back.
+        let is_steady = |node: &NodeId, at: Moment| {
+            *node == self.config.node.id
+                || known.answers_since.get(node).is_some_and(|since| at.since(*since) > NODE_SILENCE_MAX)
+        };
+        let lines = known.facts.iter().flat_map(|(from, (facts, at))| {
+            facts
+                .unreached_nodes
+                .iter()
+                .map(|to| (*from, NodeId(*to)))
+                .filter(|(from, to)| is_steady(from, *at) && is_steady(to, *at))
+        });
+        lines.collect_ordered()
     }
 
     /// Until when another node knows that no unwatched time is missing from the journal.
@@ -210,9 +233,17 @@ impl Neighbours {
                 primacy_runtime::spawn(look_up(self.hosts.clone(), others.clone())).detach();
             }
             join_all(others.iter().map(|peer| self.ask(&consensus, &peers, peer))).await;
+            self.note_unreached(&others);
             let are_known = self.known.lock().facts.values().all(|(facts, _)| facts.knows_producer_tags);
             cluster_view.kafka.set_tags_producers(are_known);
         }
+    }
+
+    fn note_unreached(&self, others: &[Peer]) {
+        let NodeReports { facts, answers_since, unreached, .. } = &mut *self.known.lock();
+        let answers = |id: &NodeId| facts.get(id).is_some_and(|(_, at)| now().since(*at) <= NODE_SILENCE_MAX);
+        answers_since.retain(|id, _| answers(id));
+        *unreached = others.iter().filter(|peer| !answers(&peer.id)).map(|peer| peer.id.0).collect();
     }
 
     async fn ask(&self, consensus: &Consensus, peers: &Peers, peer: &Peer) {
@@ -248,6 +279,7 @@ impl Neighbours {
         known.watched_until =
             known.watched_until.max(watched_ago_us.and_then(|us| asked.0.checked_sub(us)).map(Moment));
         let before = known.facts.insert(peer.id, (facts, at));
+        known.answers_since.entry(peer.id).or_insert(at);
         // An answer after a silence has also paid for a connection.
         if before.is_some_and(|(_, before)| at.since(before) < 2 * EVERY) {
             let trend = known.round_trips.entry(peer.site.clone()).or_default();

@@ -26,6 +26,8 @@ pub(super) struct DurableOffset {
     wanted_more: Notify,
     /// Wakes the task that follows the copy.
     needs_copy: Notify,
+    /// Wakes the task that tries replies.
+    has_clients: Notify,
 }
 
 #[derive(Default)]
@@ -46,6 +48,7 @@ impl DurableOffset {
             counts_copy: AtomicBool::new(true),
             waiting: Mutex::new(Waiters { expected_at: now(), ..Waiters::default() }),
             needs_copy: Notify::new(),
+            has_clients: Notify::new(),
             wanted_more: Notify::new(),
         }
     }
@@ -114,13 +117,25 @@ impl DurableOffset {
         let at = now();
         if at.since(std::mem::replace(&mut self.waiting().expected_at, at)) >= EXPECT_EVERY {
             self.needs_copy.notify_one();
+            self.has_clients.notify_one();
         }
+    }
+
+    /// Waits until a gate has had a request under way lately. For one caller.
+    pub(super) async fn until_expected(&self) {
+        while !self.is_expected() {
+            self.has_clients.notified().await;
+        }
+    }
+
+    fn is_expected(&self) -> bool {
+        now().since(self.waiting().expected_at) < 3 * EXPECT_EVERY
     }
 
     /// Whether a reply waits for the copy, or soon will.
     pub(super) fn is_needed(&self) -> bool {
-        let waiting = self.waiting();
-        !self.is_copied(waiting.wanted) || now().since(waiting.expected_at) < 3 * EXPECT_EVERY
+        let wanted = self.waiting().wanted;
+        !self.is_copied(wanted) || self.is_expected()
     }
 
     /// Waits until a reply needs the copy. The task that follows the copy calls this.

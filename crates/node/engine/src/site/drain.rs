@@ -23,7 +23,7 @@ impl SiteServices {
         self.news.notify();
         let hand_over = async {
             // The witnesses first: a new leader would let no other witness attach for a whole lease.
-            self.wait_for_other_witnesses().await;
+            self.wait_for_other_witnesses(self.me).await;
             if self.consensus.has_authority() {
                 // Consensus logs a failure.
                 let _ = self.consensus.transfer(None, HAND_OVER_WITHIN).await;
@@ -36,12 +36,20 @@ impl SiteServices {
         tokio::join!(close, hand_over);
     }
 
-    /// Waits until other nodes are the witnesses and keep the remote copies, while a majority can decide that.
-    async fn wait_for_other_witnesses(&self) {
+    /// Gives the witnesses and remote copies of a node to others, before the leader removes it. A removed node cannot
+    /// report that its witness is closed, so replies would wait for a whole lease. It gets no task while the result lives.
+    pub async fn relieve(&self, node: NodeId) -> impl Send + use<> {
+        let removal = self.cluster_view.begin_removal(node);
+        self.wait_for_other_witnesses(node).await;
+        removal
+    }
+
+    /// Waits until others than `node` are the witnesses and keep the remote copies, while a majority can decide that.
+    async fn wait_for_other_witnesses(&self, node: NodeId) {
         let timings = self.config.cluster.timings;
         let needed_by = || {
             self.consensus.read(|state| {
-                let groups = state.groups.values().filter(|group| is_needed(group, self.me));
+                let groups = state.groups.values().filter(|group| is_needed(group, node));
                 groups.map(|group| group.spec.name.clone()).collect::<Vec<_>>()
             })
         };

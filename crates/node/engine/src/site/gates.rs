@@ -25,6 +25,7 @@ mod stalls;
 mod standbys;
 mod tls;
 mod tracker;
+mod trial;
 
 use super::drain::wait;
 use super::{Intent, SiteServices, intent};
@@ -228,6 +229,9 @@ impl Gates {
     /// Where the gates lead that pass bytes on.
     fn way(&self, services: &Arc<SiteServices>, name: &GroupName, group: &Group, at: Moment) -> Destination {
         let held = group.spec.holds_replies();
+        if !held {
+            self.forget_held(name);
+        }
         match intent(group) {
             Intent::None => {}
             Intent::Planned if held => return Destination::Away(RelayMode::Replies),

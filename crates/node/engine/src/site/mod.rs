@@ -40,7 +40,7 @@ pub(crate) use addresses::SavedAddresses;
 pub use addresses::saved_ips;
 pub use gates::ClientFilter;
 pub(crate) use gates::{Gates, sample_gates};
-pub use remote_copy::watch_remote_copy;
+pub use remote_copy::{relay_remote_copy, watch_remote_copy};
 pub use sentinel_gates::GateNaming;
 pub use tails::{RescueRequest, TailError, send};
 
@@ -56,9 +56,10 @@ use parking_lot::{Mutex, MutexGuard};
 use primacy_config::NodeConfig;
 use primacy_consensus::Consensus;
 use primacy_core::decide::lease;
-use primacy_core::view::{AppliedRevision, EntranceReport, GateReport, GateRequests};
+use primacy_core::view::{AppliedRevision, EntranceReport, GateReport, GateRequests, View};
 use primacy_core::{
-    Durability, Epoch, FencePolicy, Group, GroupName, HostPort, Moment, NodeId, RepliesOn, Revision,
+    Durability, Epoch, FencePolicy, Group, GroupName, GroupSpec, HostPort, Moment, NodeId, RepliesOn,
+    Revision,
 };
 use primacy_redis::{Links, Tail, TailServer, WitnessOptions};
 use primacy_runtime::{now, wall, watch};
@@ -72,6 +73,9 @@ use witness_session::WitnessSession;
 
 /// While the last connections of a closing gate end, the gates are checked this often.
 const CLOSING: Duration = Duration::from_millis(2);
+
+/// After this time no node's earlier answer of a silent member counts any more.
+const LOOK_WITHIN: Duration = Duration::from_secs(3);
 
 /// The site services of one node.
 pub struct SiteServices {
@@ -192,6 +196,35 @@ impl SiteServices {
     /// The node.toml that was loaded last.
     pub fn latest(&self) -> Arc<NodeConfig> {
         self.latest.borrow().clone()
+    }
+
+    /// Probes the members of these groups now. Waits until each member and each node that answered before has answered
+    /// anew, or counts as silent. So a request is decided on what is younger than itself.
+    pub async fn look_now(&self, groups: &[GroupName]) {
+        if groups.is_empty() {
+            return;
+        }
+        let (asked_at, mut members) = (now(), Vec::new());
+        for name in groups {
+            self.probe_requests.ask(name);
+            let spec = self.consensus.read(|state| state.groups.get(name).map(|group| group.spec.clone()));
+            let of_redis = spec.into_iter().filter(GroupSpec::is_redis).flat_map(|spec| spec.members);
+            members.extend(of_redis.map(|member| (name, member.name)));
+        }
+        let has_older_word = |view: &View| {
+            let mut nodes =
+                view.nodes.keys().filter(|node| **node != self.me && view.is_heard(**node, now()));
+            let mut answers = members.iter().filter_map(|(group, member)| view.answer(group, member, now()));
+            nodes.any(|node| view.heard_at(*node) < asked_at)
+                || answers.any(|(at, status)| at.before(Duration::from_micros(status.rtt_us)) < asked_at)
+        };
+        let is_done = || self.cluster_view.read(has_older_word) != Some(true);
+        drain::wait(LOOK_WITHIN, is_done).await;
+    }
+
+    /// For how many members this node relies on the node at their site.
+    pub fn members_vouched(&self) -> usize {
+        self.cluster_view.vouches.members()
     }
 
     /// Has these groups reconciled as if they had changed.
@@ -368,7 +401,7 @@ impl SiteServices {
         let requests = self.gates.requests(name, intent, leads);
         let open = leads || self.gates.are_open(name);
         let applied = Some(AppliedRevision { revision, since: now() });
-        let shut_since = (!leads && self.gates.has(name)).then_some(at);
+        let shut_since = self.gates.stalled_since(name).or((!leads && self.gates.has(name)).then_some(at));
         // Read last: a gate that is closed changes no setting any more.
         let settings_changed_at = self.gates.settings_changed_at(name);
         let report =

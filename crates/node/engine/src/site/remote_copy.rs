@@ -469,10 +469,28 @@ pub fn watch_remote_copy<'a>(
         let Some(mut acknowledged) = services.acknowledged(group, of) else { return };
         while services.acknowledged(group, of).is_some() {
             let end_bytes = *acknowledged.borrow_and_update();
-            if ends.send(Ok(v1::TailEnd { end_bytes })).await.is_err() {
+            if ends.send(Ok(v1::TailEnd { end_bytes, relayed_from_node: None })).await.is_err() {
                 return;
             }
             let _ = timeout(SIGN_OF_LIFE_EVERY, acknowledged.changed()).await;
+        }
+    })
+}
+
+/// Passes on what another node acknowledges, for a caller that cannot reach that node.
+pub fn relay_remote_copy<'a>(
+    services: &'a SiteServices,
+    to: NodeId,
+    request: v1::WatchTailRequest,
+    ends: &'a tokio::sync::mpsc::Sender<Result<v1::TailEnd, tonic::Status>>,
+) -> BoxFuture<'a, Option<()>> {
+    Box::pin(async move {
+        let mut client = SiteClient::new(services.channel_to(to)?);
+        let asking = client.watch_tail(v1::WatchTailRequest { relay_to_node: None, ..request });
+        let mut answers = timeout(SILENT_AFTER, asking).await.ok()?.ok()?.into_inner();
+        loop {
+            let end = timeout(SILENT_AFTER, answers.message()).await.ok()?.ok()??;
+            ends.send(Ok(v1::TailEnd { relayed_from_node: Some(to.0), ..end })).await.ok()?;
         }
     })
 }

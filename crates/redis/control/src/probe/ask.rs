@@ -9,8 +9,8 @@
 use super::condition;
 use crate::link::{PackedCommands, info, reply};
 use crate::probe::boot;
-use primacy_core::AccessFailure;
 use primacy_core::view::{Condition, ConnectFailure, MemberStatus};
+use primacy_core::{AccessFailure, WriteObstacle};
 use redis::{Pipeline, Value};
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -121,7 +121,12 @@ pub(super) fn status(
         return Err(not_redis("answers are missing"));
     };
     // A server that loads its data refuses PING and answers the other commands.
-    let loading = reply::refusal(ping).is_some_and(|r| r.code == "LOADING");
+    let refusal = reply::refusal(ping);
+    let loading = refusal.as_ref().is_some_and(|r| r.code == "LOADING");
+    // A server that cannot write to its disk refuses PING too, so each probe shows that.
+    let of_disk = refusal.filter(|r| r.code == "MISCONF").map(|r| {
+        if r.line.contains("RDB") { WriteObstacle::SnapshotFailed } else { WriteObstacle::LogFailed }
+    });
     if let Some(refused) = [replication, min_replicas].into_iter().find_map(reply::refusal) {
         return Err(refused_us(&refused));
     }
@@ -167,6 +172,7 @@ pub(super) fn status(
         sentinels: known.sentinels,
         boot: boot::unread(),
         condition: Condition {
+            obstacle: of_disk.or(known.condition.obstacle),
             syncing: replication.syncing,
             from_disk: replication.from_disk,
             ..known.condition.clone()

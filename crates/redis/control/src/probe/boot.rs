@@ -19,6 +19,9 @@ use crate::link::{info, reply};
 use crate::probe::{Claim, age_of, cgroup, is_here, locate, runs_here};
 use faults::{Logins, is_nowhere};
 use files::Files;
+use parking_lot::Mutex;
+use primacy_core::Moment;
+use primacy_core::decide::tuning::MIB;
 use primacy_core::view::{
     BootFence, FENCED_MIN_REPLICAS, LocalFacts, LogAtStart, MemberRole, MemberStatus, UnsavedUsers,
 };
@@ -28,6 +31,7 @@ use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Notify;
 
 /// An operator may edit the file, and `CONFIG REWRITE` overwrites it with the settings in force.
 const LOOK_EVERY: Duration = Duration::from_secs(30);
@@ -45,6 +49,9 @@ pub(crate) fn unread() -> BootFence {
 pub(crate) struct BootWatch {
     verdict: watch::Receiver<(BootFence, LocalFacts)>,
     bus_unreachable: watch::Receiver<bool>,
+    /// Has the files and the disk read at once, which was last asked for at `looked_at`.
+    has_trouble: Arc<Notify>,
+    looked_at: Mutex<Moment>,
     _task: Task<()>,
 }
 
@@ -54,7 +61,8 @@ impl BootWatch {
     pub(crate) fn start(server: info::Server, group: GroupName, link: Arc<Link>) -> Self {
         let (tell, verdict) = watch::channel((unread(), LocalFacts::default()));
         let (tell_bus, bus_unreachable) = watch::channel(false);
-        let started = now();
+        let (started, has_trouble) = (now(), Arc::new(Notify::new()));
+        let trouble = has_trouble.clone();
         let task = spawn(async move {
             let mut server = server;
             let uptime_s = server.uptime_s;
@@ -64,21 +72,30 @@ impl BootWatch {
                 drop(users.borrow_and_update());
                 let (verdict, local) = look(&server, &link).await;
                 let is_readable = !matches!(verdict, BootFence::Unproven { .. });
-                let pause = if local.unsaved_users.is_some() { UNSAVED_EVERY } else { LOOK_EVERY };
+                let is_amiss = local.unsaved_users.is_some() || local.disk_free_bytes == Some(0);
+                let pause = if is_amiss { UNSAVED_EVERY } else { LOOK_EVERY };
                 tell.send((verdict, local));
                 tell_bus.send(server.is_in_cluster() && is_bus_unreachable(&link).await);
                 tokio::select! {
                     biased;
                     Ok(()) = users.changed(), if is_readable => {}
+                    () = trouble.notified() => {}
                     () = sleep_until(link.ticks.next(&group, now(), pause)) => {}
                 }
             }
         });
-        Self { verdict, bus_unreachable, _task: task }
+        Self { verdict, bus_unreachable, has_trouble, looked_at: Mutex::new(started), _task: task }
     }
 
     /// Adds the latest verdict.
     pub(crate) fn complete(&self, status: &mut MemberStatus) {
+        // A full disk may be why a copy fails, or a write.
+        let is_troubled = status.condition.syncing || status.condition.obstacle.is_some();
+        let mut looked_at = self.looked_at.lock();
+        if is_troubled && now().since(*looked_at) >= UNSAVED_EVERY {
+            *looked_at = now();
+            self.has_trouble.notify_one();
+        }
         (status.boot, status.condition.local) = self.verdict.borrow().clone();
         status.condition.bus_unreachable = *self.bus_unreachable.borrow();
     }
@@ -101,15 +118,26 @@ async fn is_bus_unreachable(link: &Link) -> bool {
     true
 }
 
+/// The free space for the data of a server, in whole MiB. A server in a container has other paths than this node.
+async fn disk_free_bytes(link: &Link, shares_paths: bool) -> Option<u64> {
+    let answer = if shares_paths { ask(link, &["CONFIG", "GET", "dir"]).await } else { None };
+    let (host, dir) =
+        (link.address().host.clone(), answer.as_ref().and_then(reply::setting).map(PathBuf::from));
+    let free = primacy_runtime::blocking(move || primacy_runtime::free_disk_bytes(&host, dir.as_deref()));
+    free.await.ok()?.map(|bytes| bytes - bytes % MIB)
+}
+
 /// The verdict on the files of a member, which must also have the passwords that work now.
 async fn look(server: &info::Server, link: &Link) -> (BootFence, LocalFacts) {
     let (claim, path) = (claim_of(server, link.address()), PathBuf::from(&server.config_file));
     let read = primacy_runtime::blocking(move || {
-        let limit = locate(&claim).and_then(|pid| cgroup::memory_limit(Path::new("/proc"), pid));
-        (limit, read_files(&claim, &path))
+        let container_bytes = locate(&claim).and_then(|pid| cgroup::memory_limit(Path::new("/proc"), pid));
+        (runs_here(&claim), container_bytes, read_files(&claim, &path))
     });
-    let (container_bytes, files) = read.await.unwrap_or_else(|_| (None, Err(unreadable())));
-    let mut local = LocalFacts { container_bytes, ..LocalFacts::default() };
+    let (shares_paths, container_bytes, files) =
+        read.await.unwrap_or_else(|_| (false, None, Err(unreadable())));
+    let disk_free_bytes = disk_free_bytes(link, shares_paths).await;
+    let mut local = LocalFacts { container_bytes, disk_free_bytes, ..LocalFacts::default() };
     let files = match files {
         Ok((files, _)) => files,
         Err(verdict) => return (verdict, local),

@@ -79,12 +79,13 @@ impl ClientLister {
         })
     }
 
-    /// None for the server's own source, which it has once it is no primary any more.
+    /// None for the server's own source, which it has once it is no primary any more. Also none for a connection that was
+    /// reset: its address is `?:0`, so no gate can claim it. The counts of writes cover it.
     fn client(&self, line: &str) -> Option<ListedClient> {
         let value = |key: &str| line.split(' ').find_map(|part| part.strip_prefix(key));
         let command = value("cmd=")?;
         let usage = match self.commands.get(&command.to_ascii_lowercase()) {
-            _ if value("flags=")?.contains('M') => return None,
+            _ if value("flags=")?.contains('M') || value("addr=")?.starts_with('?') => return None,
             _ if value("name=")?.starts_with(NAME_PREFIX) => Usage::Own,
             _ if SCRIPTS.contains(&command) || AFTER_WRITES.contains(&command) => Usage::Write,
             Some(info) if info.is_write => Usage::Write,

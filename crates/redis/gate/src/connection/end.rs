@@ -71,7 +71,9 @@ impl Connection {
 
     fn is_overdue(&mut self) -> bool {
         let (wait_max, now) = (self.shared.options.wait_max, self.turn.now);
-        if self.view.without_primary_since().is_some_and(|since| self.turn.has_come(since.after(wait_max))) {
+        let is_under_way = !self.sent.is_empty() || !self.replies.held.is_empty();
+        let since = self.view.without_primary_since().filter(|_| !(self.view.awaits_sent && is_under_way));
+        if since.is_some_and(|since| self.turn.has_come(since.after(wait_max))) {
             let needs_primary = self.session.outlook.needs_primary()
                 || (self.sent_to == Member::Primary && !self.sent.is_empty());
             if needs_primary || !self.shared.may_serve(&self.view, now) {

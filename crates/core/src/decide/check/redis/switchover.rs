@@ -7,6 +7,10 @@ use crate::decide::hindrances;
 use crate::decide::plan::{Context, Origin, start};
 use crate::view::{MemberRole, View};
 use crate::{Estimate, Group, MemberName, Moment, Primary};
+use std::time::Duration;
+
+/// The primary's list of replicas may be older than the answer of a standby that has just attached.
+const DROPPED_AFTER: Duration = Duration::from_secs(2);
 
 /// The largest lag of a candidate at the start, in bytes. It must catch up while the primary refuses writes.
 const LAG_MAX_BYTES: u64 = 8 << 20;
@@ -113,12 +117,25 @@ fn link_and_lag(
     let link_up = view
         .answer(name, to, now)
         .is_some_and(|(_, s)| matches!(&s.role, MemberRole::Replica { link_up: true, .. }));
+    // A standby notices a cut line later than its primary.
+    let is_dropped = group.spec.has_fence_quorum()
+        && view
+            .unattached
+            .get(&(name.clone(), to.clone()))
+            .is_some_and(|since| now.since(*since) > DROPPED_AFTER);
     let detail = match (link_up, &group.paused) {
+        (true, _) if is_dropped => {
+            format!("has ended at the primary; let {} reach it", group.spec.locate(to))
+        }
         (true, _) => "is up".to_owned(),
         (false, None) => "is down; wait until it has synchronised".to_owned(),
         (false, Some(_)) => format!("is down, and the group is paused; run `primacy resume {name}`"),
     };
-    list.check(Rule::LinkUp, link_up && chosen.in_lineage, format!("replication link of {to} {detail}"));
+    list.check(
+        Rule::LinkUp,
+        link_up && !is_dropped && chosen.in_lineage,
+        format!("replication link of {to} {detail}"),
+    );
     let at_primary = view.freshest(name, &primary.member).map_or(0, |(_, s)| s.offset_bytes);
     let at_primary =
         view.freshest(name, to).map_or(at_primary, |(at, _)| view.offset_beside(name, at, at_primary));

@@ -12,7 +12,7 @@ use crate::decide::plan::{Context, Step, StepKind};
 use crate::view::{FENCED_MIN_REPLICAS, MemberStatus, Reach};
 use crate::{
     ActionKey, ActionKind, ActionVerb, Command, FencePolicy, FenceQuorum, Group, MemberName, MemberSpec,
-    NodeId, Primary, TransitionOutcome,
+    Moment, NodeId, Primary, TransitionOutcome,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -102,7 +102,10 @@ pub(super) fn witness_for(
             && detect::verdict(c.group, &member.name, c.view, c.now).health == Health::Up
     };
     let is_away = |id: NodeId| {
-        c.view.leaving.contains(&id) || c.now.since(c.view.heard_at(id)) > WITNESS_AWAY || is_cut_off(id)
+        c.view.leaving.contains(&id)
+            || c.view.without_log.contains(&id)
+            || c.now.since(c.view.heard_at(id)) > WITNESS_AWAY
+            || is_cut_off(id)
     };
     let is_beside = |id: NodeId| c.view.nodes.get(&id) == Some(&member.site);
     let heard = || {
@@ -119,10 +122,16 @@ pub(super) fn witness_for(
             c.view.nodes.contains_key(id) && !is_away(*id) && !matches!(reach(*id), Some(Reach::Down { .. }))
         })
     };
+    // The witness may only be the first to see the primary die. Its copy is needed then.
+    let lost_at = match present.and_then(reach) {
+        Some(Reach::Down { since, .. }) => *since,
+        Some(Reach::Up(_)) | None => Moment(0),
+    };
     let nearest = || {
-        let reached = heard().filter_map(|id| match reach(id) {
-            Some(Reach::Up(status)) => Some((copy_node == Some(id), status.rtt_us, id)),
-            Some(Reach::Down { .. }) | None => None,
+        let reached = heard().filter_map(|id| {
+            let (at, status) = seen?.get(&id).and_then(|seen| Some((seen.at, seen.status()?)))?;
+            let asked_at = at.before(Duration::from_micros(status.rtt_us));
+            (asked_at >= lost_at).then_some((copy_node == Some(id), status.rtt_us, id))
         });
         reached.min().map(|(.., id)| id)
     };

@@ -16,7 +16,7 @@ use crate::decide::detect::{self, Health, Tail, Until, Verdict};
 use crate::decide::lost_sites::keeps_its_data;
 use crate::decide::plan::block::block;
 use crate::decide::plan::{Context, Step, repeated_failovers};
-use crate::decide::shards;
+use crate::decide::{hindrances, shards};
 use crate::view::{CURRENT_WITHIN, MemberRole, MemberStatus};
 use crate::{
     ActionKey, ActionKind, ActionVerb, Cause, Command, Estimate, FencePolicy, MemberName, MemberSpec, Moment,
@@ -227,6 +227,16 @@ fn restarted(c: &Context<'_>, t: &Transition, to: &MemberSpec) -> Option<String>
     other.then(|| format!("{} was restarted before it was promoted", to.name))
 }
 
+/// Why a switchover would do harm after all: since its checks the candidate has begun to refuse writes. An operator may
+/// move between two members that both refuse them.
+fn would_refuse(c: &Context<'_>, t: &Transition, to: &MemberSpec) -> Option<String> {
+    let obstacle =
+        answer_of(c, t, to).filter(|status| t.planned && !status.is_primary())?.condition.obstacle?;
+    let is_no_worse =
+        t.cause != Cause::Refusal && hindrances::would_refuse(c.group, t.from.as_ref()?, c.view).is_some();
+    (!is_no_worse).then(|| format!("{} would refuse writes as the primary: {obstacle}", to.name))
+}
+
 /// The transition waits. An operator may accept the loss, or the missing data may come back.
 fn over_budget(c: &Context<'_>, t: &Transition, rule: &'static str, estimate: Estimate) -> Vec<Step> {
     let reason = fail_over::over_budget(c, &t.to, estimate);
@@ -320,7 +330,9 @@ fn promote(c: &Context<'_>, t: &Transition) -> Vec<Step> {
     if detect::verdict(c.group, &to.name, c.view, c.now).health == Health::Dead {
         return give_up(c, t, RULE, format!("{} died before it was promoted", t.to));
     }
-    if let Some(why) = restarted(c, t, to).or_else(|| is_open_after_all(c, t)) {
+    if let Some(why) =
+        restarted(c, t, to).or_else(|| is_open_after_all(c, t)).or_else(|| would_refuse(c, t, to))
+    {
         return give_up(c, t, RULE, why);
     }
     let estimate = lost_at_last(c, t);

@@ -43,7 +43,7 @@ pub(super) fn steps(c: &Context<'_>, primary: &Primary, member: &MemberSpec) -> 
 /// The node that should keep the copy, and whether gates should go on without one.
 fn wanted(c: &Context<'_>, primary: &Primary, site: &SiteName) -> (Option<NodeId>, bool) {
     let unable_for = unable_since(c, primary).map(|since| c.now.since(since));
-    let present = primary.copy_node.filter(|id| is_elsewhere(c, *id, site) && !is_away(c, *id));
+    let present = primary.copy_node.filter(|id| may_keep_copy(c, primary, *id, site) && !is_away(c, *id));
     let idle = unable_for.is_some_and(|d| d >= IDLE);
     let (fed, refuses) = (can_be_fed(c, site), !c.group.may_degrade());
     let node = match present {
@@ -106,9 +106,17 @@ fn can_be_fed(c: &Context<'_>, site: &SiteName) -> bool {
 /// A node that reports from another site than the primary's, preferably from the site of the best candidate.
 fn another(c: &Context<'_>, primary: &Primary, site: &SiteName) -> Option<NodeId> {
     let best = best_site(c, site);
-    let others = c.view.nodes.iter().filter(|(id, at)| *at != site && Some(**id) != primary.copy_node);
+    let others = c
+        .view
+        .nodes
+        .iter()
+        .filter(|(id, _)| may_keep_copy(c, primary, **id, site) && Some(**id) != primary.copy_node);
     let others = others.filter(|(id, _)| heard(c, **id) && !c.view.leaving.contains(id));
-    others.min_by_key(|(id, at)| (c.view.avoids(at), Reverse(best == Some(*at)), **id)).map(|(id, _)| *id)
+    // A node that lacks the log does not learn that it was chosen.
+    let rank = |id: &NodeId, at| {
+        (c.view.without_log.contains(id), c.view.avoids(at), Reverse(best == Some(at)), *id)
+    };
+    others.min_by_key(|(id, at)| rank(id, *at)).map(|(id, _)| *id)
 }
 
 /// The site of the best candidate that is not at the primary's site.
@@ -117,8 +125,9 @@ fn best_site<'a>(c: &'a Context<'_>, site: &SiteName) -> Option<&'a SiteName> {
     candidates.into_iter().map(|candidate| &candidate.member.site).find(|at| *at != site)
 }
 
-fn is_elsewhere(c: &Context<'_>, node: NodeId, site: &SiteName) -> bool {
-    c.view.nodes.get(&node).is_some_and(|at| at != site)
+/// A witness that stands in at another site keeps no second copy.
+fn may_keep_copy(c: &Context<'_>, primary: &Primary, node: NodeId, site: &SiteName) -> bool {
+    c.view.nodes.get(&node).is_some_and(|at| at != site) && primary.witness != Some(node)
 }
 
 fn is_avoided(c: &Context<'_>, node: NodeId) -> bool {

@@ -173,6 +173,7 @@ impl LeaderState {
             retain_in_group(&mut self.view.seen, name, is_member);
             retain_in_group(&mut self.view.unattached, name, is_member);
             retain_in_group(&mut self.view.unlinked, name, is_member);
+            retain_in_group(&mut self.view.full_copies, name, is_member);
         }
         if has_removed {
             self.forget_removed(state, now);
@@ -188,6 +189,7 @@ impl LeaderState {
         self.view.last_of_primary.retain(|g, _| known(g));
         self.view.growth.retain(|g, _| known(g));
         self.view.unlinked.retain(|(g, _), _| known(g));
+        self.view.full_copies.retain(|(g, _), _| known(g));
         self.view.turns.retain(|g, _| known(g));
         self.view.homes.retain(|g, _| known(g));
         self.view.busy.retain(|(g, _), _| known(g));

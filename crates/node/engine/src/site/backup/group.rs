@@ -217,7 +217,7 @@ impl GroupWork {
     }
 
     fn recording(&self, running: &RunningRecorder) -> Recording {
-        let Status { reading, complete_until, windows, stored_bytes, has_rival, troubles, .. } =
+        let Status { reading, stored, complete_until, windows, stored_bytes, has_rival, troubles, .. } =
             running.recorder.status();
         let troubles = troubles.into_iter().map(|(trouble, why)| match trouble {
             recorder::Trouble::NoStandby | recorder::Trouble::Standby => (Trouble::Standby, why),
@@ -234,6 +234,7 @@ impl GroupWork {
         Recording {
             age: now().since(running.since),
             source: reading,
+            stored,
             lag: complete_until.or(newest.last().map(|window| window.until)).map(|until| wall().since(until)),
             windows: newest.iter().map(|window| window.from..window.until).collect(),
             stored_bytes,

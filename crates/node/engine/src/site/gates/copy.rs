@@ -16,6 +16,9 @@ use std::time::Duration;
 /// often.
 const SILENT_AFTER: Duration = Duration::from_millis(1_500);
 
+/// Third nodes are asked once the node with the remote copy has not answered for this long.
+const DIRECT_WITHIN: Duration = Duration::from_millis(250);
+
 /// Another primary has taken over, under a later epoch.
 struct EpochOver;
 
@@ -56,11 +59,8 @@ impl Source {
                     covered.until_needed().await;
                 }
                 Some(node) => {
-                    let channel = services.channel_to(node);
                     drop(services);
-                    if let Some(channel) = channel {
-                        self.other(node, SiteClient::new(channel), &covered).await;
-                    }
+                    self.other(node, &covered).await;
                     if covered.is_needed() {
                         sleep(pauses.take()).await;
                     }
@@ -96,7 +96,7 @@ impl Source {
     }
 
     /// Follows the copy of another node, until a different node keeps it or no reply needs it.
-    async fn other(&self, node: NodeId, client: SiteClient<crate::peers::Channel>, covered: &DurableOffset) {
+    async fn other(&self, node: NodeId, covered: &DurableOffset) {
         tokio::select! {
             biased;
             () = self.until_another(node) => {}
@@ -107,8 +107,8 @@ impl Source {
             } => {}
             () = async {
                 match self.on {
-                    RepliesOn::Witness => self.tail_of(client, covered).await,
-                    RepliesOn::RemoteCopy(_) => self.word_of(client, covered).await,
+                    RepliesOn::Witness => self.tail_of(node, covered).await,
+                    RepliesOn::RemoteCopy(_) => self.remote_copy_of(node, covered).await,
                     RepliesOn::NoNode => {}
                 }
             } => {}
@@ -126,7 +126,8 @@ impl Source {
     }
 
     /// Follows how far the tail of another node's witness reaches.
-    async fn tail_of(&self, mut client: SiteClient<crate::peers::Channel>, covered: &DurableOffset) {
+    async fn tail_of(&self, node: NodeId, covered: &DurableOffset) {
+        let Some(mut client) = self.client_of(node) else { return };
         let request = v1::FetchTailRequest {
             group: self.group.as_str().to_owned(),
             of_epoch: self.epoch.0,
@@ -141,14 +142,72 @@ impl Source {
         }
     }
 
-    /// Follows what the node that keeps the remote copy acknowledges.
-    async fn word_of(&self, mut client: SiteClient<crate::peers::Channel>, covered: &DurableOffset) {
-        let request = v1::WatchTailRequest { group: self.group.as_str().to_owned(), of_epoch: self.epoch.0 };
+    /// Follows what `node` acknowledges as the remote copy. While it does not answer, the other nodes in turn pass the
+    /// question on. So one line that is cut stops no gate.
+    async fn remote_copy_of(&self, node: NodeId, covered: &DurableOffset) {
+        let (is_answering, mut answers) = watch::channel(false);
+        let direct = async {
+            let mut pauses = Pauses::new();
+            loop {
+                let mut is_first = true;
+                let note = |end_bytes| {
+                    covered.raise(end_bytes);
+                    if std::mem::take(&mut is_first) {
+                        is_answering.send(true);
+                    }
+                };
+                self.word_of(node, node, note).await;
+                is_answering.send(false);
+                sleep(pauses.take()).await;
+            }
+        };
+        let relayed = async {
+            while answers.wait_for(|answers| !answers).await.is_ok() {
+                tokio::select! {
+                    biased;
+                    _ = answers.wait_for(|answers| *answers) => {}
+                    () = self.ask_third_nodes(node, covered) => {}
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = direct => {}
+            () = relayed => {}
+        }
+    }
+
+    /// Asks each third node once for the word of `node`, and follows it while it answers.
+    async fn ask_third_nodes(&self, node: NodeId, covered: &DurableOffset) {
+        sleep(DIRECT_WITHIN).await;
+        let others =
+            self.services.upgrade().map(|services| (services.me, services.consensus.membership().nodes));
+        let Some((me, nodes)) = others else { return };
+        for by in nodes.into_keys().filter(|by| ![me, node].contains(by)) {
+            self.word_of(node, by, |end_bytes| covered.raise(end_bytes)).await;
+        }
+    }
+
+    /// Gives `note` each offset that `node` acknowledges, for as long as the node `by` passes them on.
+    async fn word_of(&self, node: NodeId, by: NodeId, mut note: impl FnMut(u64)) {
+        let Some(mut client) = self.client_of(by) else { return };
+        let relay_to_node = (by != node).then_some(node.0);
+        let request = v1::WatchTailRequest {
+            group: self.group.as_str().to_owned(),
+            of_epoch: self.epoch.0,
+            relay_to_node,
+        };
         let Ok(Ok(ends)) = timeout(SILENT_AFTER, client.watch_tail(request)).await else { return };
         let mut ends = ends.into_inner();
-        while let Ok(Ok(Some(end))) = timeout(SILENT_AFTER, ends.message()).await {
-            covered.raise(end.end_bytes);
+        while let Ok(Ok(Some(end))) = timeout(SILENT_AFTER, ends.message()).await
+            && end.relayed_from_node == relay_to_node
+        {
+            note(end.end_bytes);
         }
+    }
+
+    fn client_of(&self, node: NodeId) -> Option<SiteClient<crate::peers::Channel>> {
+        self.services.upgrade()?.channel_to(node).map(SiteClient::new)
     }
 }
 

@@ -81,9 +81,16 @@ impl Gates {
                 Stage::Leaving { next: server(next), is_planned: intent == Intent::Planned }
             }),
             Some(t) if t.phase == Phase::Redirect => Stage::Opening,
-            Some(_) | None if group.spec.gates_need_lease() => self
-                .requests_until(services, group, at)
-                .map_or(Stage::Closed, |until| Stage::Open(Some(until))),
+            Some(_) | None if group.spec.gates_need_lease() => {
+                match (self.requests_until(services, group, at), self.stall(name)) {
+                    (Some(until), _) => Stage::Open(Some(until)),
+                    (None, Some(stall)) => Stage::Stalled {
+                        since: stall.since,
+                        may_answer: self.may_answer(services, group, at),
+                    },
+                    (None, None) => Stage::Closed,
+                }
+            }
             Some(_) | None => Stage::Open(None),
         };
         let standbys = || group.spec.members.iter().filter(|other| other.name != member.name);

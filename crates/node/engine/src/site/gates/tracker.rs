@@ -7,16 +7,18 @@
 use super::copy::Source;
 use super::stalls::StallWatch;
 use super::standbys::Standbys;
+use super::trial::{Stall, TRY_EVERY, Trials};
 use super::{Gates, replies};
 use crate::site::SiteServices;
 use crate::site::covered::DurableOffset;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use primacy_core::decide::standby_confirmation;
 use primacy_core::{Durability, Epoch, Group, GroupName, MemberSpec, Moment, Proof, RepliesOn};
 use primacy_redis::StreamOffset;
 use primacy_relay::{DurabilityTracker, EVERYTHING, StreamEnd};
-use primacy_runtime::{Task, now, spawn, watch};
+use primacy_runtime::{Task, now, sleep, spawn, watch};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -45,6 +47,7 @@ struct ReplyWait {
     members: Vec<MemberSpec>,
     since: Moment,
     stalls: StallWatch,
+    trials: Arc<Trials>,
     tracker: Arc<ReplyTracker>,
     /// The replication id of the history that the offsets belong to.
     replid: String,
@@ -93,7 +96,9 @@ impl Gates {
         let epoch = group.primary.as_ref()?.epoch;
         let mut followed = self.trackers.followed.lock();
         if !followed.get(name).is_some_and(|known| known.is_for(group, epoch)) {
-            followed.insert(name.clone(), follow(services, group, at)?);
+            let trials =
+                followed.get(name).filter(|known| known.epoch == epoch).map(|known| known.trials.clone());
+            followed.insert(name.clone(), follow(services, group, trials.unwrap_or_default(), at)?);
         }
         let tracker = followed.get(name)?.tracker.clone();
         let leased_until = if group.primary.as_ref()?.degraded {
@@ -111,6 +116,7 @@ impl Gates {
 
     /// Until when requests may go to the present primary: the later of the end of the lease, and of the time for
     /// which this node's probes confirm it. A lease does not count once no node has kept a copy for too long.
+    /// Neither counts once no reply has passed for too long, unless the primary may still answer.
     pub(super) fn until(
         &self,
         services: &SiteServices,
@@ -126,10 +132,34 @@ impl Gates {
         let leased = services.leases.until(name, epoch, at).filter(|_| !lacks_copy);
         let confirmed = self.trackers.confirmed.lock().get(name).copied();
         let confirmed = confirmed.filter(|(of, until)| *of == epoch && *until > at).map(|(_, until)| until);
-        leased.max(confirmed)
+        let is_hopeless =
+            self.stall(name).is_some_and(Stall::closes) && !self.may_answer(services, group, at);
+        leased.max(confirmed).filter(|_| !is_hopeless)
     }
 
-    /// Like `until`, for a gate that reads commands. Under short leases its requests wait after this node has stalled.
+    /// Whether no reply passes only because the primary may work on a long command. The leader must still count on it.
+    pub(super) fn may_answer(&self, services: &SiteServices, group: &Group, at: Moment) -> bool {
+        let name = &group.spec.name;
+        self.stall(name).is_some_and(Stall::may_be_busy)
+            && group.blocked.is_none()
+            && group
+                .primary
+                .as_ref()
+                .is_some_and(|primary| services.leases.until(name, primary.epoch, at).is_some())
+    }
+
+    /// Set while no reply passes the gates of a group, whatever their lease says.
+    pub(super) fn stall(&self, name: &GroupName) -> Option<Stall> {
+        self.trackers.followed.lock().get(name)?.trials.stall()
+    }
+
+    /// Since when no reply has passed the gates of a group, if that is long.
+    pub(in crate::site) fn stalled_since(&self, name: &GroupName) -> Option<Moment> {
+        Some(self.stall(name)?.since)
+    }
+
+    /// Like `until`, for a gate that reads commands. Its new requests also wait during a long command, and under short
+    /// leases after this node has stalled.
     pub(super) fn requests_until(
         &self,
         services: &SiteServices,
@@ -137,7 +167,8 @@ impl Gates {
         at: Moment,
     ) -> Option<Moment> {
         let name = &group.spec.name;
-        let until = self.until(services, name, group, at);
+        let until =
+            self.until(services, name, group, at).filter(|_| !self.stall(name).is_some_and(Stall::closes));
         let Some(primary) = group.primary.as_ref().filter(|_| group.short_leases().is_some()) else {
             return until;
         };
@@ -182,6 +213,14 @@ impl Gates {
         }
     }
 
+    /// Ends the wait and the trials of a group whose replies were held, and are no longer.
+    pub(super) fn forget_held(&self, name: &GroupName) {
+        let mut followed = self.trackers.followed.lock();
+        if followed.get(name).is_some_and(|known| known.durability != Durability::Async) {
+            followed.remove(name);
+        }
+    }
+
     /// Forgets the tracker of a group that is removed, or has no gate any more.
     pub(super) fn forget_tracker(&self, name: &GroupName) {
         self.trackers.followed.lock().remove(name);
@@ -190,7 +229,7 @@ impl Gates {
 }
 
 /// Begins to follow the stream of the present primary.
-fn follow(services: &Arc<SiteServices>, group: &Group, at: Moment) -> Option<ReplyWait> {
+fn follow(services: &Arc<SiteServices>, group: &Group, trials: Arc<Trials>, at: Moment) -> Option<ReplyWait> {
     let (name, primary, member) = (&group.spec.name, group.primary.as_ref()?, group.primary_member()?);
     let (epoch, on, run_id) = (primary.epoch, group.replies_on(), &primary.lineage.run_id);
     let tracker = Arc::new(ReplyTracker {
@@ -206,6 +245,8 @@ fn follow(services: &Arc<SiteServices>, group: &Group, at: Moment) -> Option<Rep
     // The tail of a new lineage rescues nothing until a standby has joined that lineage.
     let is_new = group.transition.as_ref().is_some_and(|t| t.epoch == epoch && t.from.is_some());
     covered.count_copy(!is_new);
+    let trying =
+        tracker.clone().keep_trying(trials.clone(), member.address.authority(), services.waker(name));
     let following = spawn(async move {
         let joining = async {
             if is_new {
@@ -218,6 +259,7 @@ fn follow(services: &Arc<SiteServices>, group: &Group, at: Moment) -> Option<Rep
                 biased;
                 ((), ()) = futures::future::join(joining, source.follow(covered.clone())) => {}
                 () = standbys.stand_in(&covered) => {}
+                () = trying => {}
             }
         }
     });
@@ -228,6 +270,7 @@ fn follow(services: &Arc<SiteServices>, group: &Group, at: Moment) -> Option<Rep
         members: group.spec.members.clone(),
         since: at,
         stalls: StallWatch::default(),
+        trials,
         tracker,
         replid: primary.lineage.start.replid.clone(),
         following: Some(following),
@@ -244,6 +287,60 @@ struct ReplyTracker {
     leased_until_us: AtomicU64,
     /// Tells the replies that wait each new end of the lease.
     renewals: watch::Sender<Moment>,
+}
+
+impl ReplyTracker {
+    /// Runs until it is dropped. An idle gate costs nothing.
+    async fn keep_trying(self: Arc<Self>, trials: Arc<Trials>, primary: String, tell: impl Fn() + Sync) {
+        loop {
+            if !trials.is_pending() {
+                self.covered.until_expected().await;
+            }
+            trials.run(self.ask_patiently().map(|offset| self.pass_reply(offset)), &primary, &tell).await;
+            sleep(TRY_EVERY).await;
+        }
+    }
+
+    /// Waits until the primary tells the end of its stream. None if a script keeps it busy.
+    async fn ask_patiently(&self) -> Option<u64> {
+        loop {
+            match self.offset.ask().await {
+                Ok(offset) => return Some(offset),
+                Err(error) if error.kind() == io::ErrorKind::ResourceBusy => return None,
+                Err(_) => sleep(LOOK_EVERY).await,
+            }
+        }
+    }
+
+    /// Waits until a reply at `offset` would pass. Under load that may be an earlier one.
+    async fn pass_reply(&self, offset: Option<u64>) {
+        // The clients of a busy primary get its error at once, and one of them may end the script.
+        let Some(offset) = offset else { return };
+        // The first word of a copy may name an offset that it has had for long.
+        let covered = *self.covered().borrow();
+        let next = if covered == 0 { offset } else { offset.min(covered.saturating_add(1)) };
+        self.covered.want(offset);
+        let confirmed = async {
+            sleep(LOOK_EVERY).await;
+            while self.standbys.confirm(offset).await.is_err() {
+                sleep(LOOK_EVERY).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            Some(()) = self.covered_under_lease(next) => {}
+            () = confirmed => {}
+        }
+    }
+
+    /// Ready once the copy has reached `offset`, and this node has a lease after that.
+    fn covered_under_lease(&self, offset: u64) -> impl Future<Output = Option<()>> + use<> {
+        let (mut covered, mut renewals) = (self.covered(), self.renewals.subscribe());
+        async move {
+            covered.wait_for(|to| *to >= offset).await.ok()?;
+            renewals.wait_for(|until| now() < *until).await.ok()
+        }
+    }
 }
 
 impl DurabilityTracker for ReplyTracker {
@@ -268,18 +365,13 @@ impl DurabilityTracker for ReplyTracker {
     }
 
     fn confirm(&self, offset: u64) -> BoxFuture<'static, io::Result<()>> {
-        let (standbys, mut covered, mut renewals) =
-            (self.standbys.clone(), self.covered(), self.renewals.subscribe());
         // A silent standby must not hold replies once the lease is back.
-        let leased = async move {
-            covered.wait_for(|to| *to >= offset).await?;
-            renewals.wait_for(|until| now() < *until).await
-        };
+        let (standbys, leased) = (self.standbys.clone(), self.covered_under_lease(offset));
         Box::pin(async move {
             tokio::select! {
                 biased;
                 confirmed = standbys.confirm(offset) => confirmed.map(drop),
-                Ok(()) = leased => Ok(()),
+                Some(()) = leased => Ok(()),
             }
         })
     }

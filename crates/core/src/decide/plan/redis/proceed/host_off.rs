@@ -14,8 +14,10 @@ pub(super) fn contradiction(c: &Context<'_>, t: &Transition) -> Option<String> {
         return None;
     }
     // After the cluster was founded anew, the operator has only confirmed that the servers are stopped.
-    let counts =
-        |member: &&crate::MemberName| !t.is_by_rule() || host::server_runs(c.group, member, c.view, c.now);
+    let counts = |member: &&crate::MemberName| {
+        host::server_runs(c.group, member, c.view, c.now)
+            || !(t.is_by_rule() || host::seems_stopped(c.group, member, c.view, c.now))
+    };
     t.declared_off().filter(counts).find_map(|member| {
         Some(format!(
             "the host of {member} is not off: {}",

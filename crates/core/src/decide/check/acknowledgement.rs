@@ -1,0 +1,82 @@
+//! Whether the gates of a Redis group would still acknowledge writes after a change of its members, its keys or the nodes.
+
+use crate::decide::standby_confirmation;
+use crate::decide::writes::absent;
+use crate::state::findings::Remedy;
+use crate::view::Facts;
+use crate::{Group, GroupSpec, MemberSpec, NodeId};
+
+/// Why a change would stop writes that pass now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WouldStop {
+    /// What the group would lack.
+    pub reason: String,
+    /// What makes the change harmless.
+    pub remedy: String,
+}
+
+/// Why the group would stop with `next` as its spec, and without the node `leaving`. None if it has stopped already.
+pub fn would_stop(
+    facts: &Facts<'_>,
+    group: &Group,
+    next: &GroupSpec,
+    leaving: Option<NodeId>,
+) -> Option<WouldStop> {
+    let Facts { state, view, now, .. } = *facts;
+    let name = &group.spec.name;
+    let gates = state.admin.journal.progress.gate_nodes.get(name).filter(|_| group.spec.is_redis())?;
+    let serves = |node: &&NodeId| {
+        let report = view.gates.get(&(name.clone(), **node));
+        view.is_heard(**node, now) && report.is_some_and(|report| report.shut_since.is_none())
+    };
+    let serving: Vec<NodeId> = gates.iter().filter(serves).copied().collect();
+    if serving.is_empty() || !has_second_site(facts, group, &group.spec, None) {
+        return None;
+    }
+    if leaving.is_some_and(|node| serving == [node]) {
+        let reason = format!("it has the last gate that serves {name}");
+        return Some(WouldStop { reason, remedy: "let another node's gate serve first".to_owned() });
+    }
+    if has_second_site(facts, group, next, leaving) {
+        return None;
+    }
+    let stays = |member: &MemberSpec| next.members.contains(member);
+    let missing = group
+        .spec
+        .members
+        .iter()
+        .filter(|member| stays(member))
+        .filter_map(|member| absent::work(group, member, view, now));
+    let add = Remedy::repair("add a member at another site and wait until it has its data");
+    let remedies: Vec<Remedy> = missing.chain([add, Remedy::degrade()]).collect();
+    Some(WouldStop {
+        reason: format!(
+            "writes to {name} would stop: each needs a copy at a second site, and no standby that is left confirms one"
+        ),
+        remedy: format!("first {}", Remedy::any_of(&remedies)?),
+    })
+}
+
+/// Whether replies need no second site under `spec`, or would get it from the standbys that follow now.
+fn has_second_site(
+    &Facts { view, now, .. }: &Facts<'_>,
+    group: &Group,
+    spec: &GroupSpec,
+    leaving: Option<NodeId>,
+) -> bool {
+    let Some((primary, home)) = group.primary.as_ref().zip(group.primary_member()) else { return true };
+    let follows = |member: &MemberSpec| {
+        let is_same = group.spec.member(&member.name).is_some_and(|before| before.address == member.address);
+        let answer = view.answer(&spec.name, &member.name, now).filter(|_| is_same);
+        answer.is_some_and(|(_, status)| standby_confirmation::offset(primary, home, status.into()).is_ok())
+    };
+    // One node is the witness, and another one outside the primary's site keeps the copy.
+    let nodes =
+        || view.nodes.iter().filter(|(node, _)| Some(**node) != leaving && view.is_heard(**node, now));
+    let has_nodes = nodes().count() > 1 && nodes().any(|(_, site)| *site != home.site);
+    let standbys = || spec.members.iter().filter(|member| member.name != home.name);
+    let all_confirm = standbys().all(follows);
+    let mut remote = standbys().filter(|member| member.site != home.site && member.priority > 0);
+    !(Group { spec: spec.clone(), ..group.clone() }).needs_second_site()
+        || (remote.any(follows) && (all_confirm || has_nodes))
+}
