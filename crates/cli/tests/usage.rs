@@ -230,3 +230,23 @@ fn the_demo_says_what_is_missing() {
     let err = String::from_utf8(output.stderr).unwrap();
     assert!(err.contains("PRIMACY_REDIS_SERVER"), "{err}");
 }
+
+/// The simulator of whole nodes runs these files. `PRIMACY_REWRITE=1` writes them anew.
+#[test]
+fn init_writes_the_files_that_the_simulator_runs() {
+    let sites = ["east", "west", "north", "south", "hill", "coast"];
+    let sites: Vec<String> =
+        (1..).zip(sites).map(|(number, site)| format!("{site}=192.0.2.{number}")).collect();
+    let dir = tempfile::tempdir().unwrap();
+    let args = ["init", "--no-tls", "--backup", "/backups", "--sites", &sites.join(",")];
+    primacy().args(args).current_dir(dir.path()).assert().success();
+    let installation = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/cluster-sim/installation");
+    for (written, simulated) in [("east/node.toml", "node.toml"), ("groups.toml", "groups.toml")] {
+        let (text, simulated) =
+            (std::fs::read_to_string(dir.path().join(written)).unwrap(), installation.join(simulated));
+        if std::env::var_os("PRIMACY_REWRITE").is_some() {
+            std::fs::write(&simulated, &text).unwrap();
+        }
+        assert_eq!(text, std::fs::read_to_string(simulated).unwrap());
+    }
+}

@@ -56,7 +56,10 @@ const PERMITTED: &[(&str, &str)] = &[
     ("testbed", ""),
     ("wan", "testbed"),
     ("sim", "core resp"),
-    ("cluster-sim", "core runtime wire storage consensus resp redis config node node-api sim"),
+    (
+        "cluster-sim",
+        "core runtime wire storage consensus resp redis config node node-api backup-store backup-restore sim",
+    ),
     (
         "cli",
         "core client config node node-api wire tls redis sentinel show testbed backup-store backup-restore",

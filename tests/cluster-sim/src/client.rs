@@ -22,17 +22,8 @@ fn marked(mark: u64) -> Command {
     }
 }
 
-/// What a client does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Workload {
-    /// The client proposes changes and reads.
-    Writes,
-    /// The client only reads, because whole nodes propose changes themselves.
-    Reads,
-}
-
 /// Runs client number `client` until `until_us`.
-pub(crate) async fn run(cluster: Cluster, client: u64, workload: Workload, until_us: u64) {
+pub(crate) async fn run(cluster: Cluster, client: u64, until_us: u64) {
     let mut dice = Dice::new(cluster.setup().seed, 400 + client);
     let mut written = 0;
     while cluster.executor().now_us() < until_us {
@@ -41,12 +32,12 @@ pub(crate) async fn run(cluster: Cluster, client: u64, workload: Workload, until
         let Some(node) = choose_node(&cluster, &mut dice) else { continue };
         let within = Duration::from_millis(dice.range(20, 2_000));
         let asked = match dice.below(10) {
-            0..6 if workload == Workload::Writes => {
+            0..6 => {
                 written += 1;
                 let mark = (client + 1) * 1_000_000 + written;
                 primacy_runtime::timeout(PATIENCE, propose(&cluster, &node, mark, within)).await
             }
-            0..8 => primacy_runtime::timeout(PATIENCE, read_by_quorum(&cluster, &node, within)).await,
+            6..8 => primacy_runtime::timeout(PATIENCE, read_by_quorum(&cluster, &node, within)).await,
             _ => primacy_runtime::timeout(PATIENCE, read_by_lease(&cluster, &node)).await,
         };
         if asked.is_err() {

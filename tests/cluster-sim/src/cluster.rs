@@ -6,7 +6,8 @@ use crate::disk::SimulatedDisk;
 use crate::executor::{Clock, Executor, Place, WORLD};
 use crate::net::Net;
 use crate::setup::Setup;
-use crate::whole::{self, Servers};
+use crate::whole::{self, Installation, Scene};
+use futures::FutureExt;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_consensus::{Consensus, HaltReason, StartError};
 use primacy_core::NodeId;
@@ -45,8 +46,8 @@ struct Shared {
     setup: Setup,
     defect: Option<Defect>,
     checker: Arc<Mutex<Checker>>,
-    /// The Redis servers, in a run with whole nodes.
-    servers: Option<Servers>,
+    /// Set in a run with whole nodes.
+    installation: Option<Arc<Installation>>,
     nodes: Mutex<Nodes>,
 }
 
@@ -74,6 +75,7 @@ impl Cluster {
         setup: Setup,
         defect: Option<Defect>,
         checker: Arc<Mutex<Checker>>,
+        installation: Option<Arc<Installation>>,
     ) -> Self {
         let nodes = Nodes {
             dice: Dice::new(setup.seed, 104),
@@ -85,8 +87,15 @@ impl Cluster {
             frozen_us: BTreeMap::new(),
             next: setup.nodes + 1,
         };
-        let servers = if setup.whole { Servers::new(&setup) } else { None };
-        Self(Arc::new(Shared { executor, net, setup, defect, checker, servers, nodes: Mutex::new(nodes) }))
+        Self(Arc::new(Shared {
+            executor,
+            net,
+            setup,
+            defect,
+            checker,
+            installation,
+            nodes: Mutex::new(nodes),
+        }))
     }
 
     fn nodes(&self) -> MutexGuard<'_, Nodes> {
@@ -103,9 +112,9 @@ impl Cluster {
         &self.0.net
     }
 
-    /// The Redis servers, in a run with whole nodes.
-    pub(crate) fn servers(&self) -> Option<&Servers> {
-        self.0.servers.as_ref()
+    /// Set in a run with whole nodes.
+    pub(crate) fn scene(&self) -> Option<Scene> {
+        Some(Scene { cluster: self.clone(), installation: self.0.installation.clone()? })
     }
 
     /// The setup.
@@ -157,28 +166,28 @@ impl Cluster {
         }
         let first_us = primacy_runtime::FIRST_MOMENT.0 + nodes.dice.below(1_000_000);
         drop(nodes);
-        let whole = self.servers().and_then(|_| whole::node_config(self.setup(), node, self.defect()));
-        let Some(config) = self.setup().config(node, whole.as_ref()) else { return };
+        let whole = self.scene().and_then(|scene| Some((scene.files.node_config(node)?, scene)));
+        let Some(config) = self.setup().config(node, whole.as_ref().map(|(config, _)| config)) else {
+            return;
+        };
         let fast_ppm = self.setup().drift_ppm(node, self.defect());
         let clock = Clock { began_us: self.executor().now_us(), first_us, fast_ppm };
         let place = self.executor().begin(node, clock);
         self.net().lit(node);
         self.trace(|| format!("node {node} starts"));
         let cluster = self.clone();
+        let joining = async move {
+            let opened = primacy_storage::open_on(disk.mount()).map_err(StartError::Storage)?;
+            let consensus = Consensus::start_on(config, cluster.net().transport(node), opened).await?;
+            cluster.come_up(place, consensus.clone());
+            Ok(consensus)
+        };
+        let cluster = self.clone();
         self.executor().spawn_at(place, async move {
-            let transport = cluster.net().transport(node);
-            let started = match primacy_storage::open_on(disk.mount()) {
-                Ok(opened) => Consensus::start_on(config, transport, opened).await,
-                Err(error) => Err(StartError::Storage(error)),
-            };
-            match started {
-                Ok(consensus) => {
-                    cluster.come_up(place, consensus.clone());
-                    if let Some(config) = whole {
-                        whole::run_node(cluster, place, config, consensus).await;
-                    }
-                }
-                Err(error) => cluster.refused(node, &error),
+            if let Some((config, scene)) = whole {
+                whole::run_node(scene, place, config, joining.boxed()).await;
+            } else if let Err(error) = joining.await {
+                cluster.refused(node, &error);
             }
         });
     }
@@ -297,6 +306,12 @@ impl Cluster {
     /// The process of `node`, if it has started completely.
     pub(crate) fn process(&self, node: u64) -> Option<RunningNode> {
         self.nodes().running_node.get(&node).cloned()
+    }
+
+    /// Whether the process of `node` has started completely, and is not frozen.
+    pub(crate) fn is_awake(&self, node: u64) -> bool {
+        let nodes = self.nodes();
+        nodes.running_node.contains_key(&node) && !nodes.frozen_us.contains_key(&node)
     }
 
     /// The process that leads with a valid quorum lease.

@@ -9,6 +9,7 @@
 use crate::client;
 use crate::cluster::{Cluster, Crash, RunningNode};
 use crate::executor::Clock;
+use crate::net::Firewall;
 use crate::operator;
 use crate::setup::peer;
 use primacy_consensus::{Consensus, HaltReason, Member, NodeChange, Peer};
@@ -121,7 +122,7 @@ pub(crate) async fn hurt_a_follower(cluster: &Cluster) {
         cluster.replace_disk(follower.0, image);
         cluster.checker().set_back = Some(follower.0);
     } else {
-        cluster.net().close_port(follower.0);
+        cluster.net().set_node_port(follower.0, Firewall::Refuses);
     }
     cluster.start(follower.0);
     let until_us = cluster.executor().now_us() + KNOWN_WITHIN_US;

@@ -41,7 +41,7 @@ pub enum Defect {
     SetBackUntold,
     /// The call that proves an address comes from the same host, and so passes its firewall.
     OwnCallCounts,
-    /// Nodes keep leases for longer than the leader waits, so that a witness outlives its lease.
+    /// The clock of the first node is so slow that it keeps its leases for longer than the leader waits.
     LongLease,
     /// A server reports that it is fenced and refuses the write that tests the fence, but
     /// accepts all other writes.
@@ -54,17 +54,35 @@ pub enum Defect {
     GapInStream,
     /// A primary reports the offset that it had seconds ago.
     StaleOffset,
+    /// `status` always says that writes pass.
+    StatusIsCalm,
+    /// `status` forecasts a tenth of each time.
+    ForecastIsRosy,
+    /// The record lacks the outages that are no failover.
+    OutageForgotten,
+    /// The remedies of `status` name no host.
+    RemedyIsVague,
+    /// A member is removed without the checks of the API.
+    ChecksSkipped,
+    /// The store damages some objects, and says nothing.
+    StoreSpoils,
 }
 
 impl Defect {
     /// The defects around whole nodes.
-    pub const OF_WHOLE_NODES: [Defect; 6] = [
+    pub const OF_WHOLE_NODES: [Defect; 12] = [
         Defect::LongLease,
         Defect::FenceMadeUp,
         Defect::SilenceCounts,
         Defect::BootsOpen,
         Defect::GapInStream,
         Defect::StaleOffset,
+        Defect::StatusIsCalm,
+        Defect::ForecastIsRosy,
+        Defect::OutageForgotten,
+        Defect::RemedyIsVague,
+        Defect::ChecksSkipped,
+        Defect::StoreSpoils,
     ];
 
     /// The defects around consensus.
@@ -145,4 +163,30 @@ pub(crate) fn on_granted(
         }
         answer
     }
+}
+
+/// Changes the status that an operator reads.
+pub(crate) fn on_status(defect: Option<Defect>, status: &mut v1::GroupStatus) {
+    let Some(assessment) = &mut status.assessment else { return };
+    match defect {
+        Some(Defect::StatusIsCalm) => "pass".clone_into(&mut assessment.writes),
+        Some(Defect::ForecastIsRosy) => {
+            for forecast in status.outlook.iter_mut().flat_map(|outlook| &mut outlook.forecasts) {
+                forecast.ms = forecast.ms.map(|ms| ms / 10);
+            }
+        }
+        Some(Defect::RemedyIsVague) => {
+            for finding in &mut assessment.findings {
+                finding.remedies =
+                    vec![v1::Remedy { text: "bring a standby back".to_owned(), ..v1::Remedy::default() }];
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Whether an operator gets this record.
+pub(crate) fn keeps_record(defect: Option<Defect>, record: &v1::RecoveryRecord) -> bool {
+    let is_outage = record.period.as_ref().is_some_and(|period| period.kind() == v1::PeriodKind::Outage);
+    !(is_outage && defect == Some(Defect::OutageForgotten))
 }

@@ -41,6 +41,8 @@ struct Content {
     executor: Executor,
     dice: Dice,
     speed: Speed,
+    is_full: bool,
+    was_full: bool,
     disk_defects: DiskDefects,
     log: Log,
     /// Batches that the disk has received and not written yet.
@@ -120,6 +122,8 @@ impl SimulatedDisk {
             executor,
             dice,
             speed,
+            is_full: false,
+            was_full: false,
             disk_defects,
             log: Log::default(),
             under_way: Vec::new(),
@@ -136,6 +140,17 @@ impl SimulatedDisk {
     /// Changes the speed of the disk.
     pub(crate) fn set_speed(&self, speed: Speed) {
         self.content().speed = speed;
+    }
+
+    /// Sets whether the disk refuses every write.
+    pub(crate) fn set_full(&self, is_full: bool) {
+        let mut content = self.content();
+        (content.is_full, content.was_full) = (is_full, true);
+    }
+
+    /// Whether the disk is full, or was so.
+    pub(crate) fn was_full(&self) -> bool {
+        self.content().was_full
     }
 
     /// The process or the power is lost. Batches under way may be written or not.
@@ -162,6 +177,8 @@ impl SimulatedDisk {
     pub(crate) fn image(&self) -> SimulatedDisk {
         let mut content = self.content();
         Self(Arc::new(Mutex::new(Content {
+            is_full: false,
+            was_full: false,
             executor: content.executor.clone(),
             dice: Dice::new(content.dice.below(u64::MAX), 200),
             speed: content.speed,
@@ -279,6 +296,14 @@ impl Disk for Writer {
         self.bytes = 0;
         let batch = std::mem::take(&mut self.batch);
         let mut content = self.disk.content();
+        if content.is_full {
+            content.under_way.clear();
+            return Err(StorageError::Io {
+                path: "log".into(),
+                doing: "write",
+                source: std::io::ErrorKind::StorageFull.into(),
+            });
+        }
         content.under_way.extend(batch);
         for change in std::mem::take(&mut content.under_way) {
             if content.disk_defects.affects(&change) {

@@ -6,7 +6,6 @@ use crate::disk::Speed;
 use crate::net::LinkQuality;
 use crate::operator;
 use crate::setup::Setup;
-use crate::whole;
 use primacy_sim::Dice;
 use std::fmt;
 use std::time::Duration;
@@ -94,13 +93,6 @@ pub(crate) enum Kind {
         /// Whether only the messages to the other node are lost.
         one_way: bool,
     },
-    /// A fault of a Redis server, or a request of an operator.
-    Server {
-        /// The kind of the fault.
-        kind: whole::fault::Kind,
-        /// Whether the fault hits the primary, instead of the server at the node's site.
-        primary: bool,
-    },
 }
 
 impl fmt::Display for Fault {
@@ -113,11 +105,16 @@ impl fmt::Display for Fault {
 /// The number of kinds.
 const KINDS: u64 = 16;
 
-/// The kinds that replace a node. Runs with whole nodes leave them out, because the site of the old node
-/// would have no node afterwards.
-const EXCHANGES: [u64; 2] = [13, 14];
+/// The number of the first kind that replaces a node.
+const FIRST_EXCHANGE: u64 = 13;
 
 impl Kind {
+    /// A kind that leaves each site its node.
+    pub(crate) fn draw_for_whole_nodes(dice: &mut Dice) -> Kind {
+        let number = dice.below(FIRST_EXCHANGE);
+        Kind::draw(dice, number)
+    }
+
     fn draw(dice: &mut Dice, number: u64) -> Kind {
         match number {
             0 => Kind::Isolate { with_next: dice.chance(30) },
@@ -135,8 +132,7 @@ impl Kind {
             12 => Kind::Snapshot,
             13 => Kind::Replace,
             14 => Kind::Empty,
-            15 => Kind::Pair { one_way: dice.chance(40) },
-            more => Kind::Server { kind: whole::fault::Kind::of(more - KINDS), primary: dice.chance(70) },
+            _ => Kind::Pair { one_way: dice.chance(40) },
         }
     }
 
@@ -159,7 +155,6 @@ impl Kind {
             Kind::Replace => "replace",
             Kind::Empty => "empty",
             Kind::Pair { .. } => "pair",
-            Kind::Server { kind, .. } => kind.name(),
         }
     }
 }
@@ -170,13 +165,11 @@ const QUIET_US: u64 = 2_000_000;
 /// The faults of a seed.
 pub(crate) fn plan(setup: &Setup) -> Vec<Fault> {
     let mut dice = Dice::new(setup.seed, 105);
-    let kinds = if setup.whole { KINDS + whole::fault::KINDS } else { KINDS };
-    let possible = (0..kinds).filter(|kind| !setup.whole || !EXCHANGES.contains(kind));
-    let allowed: Vec<u64> = possible.filter(|_| dice.chance(55)).collect();
+    let allowed: Vec<u64> = (0..KINDS).filter(|_| dice.chance(55)).collect();
     let count = if allowed.is_empty() { 0 } else { dice.range(3, 12) };
     let mut faults: Vec<Fault> = (0..count)
         .map(|_| {
-            let at_us = setup.idle_us + dice.range(QUIET_US, setup.calm_us - setup.idle_us);
+            let at_us = dice.range(QUIET_US, setup.calm_us);
             let lasts_us = dice.pick(&[30_000, 500_000, 1_500_000, 4_000_000]) * dice.range(50, 150) / 100;
             let target = if dice.chance(50) {
                 FaultTarget::Leader
@@ -202,9 +195,20 @@ pub(crate) async fn strike(cluster: Cluster, fault: Fault) {
     };
     cluster.checker().count(fault.kind.name());
     cluster.trace(|| format!("-- node {node}: {:?}", fault.kind));
-    let over = executor.sleep_until_us(fault.at_us + fault.lasts_us);
+    let until_us = fault.at_us + fault.lasts_us;
+    inflict(&cluster, fault.kind, node, until_us, executor.sleep_until_us(until_us)).await;
+}
+
+/// Begins a fault at `node`, and repairs its damage once `over` completes. That is at `until_us` at the latest.
+pub(crate) async fn inflict(
+    cluster: &Cluster,
+    kind: Kind,
+    node: u64,
+    until_us: u64,
+    over: impl Future<Output = ()>,
+) {
     let others: Vec<u64> = cluster.known().into_iter().filter(|other| *other != node).collect();
-    match fault.kind {
+    match kind {
         Kind::Isolate { with_next } => {
             let next = if with_next { others.iter().find(|other| **other > node).copied() } else { None };
             let far: Vec<u64> = others.into_iter().filter(|other| Some(*other) != next).collect();
@@ -213,45 +217,45 @@ pub(crate) async fn strike(cluster: Cluster, fault: Fault) {
                 .flat_map(|other| [Some(node), next].into_iter().flatten().map(|near| (near, *other)))
                 .flat_map(|(near, other)| [(near, other), (other, near)])
                 .collect();
-            cut(&cluster, &ways);
+            cut(cluster, &ways);
             over.await;
-            mend(&cluster, &ways);
+            mend(cluster, &ways);
         }
         Kind::Pair { one_way } => {
             let Some(other) = others.iter().find(|other| **other > node).or(others.first()) else { return };
             let there = (node, *other);
             let ways = if one_way { vec![there] } else { vec![there, (*other, node)] };
-            cut(&cluster, &ways);
+            cut(cluster, &ways);
             over.await;
-            mend(&cluster, &ways);
+            mend(cluster, &ways);
         }
         Kind::OneWay { mute } => {
             let ways: Vec<(u64, u64)> =
                 others.iter().map(|other| if mute { (node, *other) } else { (*other, node) }).collect();
-            cut(&cluster, &ways);
+            cut(cluster, &ways);
             over.await;
-            mend(&cluster, &ways);
+            mend(cluster, &ways);
         }
         Kind::Flap { half_ms } => {
             let ways: Vec<(u64, u64)> =
                 others.iter().flat_map(|other| [(node, *other), (*other, node)]).collect();
-            while executor.now_us() < fault.at_us + fault.lasts_us {
-                cut(&cluster, &ways);
+            while cluster.executor().now_us() < until_us {
+                cut(cluster, &ways);
                 primacy_runtime::sleep(Duration::from_millis(half_ms)).await;
-                mend(&cluster, &ways);
+                mend(cluster, &ways);
                 primacy_runtime::sleep(Duration::from_millis(half_ms)).await;
             }
         }
         Kind::Slow { ms } => {
             let link_quality = LinkQuality { delay_max_us: ms * 1_000, ..cluster.setup().link_quality };
-            degrade_links(&cluster, node, &others, link_quality, over).await;
+            degrade_links(cluster, node, &others, link_quality, over).await;
         }
         Kind::Loss { percent } => {
             let link_quality = LinkQuality { loss_percent: percent, ..cluster.setup().link_quality };
-            degrade_links(&cluster, node, &others, link_quality, over).await;
+            degrade_links(cluster, node, &others, link_quality, over).await;
         }
         Kind::Kill | Kind::PowerLoss => {
-            cluster.kill(node, if fault.kind == Kind::PowerLoss { Crash::Host } else { Crash::Process });
+            cluster.kill(node, if kind == Kind::PowerLoss { Crash::Host } else { Crash::Process });
             over.await;
             cluster.start(node);
         }
@@ -282,16 +286,15 @@ pub(crate) async fn strike(cluster: Cluster, fault: Fault) {
             }
         }
         Kind::EndLines => cluster.net().close_idle_connections(),
-        Kind::Transfer { named } => operator::transfer(&cluster, named.then_some(node)).await,
+        Kind::Transfer { named } => operator::transfer(cluster, named.then_some(node)).await,
         Kind::Snapshot => {
             for running_node in cluster.running_node() {
                 let taking = cluster.clone();
                 cluster.beside(async move { operator::snapshot(&taking, &running_node).await });
             }
         }
-        Kind::Replace => operator::replace(&cluster, node).await,
-        Kind::Empty => empty(&cluster, node).await,
-        Kind::Server { kind, primary } => whole::fault::strike(&cluster, kind, node, primary, over).await,
+        Kind::Replace => operator::replace(cluster, node).await,
+        Kind::Empty => empty(cluster, node).await,
     }
 }
 

@@ -1,17 +1,19 @@
 //! One run of a seed, from the first step to the result.
 
 use crate::check::Checker;
-use crate::client::{self, Workload};
+use crate::client;
 use crate::cluster::Cluster;
 use crate::converge;
 use crate::copies;
 use crate::defect::Defect;
 use crate::executor::{Executor, Step, WORLD};
-use crate::fault::{self, Fault};
+use crate::fault;
 use crate::net::{Net, SITES_MAX};
 use crate::setup::Setup;
-use crate::whole;
+use crate::whole::{self, Incident, Installation, Plan, Scene};
 use crate::world::World;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use primacy_sim::driver::{Options, Outcome, Simulator};
 use std::cell::RefCell;
@@ -26,6 +28,8 @@ pub struct ClusterSimulator {
     pub defect: Option<Defect>,
     /// Whether to run whole nodes with Redis servers, instead of consensus alone.
     pub whole: bool,
+    /// A staged incident of whole nodes, in place of random faults.
+    pub incident: Option<Incident>,
 }
 
 /// What must occur in hundreds of runs of consensus.
@@ -35,9 +39,11 @@ const WANTED: &str = "acknowledged added batches_lost blackout closed_port copie
     replace slow slow_disk snapshot snapshots_by_hand snapshots_sent transfer transferred unanswered";
 
 /// What must occur in hundreds of runs of whole nodes.
-const WANTED_OF_WHOLE_NODES: &str = "blackout failed_over flap freeze helped isolate kill losses one_way pair \
-    power_loss relied_on_vouches rescued server_freeze server_kill server_power_loss site_loss slow slow_disk snapshot suspend \
-    switched_over switchover transferred writes_acknowledged written written_after_thaw";
+const WANTED_OF_WHOLE_NODES: &str = "all_nodes apply blackout clock_off drill evacuation failed_over flap forecasts_tried freeze \
+    gaps_compared gate_reads helped host_disk isolate kill line losses member_removed moments_restored node_port \
+    node_removed node_stop one_way power_cut power_loss relied_on_vouches remedies_followed rescued routines_tried \
+    server_disk server_freeze server_kill server_port server_power_loss site_loss slow slow_disk snapshot statuses_compared \
+    store suspend switched_over switchover transferred writes_acknowledged written written_after_thaw";
 
 impl Simulator for ClusterSimulator {
     const RUNS_ENOUGH: u64 = 500;
@@ -53,9 +59,8 @@ impl Simulator for ClusterSimulator {
 
     fn run(&self, seed: u64, options: &Options) -> Outcome {
         watch_panics();
-        RUNNING.with(|running| *running.borrow_mut() = true);
         let outcome = run_watched(seed, *self, options);
-        RUNNING.with(|running| *running.borrow_mut() = false);
+        RUNNING.set(None);
         outcome
     }
 }
@@ -70,7 +75,7 @@ fn watch_panics() {
     ONCE.call_once(|| {
         let former = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
-            let simulated = RUNNING.with(|running| *running.borrow());
+            let simulated = RUNNING.with_borrow(Option::is_some);
             if simulated {
                 PANIC.with(|held| held.borrow_mut().get_or_insert_with(|| info.to_string()).truncate(2_000));
             } else {
@@ -81,22 +86,36 @@ fn watch_panics() {
 }
 
 thread_local! {
-    static RUNNING: RefCell<bool> = const { RefCell::new(false) };
+    static RUNNING: RefCell<Option<Executor>> = const { RefCell::new(None) };
+}
+
+/// The time of the run on this thread, and the node whose task runs.
+pub fn time_and_place() -> String {
+    let words = |run: &Executor| format!("{:>11.6}  n{}", run.now_us() as f64 / 1e6, run.here().node);
+    RUNNING.with_borrow(|running| running.as_ref().map(words).unwrap_or_default())
 }
 
 fn run_watched(seed: u64, simulator: ClusterSimulator, options: &Options) -> Outcome {
-    let ClusterSimulator { defect, whole } = simulator;
+    let ClusterSimulator { defect, whole, incident } = simulator;
     let setup = Setup::new(seed, whole, defect);
+    let setup = if incident.is_some() { setup.staged() } else { setup };
     let executor = Executor::new(seed, setup.pace);
+    RUNNING.set(Some(executor.clone()));
     let checker = Arc::new(Mutex::new(Checker::new(options.told)));
     let net = Net::new(executor.clone(), seed, setup.link_quality, defect);
-    let world = World { executor: executor.clone(), net: net.clone() };
+    let plan = whole.then(|| Plan::new(&setup, incident));
+    let installation = plan.as_ref().and_then(|plan| Installation::new(&setup, plan, defect)).map(Arc::new);
+    let world = World { executor: executor.clone(), net: net.clone(), installation: installation.clone() };
     let _installed = primacy_runtime::install(Arc::new(world));
-    let cluster = Cluster::new(executor.clone(), net.clone(), setup.clone(), defect, checker.clone());
-    let faults: Vec<(usize, Fault)> =
-        fault::plan(&setup).into_iter().enumerate().filter(|(i, _)| !options.without.contains(i)).collect();
+    let cluster = Cluster::new(executor.clone(), net.clone(), setup, defect, checker.clone(), installation);
     let done = Arc::new(AtomicBool::new(false));
-    begin(&cluster, &faults, &done);
+    (1..=cluster.setup().nodes).for_each(|node| cluster.start(node));
+    let (faults, course) = match plan {
+        Some(plan) => plan_whole_run(&cluster, plan, options),
+        None => plan_consensus_run(&cluster, options),
+    };
+    let ending = done.clone();
+    cluster.beside(course.map(move |()| ending.store(true, Ordering::Relaxed)));
     drive(&cluster, &checker, &done);
     let simulated_us = executor.now_us();
     let (events, hash) = executor.trace();
@@ -111,59 +130,60 @@ fn run_watched(seed: u64, simulator: ClusterSimulator, options: &Options) -> Out
         hash,
         events,
         simulated_us,
-        faults: faults.iter().map(|(number, fault)| (*number, fault.to_string())).collect(),
+        faults,
         counts,
         transcript: checker.transcript(),
     }
 }
 
-fn begin(cluster: &Cluster, faults: &[(usize, Fault)], done: &Arc<AtomicBool>) {
-    (1..=cluster.setup().nodes).for_each(|node| cluster.start(node));
-    for (_, fault) in faults {
-        cluster.beside(fault::strike(cluster.clone(), *fault));
-    }
-    let calm_us = cluster.setup().calm_us;
-    let (clients, workload) = if cluster.setup().whole {
-        whole::begin(cluster);
-        (1, Workload::Reads)
-    } else {
-        cluster.beside(copies::start_copy(cluster.clone()));
-        (cluster.setup().clients, Workload::Writes)
-    };
-    for client in 0..clients {
-        cluster.beside(client::run(cluster.clone(), client, workload, calm_us + converge::WITHIN_US));
-    }
-    let (ending, done) = (cluster.clone(), done.clone());
-    cluster.beside(async move {
-        ending.executor().sleep_until_us(calm_us).await;
-        if ending.setup().whole {
-            whole::converge::watch(&ending).await;
-        } else {
-            converge::watch(&ending).await;
-            copies::hurt_a_follower(&ending).await;
+/// The faults of a run with their numbers, and what ends the run.
+type PlannedRun = (Vec<(usize, String)>, BoxFuture<'static, ()>);
+
+fn plan_consensus_run(cluster: &Cluster, options: &Options) -> PlannedRun {
+    let mut faults = Vec::new();
+    for (number, fault) in fault::plan(cluster.setup()).into_iter().enumerate() {
+        if !options.without.contains(&number) {
+            faults.push((number, fault.to_string()));
+            cluster.beside(fault::strike(cluster.clone(), fault));
         }
-        done.store(true, Ordering::Relaxed);
-    });
+    }
+    let (calm_us, cluster) = (cluster.setup().calm_us, cluster.clone());
+    cluster.beside(copies::start_copy(cluster.clone()));
+    for client in 0..cluster.setup().clients {
+        cluster.beside(client::run(cluster.clone(), client, calm_us + converge::WITHIN_US));
+    }
+    let course = async move {
+        cluster.executor().sleep_until_us(calm_us).await;
+        converge::watch(&cluster).await;
+        copies::hurt_a_follower(&cluster).await;
+    };
+    (faults, course.boxed())
+}
+
+fn plan_whole_run(cluster: &Cluster, mut plan: Plan, options: &Options) -> PlannedRun {
+    plan.faults.retain(|(number, _)| !options.without.contains(number));
+    let faults = plan.faults.iter().map(|(number, fault)| (*number, fault.to_string())).collect();
+    cluster.trace(|| format!("{:?}\n{}", cluster.setup().link_quality, plan.describe()));
+    let has_files =
+        |scene: &Scene| (1..=cluster.setup().nodes).all(|node| scene.files.node_config(node).is_some());
+    let Some(scene) = cluster.scene().filter(has_files) else {
+        cluster.checker().violate("starts", 0, "the files of the installation cannot be used".to_owned());
+        return (faults, std::future::ready(()).boxed());
+    };
+    (faults, whole::run_course(scene, plan).boxed())
 }
 
 fn drive(cluster: &Cluster, checker: &Arc<Mutex<Checker>>, done: &AtomicBool) {
-    let executor = cluster.executor().clone();
+    let (executor, scene) = (cluster.executor().clone(), cluster.scene());
     while !done.load(Ordering::Relaxed) {
         let step = executor.step();
-        let now_us = executor.now_us();
         let mut found = match step {
             Step::Ran(place) if place.node != WORLD => {
-                if let Some(running_node) =
-                    cluster.process(place.node).filter(|running_node| running_node.place == place)
+                if let Some(scene) = &scene {
+                    place.node.checked_sub(SITES_MAX).inspect(|site| scene.look_at_server(*site));
+                } else if let Some(running_node) = cluster.process(place.node).filter(|it| it.place == place)
                 {
-                    let mut checker = checker.lock();
-                    checker.look(&executor, &running_node, || cluster.running_node());
-                    if let Some(servers) = cluster.servers() {
-                        running_node.consensus.read(|state| checker.follow_group(now_us, servers, state));
-                    }
-                } else if let Some(servers) = cluster.servers().filter(|_| place.node > SITES_MAX) {
-                    let mut checker = checker.lock();
-                    checker.look_at_servers(now_us, servers, place.node - SITES_MAX);
+                    checker.lock().look(&executor, &running_node, || cluster.running_node());
                 }
                 None
             }
@@ -174,7 +194,7 @@ fn drive(cluster: &Cluster, checker: &Arc<Mutex<Checker>>, done: &AtomicBool) {
         found = found.or_else(|| PANIC.with(|held| held.borrow_mut().take()));
         let mut checker = checker.lock();
         if let Some(text) = found {
-            checker.violate("runs", now_us, text);
+            checker.violate("runs", executor.now_us(), text);
         }
         if checker.violation().is_some() {
             return;

@@ -5,6 +5,7 @@ use crate::defect::Defect;
 use crate::disk::{DiskDefects, Speed};
 use crate::executor::Pace;
 use crate::net::LinkQuality;
+use crate::whole::Incident;
 use primacy_config::NodeConfig;
 use primacy_consensus::{Config, Peer, Timings};
 use primacy_core::{NodeId, SiteName};
@@ -17,7 +18,7 @@ use std::time::Duration;
 const DRIFT_PPM_MAX: u64 = 4_000;
 
 /// How many runs of whole nodes begin with an idle group, and for how long.
-const IDLE_PERCENT: u64 = 30;
+const IDLE_PERCENT: u64 = 15;
 const IDLE_US: u64 = 22_000_000;
 
 /// The timings of all runs.
@@ -32,8 +33,6 @@ pub(crate) const TIMINGS: Timings = Timings {
 pub(crate) struct Setup {
     /// The seed.
     pub(crate) seed: u64,
-    /// Whether whole nodes run, with Redis servers.
-    pub(crate) whole: bool,
     /// The number of founding nodes.
     pub(crate) nodes: u64,
     /// How the executor chooses tasks.
@@ -65,13 +64,13 @@ impl Setup {
         let idle_us = if whole && Dice::new(seed, 110).chance(IDLE_PERCENT) { IDLE_US } else { 0 };
         Self {
             seed,
-            whole,
             nodes: dice.pick(&[3, 3, 5]),
             pace: Pace { in_order: dice.chance(20), step_us: dice.pick(&[0, 0, 1, 7]) },
             link_quality: LinkQuality {
                 delay_min_us,
                 delay_max_us: delay_min_us * dice.range(1, 3),
-                loss_percent: dice.pick(&[0, 0, 1]),
+                // A run of whole nodes must be able to rest.
+                loss_percent: dice.pick(&[0, 0, 1]) * u64::from(!whole),
             },
             speed: Speed { sync_min_us, sync_max_us: sync_min_us * dice.range(1, 10) },
             disk_defects: DiskDefects {
@@ -84,6 +83,11 @@ impl Setup {
             idle_us,
             calm_us: idle_us + 1_000_000 * dice.range(12, 24),
         }
+    }
+
+    /// This setup with the three sites and the times of a staged incident.
+    pub(crate) fn staged(self) -> Self {
+        Self { nodes: 3, idle_us: 0, calm_us: Incident::CALM_US, ..self }
     }
 
     /// The consensus configuration of `node`. For a whole node it comes from the node's own configuration.
@@ -107,8 +111,10 @@ impl Setup {
 
     /// How much too fast the clock of `node` runs, in millionths.
     pub(crate) fn drift_ppm(&self, node: u64, defect: Option<Defect>) -> i64 {
-        if defect == Some(Defect::SlowClock) && node == 1 {
-            return -100_000;
+        match defect.filter(|_| node == 1) {
+            Some(Defect::SlowClock) => return -100_000,
+            Some(Defect::LongLease) => return -600_000,
+            _ => {}
         }
         Dice::new(self.seed, 300 + node).below(2 * DRIFT_PPM_MAX + 1).cast_signed()
             - DRIFT_PPM_MAX.cast_signed()

@@ -2,16 +2,20 @@
 //! connections of the network.
 
 use crate::executor::Executor;
-use crate::net::Net;
+use crate::net::{Net, ip_of};
+use crate::whole::Installation;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use primacy_core::{Moment, WallTime};
-use primacy_runtime::{Backend, Job, Stream};
+use primacy_runtime::{Backend, Job, Listener, Socket};
 use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
 
 pub(crate) struct World {
     pub(crate) executor: Executor,
     pub(crate) net: Net,
+    pub(crate) installation: Option<Arc<Installation>>,
 }
 
 impl Backend for World {
@@ -35,8 +39,18 @@ impl Backend for World {
         self.executor.sleep_until(at)
     }
 
-    fn connect(&self, authority: &str) -> BoxFuture<'static, io::Result<Box<dyn Stream>>> {
+    fn connect(&self, authority: &str) -> BoxFuture<'static, io::Result<Socket>> {
         let dialed = self.net.dial(self.executor.here().node, authority);
-        dialed.map(|dialed| dialed.map(|socket| Box::new(socket) as Box<dyn Stream>)).boxed()
+        dialed.map(|dialed| dialed.map(Socket::from)).boxed()
+    }
+
+    fn listen(&self, address: SocketAddr) -> io::Result<Listener> {
+        Ok(self.net.open_port(self.executor.here().node, address.port()))
+    }
+
+    fn free_disk_bytes(&self, host: &str) -> Option<u64> {
+        let site = self.executor.here().node;
+        let installation = self.installation.as_ref().filter(|_| ip_of(site).to_string() == host)?;
+        Some(installation.free_disk_bytes(site))
     }
 }

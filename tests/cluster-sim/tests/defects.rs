@@ -17,7 +17,7 @@ const NOT_FOUND_YET: [Defect; 1] = [Defect::PromiseBroken];
 fn long_every_defect_violates_an_invariant() {
     let mut missed = Vec::new();
     for defect in Defect::ALL.into_iter().filter(|defect| !NOT_FOUND_YET.contains(defect)) {
-        let simulator = ClusterSimulator { defect: Some(defect), whole: false };
+        let simulator = ClusterSimulator { defect: Some(defect), ..ClusterSimulator::default() };
         let span = Span { from: 0, seeds: SEEDS, jobs: 2, violations_max: 1, within: None };
         if many(&span, &simulator, &Options::default()).violations.is_empty() {
             missed.push(defect);

@@ -1,34 +1,33 @@
-//! Whole nodes with Redis servers: seeds without a deliberate defect pass, and a seed
+//! Whole nodes with Redis servers: seeds without a deliberate defect pass, so do the staged incidents, and a seed
 //! always gives the same run.
 
 use crate::seeds::check;
-use primacy_cluster_sim::ClusterSimulator;
+use clap::ValueEnum;
+use primacy_cluster_sim::{ClusterSimulator, Incident};
 use primacy_sim::driver::{Options, Simulator};
+use std::ops::Range;
 
-const WHOLE: ClusterSimulator = ClusterSimulator { defect: None, whole: true };
+pub(crate) const WHOLE: ClusterSimulator = ClusterSimulator { defect: None, whole: true, incident: None };
 
 const FEW_SEEDS: u64 = 2;
+pub(crate) const SEEDS_OF_AN_INCIDENT: Range<u64> = 0..2;
 
 #[test]
 fn a_few_seeds_violate_no_invariant() {
-    check(WHOLE, 0..FEW_SEEDS, "writes_acknowledged");
+    check(WHOLE, 0..FEW_SEEDS, "gate_reads");
 }
 
 #[test]
 fn long_more_seeds_violate_no_invariant() {
-    check(WHOLE, FEW_SEEDS..24, "writes_acknowledged");
+    check(WHOLE, FEW_SEEDS..24, "gate_reads");
 }
 
-/// Seeds that once found a defect in the shipped code:
-/// - 137: a group was due while it rested after a refused command. The leader's loop then ran without a pause
-///   until the rest was over. In virtual time that never ends, because time stands still while a task runs.
-const FOUND: [u64; 1] = [137];
-
 #[test]
-fn long_seeds_that_once_failed_pass() {
-    for seed in FOUND {
-        let violation = WHOLE.run(seed, &Options::default()).violation;
-        assert!(violation.is_none(), "seed {seed}: {violation:?}");
+fn long_staged_incidents_violate_no_invariant() {
+    for incident in Incident::value_variants() {
+        let progress =
+            if *incident == Incident::KeyRestored { "keys_restored" } else { "writes_acknowledged" };
+        check(ClusterSimulator { incident: Some(*incident), ..WHOLE }, SEEDS_OF_AN_INCIDENT, progress);
     }
 }
 

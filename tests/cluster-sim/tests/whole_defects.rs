@@ -1,26 +1,37 @@
-//! Deliberate defects around whole nodes violate an invariant within a few seeds. `whole.rs` checks that the
-//! nodes without a defect pass.
+//! Each deliberate defect around whole nodes violates the invariant that is meant for it. `whole.rs` checks that the same
+//! incidents pass without a defect.
 
-use primacy_cluster_sim::{ClusterSimulator, Defect};
-use primacy_sim::driver::Options;
-use primacy_sim::many::{Span, many};
+use crate::whole::{SEEDS_OF_AN_INCIDENT, WHOLE};
+use primacy_cluster_sim::{ClusterSimulator, Defect, Incident};
+use primacy_sim::driver::{Options, Simulator};
 
-/// The number of seeds that may be needed to find each defect.
-const SEEDS: u64 = 25;
-
-/// The defects that `SEEDS` seeds do not find, because the nodes have a second safeguard against each.
-/// These defects prove nothing.
-const NOT_FOUND_YET: [Defect; 3] = [Defect::LongLease, Defect::SilenceCounts, Defect::StaleOffset];
+const FOUND_BY: [(Defect, Incident, &str); 12] = [
+    (Defect::LongLease, Incident::LocalPrimaryCutOff, "linearizable"),
+    (Defect::FenceMadeUp, Incident::SwitchoverAndRestart, "one_writer"),
+    (Defect::SilenceCounts, Incident::LonePrimaryCutOff, "one_writer"),
+    (Defect::BootsOpen, Incident::SwitchoverAndRestart, "one_writer"),
+    (Defect::GapInStream, Incident::LineToPrimary, "converges"),
+    (Defect::StaleOffset, Incident::PrimaryCutOff, "linearizable"),
+    (Defect::StatusIsCalm, Incident::StandbysDown, "status_is_true"),
+    (Defect::ForecastIsRosy, Incident::SiteLostBehindLine, "forecast_holds"),
+    (Defect::OutageForgotten, Incident::StandbysDown, "history_is_true"),
+    (Defect::RemedyIsVague, Incident::DeathForgotten, "remedy_works"),
+    (Defect::ChecksSkipped, Incident::RemovalBesideLostSite, "routine_is_harmless"),
+    (Defect::StoreSpoils, Incident::FullDisk, "restorable_is_true"),
+];
 
 #[test]
-fn long_every_defect_violates_an_invariant() {
-    let mut missed = Vec::new();
-    for defect in Defect::OF_WHOLE_NODES.into_iter().filter(|defect| !NOT_FOUND_YET.contains(defect)) {
-        let simulator = ClusterSimulator { defect: Some(defect), whole: true };
-        let span = Span { from: 0, seeds: SEEDS, jobs: 2, violations_max: 1, within: None };
-        if many(&span, &simulator, &Options::default()).violations.is_empty() {
-            missed.push(defect);
-        }
+fn long_every_defect_violates_its_invariant() {
+    assert_eq!(FOUND_BY.map(|(defect, ..)| defect), Defect::OF_WHOLE_NODES);
+    for (defect, incident, invariant) in FOUND_BY {
+        let simulator = ClusterSimulator { defect: Some(defect), incident: Some(incident), ..WHOLE };
+        let violation = SEEDS_OF_AN_INCIDENT
+            .into_iter()
+            .find_map(|seed| simulator.run(seed, &Options::default()).violation);
+        assert_eq!(
+            violation.as_ref().map(|found| found.invariant),
+            Some(invariant),
+            "{defect:?}: {violation:?}"
+        );
     }
-    assert!(missed.is_empty(), "{missed:?}");
 }

@@ -8,9 +8,8 @@
 //! The simulation must not change a rule, and no rule may know that it is simulated.
 
 mod client;
-#[cfg(test)]
-#[allow(clippy::unwrap_used, clippy::panic)]
-mod conformance;
+#[allow(clippy::unwrap_used, clippy::panic, clippy::missing_panics_doc)]
+pub mod conformance;
 mod coverage;
 mod defect;
 mod dice;

@@ -14,7 +14,7 @@ pub(crate) use reads::Kind;
 
 use crate::cluster::RunningNode;
 use crate::executor::{Executor, Place};
-use crate::whole::check::Truth;
+use crate::whole::truth::Truth;
 use primacy_consensus::HaltReason;
 use primacy_core::{Event, EventBatch, Revision};
 use primacy_sim::Violation;

@@ -33,7 +33,7 @@ pub(crate) const WORLD: u64 = 0;
 const STEPS_AT_ONCE_MAX: u64 = 2_000_000;
 
 /// The start value of the wall clocks in microseconds.
-const WALL_START_US: u64 = 1_790_000_000_000_000;
+pub(crate) const WALL_START_US: u64 = 1_790_000_000_000_000;
 
 /// One process of a node. A restart creates a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -75,6 +75,8 @@ struct Inner {
     here: Place,
     lives: BTreeMap<u64, u32>,
     clocks: BTreeMap<u64, Clock>,
+    /// How far the time of day is ahead for each node, in microseconds.
+    wall_ahead_us: BTreeMap<u64, i64>,
     frozen: BTreeSet<u64>,
     /// Tasks that wait until their frozen node resumes.
     held: BTreeMap<u64, Vec<Arc<Running>>>,
@@ -111,6 +113,7 @@ impl Executor {
             here: Place { node: WORLD, life: 0 },
             lives: BTreeMap::new(),
             clocks: BTreeMap::new(),
+            wall_ahead_us: BTreeMap::new(),
             frozen: BTreeSet::new(),
             held: BTreeMap::new(),
             tasks: BTreeMap::new(),
@@ -153,6 +156,11 @@ impl Executor {
         let life = inner.lives.entry(node).or_insert(0);
         *life += 1;
         Place { node, life: *life }
+    }
+
+    /// Whether the process `place` has not ended.
+    pub(crate) fn is_alive(&self, place: Place) -> bool {
+        self.inner().lives.get(&place.node) == Some(&place.life)
     }
 
     /// Runs `job` at `place`, unless that process has ended.
@@ -332,9 +340,16 @@ impl Executor {
         Moment(inner.clock().shows(inner.now_us))
     }
 
-    /// The time of day.
+    /// The time of day by the clock of the caller's host.
     pub(crate) fn wall(&self) -> WallTime {
-        WallTime(WALL_START_US + self.now_us())
+        let inner = self.inner();
+        let ahead_us = inner.wall_ahead_us.get(&inner.here.node).copied().unwrap_or(0);
+        WallTime((WALL_START_US + inner.now_us).saturating_add_signed(ahead_us))
+    }
+
+    /// Sets how far the time of day of `node` is ahead of the true time.
+    pub(crate) fn set_wall_ahead(&self, node: u64, ahead_us: i64) {
+        self.inner().wall_ahead_us.insert(node, ahead_us);
     }
 
     /// The next random bits for the programs.

@@ -4,7 +4,7 @@
 //! connections, flow control and timers of tonic, because they run on tokio only. If a caller cancels a call,
 //! the handler stops after one network delay.
 
-use super::pipe::{Inlet, Outlet, pipe};
+use super::pipe::{Inlet, Outlet, pipes};
 use super::{BROKEN_AFTER, Net, StopsOnDrop, reset};
 use bytes::Bytes;
 use futures::future::{AbortHandle, Abortable};
@@ -34,8 +34,7 @@ impl Net {
 
     async fn ask(self, from: u64, to: u64, request: Request<Body>) -> Result<Response<Body>, Status> {
         let (head, body) = request.into_parts();
-        let (questions, asked) = pipe(&self, from, to);
-        let (answers, answered) = pipe(&self, to, from);
+        let ((questions, asked), (answers, answered)) = pipes(&self, from, to);
         let pump = self.pump(body, questions);
         let (tell, told) = oneshot::channel();
         drop(self.in_the_world(self.clone().bring(from, to, head, asked, answers, tell)));

@@ -1,6 +1,6 @@
 //! Raft calls from one node to another.
 
-use super::pipe::{Inlet, Outlet, pipe};
+use super::pipe::{Inlet, Outlet, pipes};
 use super::{Net, StopsOnDrop, reset};
 use crate::copies::COPY_HOSTS_FROM;
 use crate::defect::{self, Defect};
@@ -158,8 +158,7 @@ impl Link for Direction {
         let way = self.clone();
         async move {
             let Direction { net, from, to } = way.clone();
-            let (inlet, outlet) = pipe(&net, from, to);
-            let (answers_in, answers_out) = pipe(&net, to, from);
+            let ((inlet, outlet), (answers_in, answers_out)) = pipes(&net, from, to);
             let sending = net.clone();
             let requests = requests.map(move |request| defect::on_sending(&sending, from, request));
             let pump = way.pump(requests.boxed(), inlet);
@@ -208,7 +207,7 @@ impl Link for Direction {
         let way = self.clone();
         async move {
             way.net.count_snapshot();
-            let (inlet, outlet) = pipe(&way.net, way.from, way.to);
+            let ((inlet, outlet), _) = pipes::<_, ()>(&way.net, way.from, way.to);
             let _pump = way.pump(parts, inlet);
             way.call(outlet, |link, parts| link.install_snapshot(parts.until_broken().boxed())).await
         }

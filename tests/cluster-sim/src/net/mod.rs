@@ -9,8 +9,10 @@
 mod grpc;
 mod link;
 mod pipe;
+mod port;
 mod socket;
 
+pub(crate) use port::ip_of;
 pub(crate) use socket::{Accepted, Socket};
 
 use crate::defect::Defect;
@@ -60,6 +62,13 @@ pub(crate) struct LinkQuality {
     pub(crate) loss_percent: u64,
 }
 
+/// What the firewall of a host does with the connections to a port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Firewall {
+    Admits,
+    Refuses,
+}
+
 /// Hosts are at the same site if their numbers are equal modulo this one: a node and the server at its site.
 pub(crate) const SITES_MAX: u64 = 1_000;
 
@@ -105,8 +114,12 @@ struct Inner {
     idle_closes: u64,
     /// The hosts that have asked for a vote or sent a heartbeat.
     taking_part: BTreeSet<u64>,
-    /// The host whose firewall refuses the Raft requests of other hosts.
-    closed_port: Option<u64>,
+    /// The hosts whose firewall refuses the requests of other nodes.
+    closed_nodes: BTreeSet<u64>,
+    /// The addresses at which a firewall refuses other sites.
+    closed_ports: BTreeSet<String>,
+    /// The last port that a connection or a listener has taken.
+    last_port: u16,
     messages: u64,
     snapshots: u64,
 }
@@ -125,7 +138,9 @@ impl Net {
             usual,
             idle_closes: 0,
             taking_part: BTreeSet::new(),
-            closed_port: None,
+            closed_nodes: BTreeSet::new(),
+            closed_ports: BTreeSet::new(),
+            last_port: 0,
             messages: 0,
             snapshots: 0,
         };
@@ -244,9 +259,30 @@ impl Net {
         (inner.messages, inner.snapshots)
     }
 
-    /// From now on `host` can call the others, and they cannot call it.
-    pub(crate) fn close_port(&self, host: u64) {
-        self.inner().closed_port = Some(host);
+    /// Sets whether the other nodes can call the node `host`. It can call them in either case.
+    pub(crate) fn set_node_port(&self, host: u64, firewall: Firewall) {
+        let closed = &mut self.inner().closed_nodes;
+        match firewall {
+            Firewall::Refuses => closed.insert(host),
+            Firewall::Admits => closed.remove(&host),
+        };
+    }
+
+    /// Sets whether other sites can use the connections to `authority`, old ones and new ones.
+    pub(crate) fn set_port(&self, authority: &str, firewall: Firewall) {
+        let closed = &mut self.inner().closed_ports;
+        match firewall {
+            Firewall::Refuses => closed.insert(authority.to_owned()),
+            Firewall::Admits => closed.remove(authority),
+        };
+    }
+
+    fn refuses_node(&self, caller: u64, called: u64) -> bool {
+        caller != called && caller != WORLD && self.inner().closed_nodes.contains(&called)
+    }
+
+    fn refuses_site(&self, from: u64, to: u64, authority: &str) -> bool {
+        from % SITES_MAX != to % SITES_MAX && self.inner().closed_ports.contains(authority)
     }
 
     fn note_taking_part(&self, host: u64) {
@@ -345,13 +381,13 @@ impl Net {
     /// a host without power does not answer at all.
     async fn reach(&self, from: u64, to: u64) -> Result<(Place, Arc<dyn Link>), Status> {
         let listens = self.knock(from, to).await?.listens;
-        let listens = listens.filter(|_| from == to || self.inner().closed_port != Some(to));
+        let listens = listens.filter(|_| !self.refuses_node(from, to));
         self.or_refused(from, to, listens.map(|(place, consensus)| (place, consensus.service()))).await
     }
 
     /// Like `reach`, for the gRPC services of a node other than the consensus.
     async fn reach_routes(&self, from: u64, to: u64) -> Result<(Place, Routes), Status> {
-        let routes = self.knock(from, to).await?.routes;
+        let routes = self.knock(from, to).await?.routes.filter(|_| !self.refuses_node(from, to));
         self.or_refused(from, to, routes).await
     }
 

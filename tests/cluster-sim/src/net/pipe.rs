@@ -20,13 +20,22 @@ pub(super) struct Outlet<T> {
     net: Net,
     from: u64,
     to: u64,
+    /// The host that has opened the stream, and the one that it has called.
+    call: (u64, u64),
     queue: UnboundedReceiver<(u64, T)>,
 }
 
-pub(super) fn pipe<T>(net: &Net, from: u64, to: u64) -> (Inlet<T>, Outlet<T>) {
+type Pipe<T> = (Inlet<T>, Outlet<T>);
+
+/// The pipes for the requests and for the answers of one call.
+pub(super) fn pipes<Q, A>(net: &Net, caller: u64, called: u64) -> (Pipe<Q>, Pipe<A>) {
+    (pipe(net, caller, called, (caller, called)), pipe(net, called, caller, (caller, called)))
+}
+
+fn pipe<T>(net: &Net, from: u64, to: u64, call: (u64, u64)) -> Pipe<T> {
     let (sender, receiver) = mpsc::unbounded_channel();
     let inlet = Inlet { net: net.clone(), from, to, queue: sender, last_us: 0 };
-    (inlet, Outlet { net: net.clone(), from, to, queue: receiver })
+    (inlet, Outlet { net: net.clone(), from, to, call, queue: receiver })
 }
 
 impl<T> Inlet<T> {
@@ -46,6 +55,7 @@ impl<T: Send + 'static> Outlet<T> {
     /// The next item. None if the sending end is gone, which also takes one network delay to notice.
     pub(super) async fn next(&mut self) -> Option<Result<T, Status>> {
         match self.queue.recv().await {
+            Some(_) if self.net.refuses_node(self.call.0, self.call.1) => Some(Err(super::reset())),
             Some((due_us, item)) => Some(self.net.arrive(self.from, self.to, due_us).await.map(|()| item)),
             None => self.net.cross(self.from, self.to).await.err().map(Err),
         }

@@ -12,9 +12,12 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use primacy_runtime::BackendSocket;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
@@ -36,6 +39,8 @@ struct End {
     reset: bool,
     /// The process has closed it.
     closed: bool,
+    /// The kernel repeats no lost segment any more: the host lost power, or the process has chosen so.
+    forgets: bool,
     reader: Option<Waker>,
 }
 
@@ -54,23 +59,39 @@ pub(crate) struct Socket {
     to: u64,
     /// How often the host had lost power when the connection was made.
     outages: u64,
+    local: SocketAddr,
+    pub(crate) peer: SocketAddr,
+    forgets_unsent: Arc<AtomicBool>,
     end: Arc<Mutex<End>>,
     sent: UnboundedSender<(u64, Segment)>,
     last_us: u64,
 }
 
 impl Net {
-    /// Both ends of a new connection, first that of `from`.
-    fn connection(&self, from: u64, to: u64) -> (Socket, Socket) {
-        let ends = [Arc::<Mutex<End>>::default(), Arc::<Mutex<End>>::default()];
-        let socket = |from: u64, to: u64, own: &Arc<Mutex<End>>, other: &Arc<Mutex<End>>| {
-            let (sent, segments) = mpsc::unbounded_channel();
-            let way = Direction { net: self.clone(), from, to, near: own.clone(), far: other.clone() };
-            drop(self.in_the_world(way.carry(segments)));
-            let outages = self.outages(from);
-            Socket { net: self.clone(), from, to, outages, end: own.clone(), sent, last_us: 0 }
+    /// Both ends of a new connection to `authority`, first that of `from`.
+    fn connection(&self, from: u64, to: u64, authority: &str) -> Option<(Socket, Socket)> {
+        let addresses = [SocketAddr::new(super::ip_of(from), self.free_port()), authority.parse().ok()?];
+        let (hosts, ends) = ([from, to], [Arc::<Mutex<End>>::default(), Arc::<Mutex<End>>::default()]);
+        let socket = |own: usize, other: usize| {
+            let ((sent, segments), from, to) = (mpsc::unbounded_channel(), hosts[own], hosts[other]);
+            let (near, far, authority) = (ends[own].clone(), ends[other].clone(), authority.to_owned());
+            drop(self.in_the_world(
+                Direction { net: self.clone(), from, to, authority, near, far }.carry(segments),
+            ));
+            Socket {
+                net: self.clone(),
+                from,
+                to,
+                outages: self.outages(from),
+                local: addresses[own],
+                peer: addresses[other],
+                forgets_unsent: Arc::default(),
+                end: ends[own].clone(),
+                sent,
+                last_us: 0,
+            }
         };
-        (socket(from, to, &ends[0], &ends[1]), socket(to, from, &ends[1], &ends[0]))
+        Some((socket(0, 1), socket(1, 0)))
     }
 
     /// Connects `from` to the process that listens at `authority`. The caller sets the time limit.
@@ -84,8 +105,9 @@ impl Net {
             if net.has_no_power(to) {
                 std::future::pending::<()>().await;
             }
-            let connected = net.acceptor(&authority).and_then(|acceptor| {
-                let (near, far) = net.connection(from, to);
+            let acceptor = net.acceptor(&authority).filter(|_| !net.refuses_site(from, to, &authority));
+            let connected = acceptor.and_then(|acceptor| {
+                let (near, far) = net.connection(from, to, &authority)?;
                 acceptor.send(far).is_ok().then_some(near)
             });
             net.carry_across(to, from).await;
@@ -100,10 +122,11 @@ impl Net {
         self.carry_until(from, to, due_us).await;
     }
 
-    async fn carry_until(&self, from: u64, to: u64, due_us: u64) {
+    /// Returns whether the segment was lost in a cut, and was sent again.
+    async fn carry_until(&self, from: u64, to: u64, due_us: u64) -> bool {
         self.executor().sleep_until_us(due_us).await;
         if !self.is_cut(from, to) {
-            return;
+            return false;
         }
         let began_us = self.executor().now_us();
         let mut changed = self.0.changed.subscribe();
@@ -112,6 +135,7 @@ impl Net {
         let mended_us = self.executor().now_us();
         let again_us = self.inner().dice.below(mended_us - began_us + 1);
         self.executor().sleep_until_us(mended_us + again_us).await;
+        true
     }
 }
 
@@ -120,6 +144,8 @@ struct Direction {
     net: Net,
     from: u64,
     to: u64,
+    /// The port that has accepted the connection.
+    authority: String,
     near: Arc<Mutex<End>>,
     far: Arc<Mutex<End>>,
 }
@@ -127,8 +153,11 @@ struct Direction {
 impl Direction {
     async fn carry(self, mut segments: UnboundedReceiver<(u64, Segment)>) {
         while let Some((due_us, segment)) = segments.recv().await {
-            self.net.carry_until(self.from, self.to, due_us).await;
-            if !self.arrives(segment) {
+            if self.net.carry_until(self.from, self.to, due_us).await && self.near.lock().forgets {
+                // The next segment of the other end gets a reset.
+                return;
+            }
+            if self.net.refuses_site(self.from, self.to, &self.authority) || !self.arrives(segment) {
                 // The other host does not know the connection.
                 self.net.carry_across(self.to, self.from).await;
                 let mut near = self.near.lock();
@@ -168,6 +197,11 @@ impl Socket {
         self.send(Segment::Bytes(bytes));
     }
 
+    /// Whether the kernel knows of a reset that the process has not read yet.
+    pub(crate) fn is_reset(&self) -> bool {
+        self.end.lock().reset
+    }
+
     /// Takes the bytes that have arrived. None after an EOF or a reset.
     pub(crate) fn poll_take(&mut self, cx: &mut Context<'_>) -> Poll<Option<Bytes>> {
         let mut end = self.end.lock();
@@ -182,16 +216,24 @@ impl Socket {
     }
 }
 
+impl From<Socket> for primacy_runtime::Socket {
+    fn from(socket: Socket) -> primacy_runtime::Socket {
+        let (local, peer, forgets_unsent) = (socket.local, socket.peer, socket.forgets_unsent.clone());
+        BackendSocket { stream: Box::new(socket), local, peer, forgets_unsent }.into()
+    }
+}
+
 impl Drop for Socket {
     fn drop(&mut self) {
+        let power_lost = self.net.has_no_power(self.from) || self.net.outages(self.from) != self.outages;
+        let forgets = self.forgets_unsent.load(Ordering::Relaxed);
         let (unread, over) = {
             let mut end = self.end.lock();
-            end.closed = true;
+            (end.closed, end.forgets) = (true, forgets || power_lost);
             (!end.received.is_empty(), end.reset)
         };
-        let power_lost = self.net.has_no_power(self.from) || self.net.outages(self.from) != self.outages;
         if !power_lost && !over {
-            self.send(if unread { Segment::Reset } else { Segment::End });
+            self.send(if unread || forgets { Segment::Reset } else { Segment::End });
         }
     }
 }
@@ -238,7 +280,8 @@ impl AsyncWrite for Socket {
         Poll::Ready(Ok(()))
     }
 
-    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.send(Segment::End);
         Poll::Ready(Ok(()))
     }
 }

@@ -1,96 +1,256 @@
-//! Faults of the Redis servers, and requests of an operator.
+//! The faults of a run with whole nodes. A fault ends at its time, or when an operator repairs one of its hosts.
 
-use super::operator;
-use super::setup::site_of;
-use crate::cluster::{Cluster, Crash};
-use primacy_sim::Dice;
+use super::Scene;
+use super::files::server_address;
+use super::redis::DiskFault;
+use super::routine::Routine;
+use super::store::StoreFault;
+use crate::cluster::Crash;
+use crate::fault as of_nodes;
+use crate::net::Firewall;
+use futures::FutureExt;
+use primacy_runtime::{sleep, watch};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
 
-/// A fault of a server or of a whole site.
+/// A fault with its time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
-    /// The process is killed, and starts again when the fault ends.
-    Kill,
-    /// The host loses power.
-    PowerLoss,
-    /// The process freezes.
-    Freeze,
-    /// The server and the node at its site freeze, like a suspended host.
-    Suspend,
-    /// The server and the node at its site lose power.
-    SiteLoss,
-    /// An operator requests a switchover.
-    Switchover,
+pub(crate) struct Fault {
+    pub(super) at_us: u64,
+    pub(super) lasts: Lasts,
+    pub(super) target: Target,
+    pub(super) kind: Kind,
 }
 
-/// The number of kinds.
-pub(crate) const KINDS: u64 = 6;
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lasts {
+    Us(u64),
+    UntilRepaired,
+    /// No operator can repair it. It ends only with the run's last check.
+    Beyond,
+}
+
+/// The site that a fault hits, as it is at that time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Target {
+    Primary,
+    Leader,
+    /// So many sites after that of the primary, in a circle. Never the primary's own.
+    AfterPrimary(u64),
+    Site(u64),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// A fault of the node, or of the site's network.
+    Node(of_nodes::Kind),
+    /// The line to another site fails.
+    Line {
+        to: Target,
+        one_way: bool,
+    },
+    /// A firewall refuses other sites at the node's port.
+    NodePort,
+    /// A firewall refuses other sites at the server's port.
+    ServerPort,
+    /// The node stops in order.
+    NodeStop,
+    /// The processes of all nodes are killed.
+    AllNodes,
+    /// The server's process is killed.
+    ServerKill,
+    ServerPowerLoss,
+    ServerFreeze,
+    /// The server and the node freeze, like a suspended host.
+    Suspend,
+    /// The server and the node lose power.
+    SiteLoss,
+    /// Every server and every node loses power.
+    PowerCut,
+    ServerDisk(DiskFault),
+    /// The disk is full that the server and the node share.
+    HostDisk,
+    /// The node's time of day is ahead by so many seconds.
+    ClockOff(i64),
+    Store(StoreFault),
+    /// An operator makes a change, and nothing waits for it.
+    Routine(Routine),
+}
+
+/// The faults that have begun and not ended, by their numbers.
+pub(super) struct ActiveFaults(watch::Sender<BTreeMap<usize, Active>>);
+
+#[derive(Clone, Debug)]
+pub(super) struct Active {
+    pub(super) fault: Fault,
+    /// The sites at which an operator can repair it.
+    pub(super) sites: Vec<u64>,
+}
+
+impl ActiveFaults {
+    pub(super) fn none() -> ActiveFaults {
+        ActiveFaults(watch::channel(BTreeMap::new()).0)
+    }
+
+    pub(super) fn all(&self) -> Vec<Active> {
+        self.0.borrow().values().cloned().collect()
+    }
+
+    /// Ends the faults that fit. Returns whether there was one.
+    pub(super) fn end(&self, fits: impl Fn(&Active) -> bool) -> bool {
+        self.0.send_if_modified(|all| all.extract_if(.., |_, active| fits(active)).count() > 0)
+    }
+}
 
 impl Kind {
-    pub(crate) fn of(number: u64) -> Kind {
-        match number {
-            0 => Kind::Kill,
-            1 => Kind::PowerLoss,
-            2 => Kind::Freeze,
-            3 => Kind::Suspend,
-            4 => Kind::SiteLoss,
-            _ => Kind::Switchover,
-        }
-    }
-
     /// The name of its counter.
-    pub(crate) fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
-            Kind::Kill => "server_kill",
-            Kind::PowerLoss => "server_power_loss",
-            Kind::Freeze => "server_freeze",
+            Kind::Node(kind) => kind.name(),
+            Kind::Line { .. } => "line",
+            Kind::NodePort => "node_port",
+            Kind::ServerPort => "server_port",
+            Kind::NodeStop => "node_stop",
+            Kind::AllNodes => "all_nodes",
+            Kind::ServerKill => "server_kill",
+            Kind::ServerPowerLoss => "server_power_loss",
+            Kind::ServerFreeze => "server_freeze",
             Kind::Suspend => "suspend",
             Kind::SiteLoss => "site_loss",
-            Kind::Switchover => "switchover",
+            Kind::PowerCut => "power_cut",
+            Kind::ServerDisk(_) => "server_disk",
+            Kind::HostDisk => "host_disk",
+            Kind::ClockOff(_) => "clock_off",
+            Kind::Store(_) => "store",
+            Kind::Routine(_) => "routine",
         }
     }
 }
 
-/// Begins the fault at the server of `site` or at the primary, and repairs it once `over` completes.
-pub(crate) async fn strike(
-    cluster: &Cluster,
-    kind: Kind,
-    site: u64,
-    primary: bool,
-    over: impl Future<Output = ()>,
-) {
-    let Some(servers) = cluster.servers().cloned() else { return };
-    let serving =
-        cluster.checker().truth.group.as_ref().and_then(|g| Some(site_of(&g.primary.as_ref()?.member)));
-    let site = serving.filter(|_| primary).unwrap_or(site);
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:.3} s, {:?}, {:?}: {:?}", self.at_us as f64 / 1e6, self.lasts, self.target, self.kind)
+    }
+}
+
+impl Target {
+    pub(super) fn site(self, scene: &Scene) -> u64 {
+        let (primary, sites) = (scene.primary_site().unwrap_or(1), scene.cluster.setup().nodes);
+        match self {
+            Target::Primary => primary,
+            Target::Leader => scene.cluster.leading().map_or(1, |leader| leader.0),
+            Target::AfterPrimary(steps) => 1 + (primary + (steps - 1) % (sites - 1)) % sites,
+            Target::Site(site) => site,
+        }
+    }
+}
+
+/// Begins `fault` at its time, and undoes its damage when it ends.
+pub(super) async fn strike(scene: Scene, number: usize, fault: Fault) {
+    let executor = scene.cluster.executor().clone();
+    executor.sleep_until_us(fault.at_us).await;
+    let site = fault.target.site(&scene);
+    let sites = match fault.kind {
+        Kind::Line { to, .. } => vec![site, to.site(&scene)],
+        Kind::Routine(routine) => return drop(routine.perform(&scene, site).await),
+        _ => vec![site],
+    };
+    scene.count(fault.kind.name());
+    scene.cluster.trace(|| format!("-- {sites:?}: {:?}, {:?}", fault.kind, fault.lasts));
+    let mut active = scene.faults.0.subscribe();
+    scene.faults.0.send_modify(|all| drop(all.insert(number, Active { fault, sites: sites.clone() })));
+    let until_us = if let Lasts::Us(us) = fault.lasts { fault.at_us + us } else { u64::MAX };
+    let over = async {
+        tokio::select! {
+            biased;
+            () = executor.sleep_until_us(until_us) => {}
+            () = active.wait_for(|all| !all.contains_key(&number)).map(drop) => {}
+        }
+        scene.cluster.trace(|| format!("-- {sites:?}: {} ends", fault.kind.name()));
+    };
+    match fault.kind {
+        Kind::Node(kind) => of_nodes::inflict(&scene.cluster, kind, site, until_us, over).await,
+        kind => {
+            begin(&scene, kind, &sites);
+            over.await;
+            end(&scene, kind, &sites).await;
+        }
+    }
+    scene.faults.0.send_modify(|all| drop(all.remove(&number)));
+}
+
+fn begin(scene: &Scene, kind: Kind, sites: &[u64]) {
+    let (cluster, servers, site) = (&scene.cluster, &scene.servers, sites[0]);
     match kind {
-        Kind::Kill | Kind::PowerLoss => {
-            servers.kill(cluster, site, if kind == Kind::PowerLoss { Crash::Host } else { Crash::Process });
-            over.await;
-            servers.start(cluster, site);
-        }
-        Kind::Freeze => {
-            servers.freeze(cluster, site);
-            over.await;
-            servers.thaw(cluster, site);
-        }
+        Kind::Node(_) | Kind::Routine(_) => {}
+        Kind::Line { one_way, .. } => ways(sites, one_way).for_each(|(from, to)| cluster.net().cut(from, to)),
+        Kind::NodePort => cluster.net().set_node_port(site, Firewall::Refuses),
+        Kind::ServerPort => cluster.net().set_port(&server_address(site), Firewall::Refuses),
+        Kind::NodeStop => scene.stopping.send_modify(|nodes| _ = nodes.insert(site)),
+        Kind::AllNodes => cluster.known().into_iter().for_each(|node| cluster.kill(node, Crash::Process)),
+        Kind::ServerKill => servers.kill(cluster, site, Crash::Process),
+        Kind::ServerPowerLoss => servers.kill(cluster, site, Crash::Host),
+        Kind::ServerFreeze => servers.freeze(cluster, site),
         Kind::Suspend => {
             servers.freeze(cluster, site);
             cluster.freeze(site);
-            over.await;
-            cluster.thaw(site);
-            servers.thaw(cluster, site);
         }
         Kind::SiteLoss => {
             servers.kill(cluster, site, Crash::Host);
             cluster.kill(site, Crash::Host);
-            over.await;
-            cluster.start(site);
-            servers.start(cluster, site);
         }
-        Kind::Switchover => {
-            let mut dice = Dice::new(cluster.setup().seed, 720 + cluster.executor().now_us());
-            let to = dice.chance(50).then(|| 1 + dice.below(servers.names().count() as u64));
-            operator::switchover(cluster, 1 + dice.below(cluster.setup().nodes), to).await;
+        Kind::PowerCut => cluster.known().into_iter().for_each(|site| begin(scene, Kind::SiteLoss, &[site])),
+        Kind::ServerDisk(fault) => servers.set_disk_fault(site, Some(fault)),
+        Kind::HostDisk => {
+            servers.set_disk_fault(site, Some(DiskFault::Full));
+            cluster.disk(site).set_full(true);
         }
+        Kind::ClockOff(seconds) => cluster.executor().set_wall_ahead(site, seconds * 1_000_000),
+        Kind::Store(fault) => scene.store.fault.send(Some(fault)),
     }
+}
+
+async fn end(scene: &Scene, kind: Kind, sites: &[u64]) {
+    let (cluster, servers, site) = (&scene.cluster, &scene.servers, sites[0]);
+    let start_both = |site| {
+        cluster.start(site);
+        servers.start(cluster, site);
+    };
+    match kind {
+        Kind::Node(_) | Kind::Routine(_) => {}
+        Kind::Line { one_way, .. } => {
+            ways(sites, one_way).for_each(|(from, to)| cluster.net().mend(from, to));
+        }
+        Kind::NodePort => cluster.net().set_node_port(site, Firewall::Admits),
+        Kind::ServerPort => cluster.net().set_port(&server_address(site), Firewall::Admits),
+        Kind::NodeStop => {
+            while cluster.process(site).is_some() && scene.stopping.borrow().contains(&site) {
+                sleep(Duration::from_millis(100)).await;
+            }
+            scene.stopping.send_modify(|nodes| _ = nodes.remove(&site));
+            cluster.start(site);
+        }
+        Kind::AllNodes => cluster.known().into_iter().for_each(|node| cluster.start(node)),
+        Kind::ServerKill | Kind::ServerPowerLoss => servers.start(cluster, site),
+        Kind::ServerFreeze => servers.thaw(cluster, site),
+        Kind::Suspend => {
+            cluster.thaw(site);
+            servers.thaw(cluster, site);
+        }
+        Kind::SiteLoss => start_both(site),
+        Kind::PowerCut => cluster.known().into_iter().for_each(start_both),
+        Kind::ServerDisk(_) => servers.set_disk_fault(site, None),
+        Kind::HostDisk => {
+            servers.set_disk_fault(site, None);
+            cluster.disk(site).set_full(false);
+        }
+        Kind::ClockOff(_) => cluster.executor().set_wall_ahead(site, 0),
+        Kind::Store(_) => scene.store.fault.send(None),
+    }
+}
+
+fn ways(sites: &[u64], one_way: bool) -> impl Iterator<Item = (u64, u64)> {
+    let (from, to) = (sites[0], sites[1]);
+    [(from, to), (to, from)].into_iter().take(if one_way { 1 } else { 2 }).filter(|(from, to)| from != to)
 }

@@ -1,33 +1,134 @@
-//! Whole nodes. Their observers, leader's loop and site services run as they ship, on the consensus that
-//! ships, with servers that speak the Redis protocol.
+//! Whole nodes as `primacy init` configures them, with servers that speak the Redis protocol, and clients at the gates.
 //!
-//! The problem: `tests/sim` simulates the rules, and the rest of this crate simulates consensus. Neither
-//! finds a defect between the two, such as a command that is sent too late or a witness that attaches once
-//! too often. The idea: each node of [`crate::cluster::Cluster`] also runs `primacy_node::Engine`, and each
-//! site has a server. Both use the same network, which carries bytes to the servers and gRPC between nodes.
+//! The problem: `tests/sim` simulates the rules, and the rest of this crate simulates consensus. Neither finds a defect
+//! between the parts, nor whether `status` tells the truth. The idea: each node of [`Cluster`] runs all that ships, and
+//! the run knows what each client got, and when. [`course`] has the steps of a run, and `invariant/` what must hold.
+//!
+//! A run leaves out TLS, the admission of callers, the store of the time series, and what a node reads about a server
+//! from its host's `/proc`.
 
-pub(crate) mod check;
-mod client;
-pub(crate) mod converge;
-pub(crate) mod fault;
+mod api;
+mod course;
+mod direct_client;
+mod fault;
+mod files;
+mod gate_client;
+mod history;
+mod incident;
+mod invariant;
 mod node;
-mod operator;
+mod plan;
 pub(crate) mod redis;
+mod restore;
+mod routine;
 mod servers;
-mod setup;
+mod store;
+pub(crate) mod truth;
 
+pub(crate) use course::run as run_course;
+pub use incident::Incident;
 pub(crate) use node::run as run_node;
-pub(crate) use servers::Servers;
-pub(crate) use setup::node_config;
+pub(crate) use plan::Plan;
 
 use crate::cluster::Cluster;
+use crate::defect::Defect;
+use crate::setup::Setup;
+use fault::ActiveFaults;
+use files::{Files, Layout};
+use primacy_core::Group;
+use primacy_runtime::watch;
+use primacy_sim::Dice;
+use servers::Servers;
+use std::collections::BTreeSet;
+use std::ops::Deref;
+use std::sync::Arc;
+use store::MemoryStore;
 
-/// Starts the servers, the operator and the clients of a run.
-pub(crate) fn begin(cluster: &Cluster) {
-    let Some(servers) = cluster.servers() else { return };
-    servers.names().for_each(|site| servers.start(cluster, site));
-    cluster.beside(operator::configure(cluster.clone()));
-    for number in 0..cluster.setup().clients {
-        cluster.beside(client::run(cluster.clone(), number));
+/// What a run of whole nodes has besides the consensus.
+pub(crate) struct Installation {
+    layout: Layout,
+    pub(crate) files: Files,
+    servers: Servers,
+    store: Arc<MemoryStore>,
+    faults: ActiveFaults,
+    /// The nodes that an operator has told to stop.
+    stopping: watch::Sender<BTreeSet<u64>>,
+}
+
+impl Installation {
+    /// None if the files cannot be written or read.
+    pub(crate) fn new(setup: &Setup, plan: &Plan, defect: Option<Defect>) -> Option<Installation> {
+        let (layout, store) = (plan.layout, Arc::new(MemoryStore::new(defect)));
+        let files = Files::new(setup, layout, store.clone())?;
+        let servers = Servers::new(setup.seed, &files)?;
+        Some(Installation {
+            layout,
+            files,
+            servers,
+            store,
+            faults: ActiveFaults::none(),
+            stopping: watch::channel(BTreeSet::new()).0,
+        })
+    }
+
+    /// The free space for the server at a site.
+    pub(crate) fn free_disk_bytes(&self, site: u64) -> u64 {
+        if self.servers.disk_fault(site) == Some(redis::DiskFault::Full) { 0 } else { 1 << 40 }
+    }
+}
+
+/// The nodes of a run with their installation. Clones share them.
+#[derive(Clone)]
+pub(crate) struct Scene {
+    pub(crate) cluster: Cluster,
+    pub(crate) installation: Arc<Installation>,
+}
+
+impl Deref for Scene {
+    type Target = Installation;
+
+    fn deref(&self) -> &Installation {
+        &self.installation
+    }
+}
+
+impl Scene {
+    /// Checks the server at `site` after one of its turns.
+    pub(crate) fn look_at_server(&self, site: u64) {
+        let (now_us, entrance) = (self.now_us(), self.layout.entrance);
+        self.cluster.checker().look_at_servers(now_us, &self.servers, site, entrance);
+    }
+
+    fn now_us(&self) -> u64 {
+        self.cluster.executor().now_us()
+    }
+
+    /// The newest state of the group that any node has applied.
+    fn group(&self) -> Option<Group> {
+        self.cluster.checker().truth.group.clone()
+    }
+
+    fn primary_site(&self) -> Option<u64> {
+        self.cluster
+            .checker()
+            .truth
+            .group
+            .as_ref()?
+            .primary_member()
+            .map(|member| files::number_of(&member.site))
+    }
+
+    /// Random numbers that depend only on the seed, `purpose` and the time.
+    fn dice(&self, purpose: u64) -> Dice {
+        Dice::new(self.cluster.setup().seed, purpose + 1_000 * self.now_us())
+    }
+
+    fn violate(&self, invariant: &'static str, text: String) {
+        let now_us = self.now_us();
+        self.cluster.checker().violate(invariant, now_us, text);
+    }
+
+    fn count(&self, what: &'static str) {
+        self.cluster.checker().count(what);
     }
 }

@@ -1,21 +1,29 @@
-//! Compares the model of Redis with real servers.
+//! Compares the models of Redis with real servers.
 //!
 //! The problem: every simulated history rests on the behaviour of the Redis model, and a model can drift from
-//! the real server without notice. The idea: run each script in `tests/conformance/*.txt` twice, on modelled
-//! servers in virtual time and on real servers in real time. Both must produce the output that the file
+//! the real server without notice. The idea: run each script in `tests/conformance/*.txt` on both models in
+//! virtual time, and on real servers in real time. All must produce the output that the file
 //! contains. `PRIMACY_REWRITE=1` writes the output of the real servers into the files; review the change as a
 //! diff.
+//!
+//! The scripts in `tests/conformance/commands` send commands as typed. The model of messages has none, and skips them.
 //!
 //! The scripts compare times by their bounds, replication ids by the order in which they first appear, and
 //! offsets by their order.
 
+#[cfg(test)]
 mod model;
+#[cfg(test)]
 mod real;
 mod script;
+mod wired;
+
+pub use wired::{Connection, Machines, PATIENCE};
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::thread;
+
+const ALL_FOLDERS: &[&str] = &["", "commands"];
 
 /// One operation on a server.
 #[derive(Clone, Copy, Debug)]
@@ -76,35 +84,53 @@ trait Servers {
     fn write(&mut self, server: usize, bytes: usize) -> Written;
     /// The result of a write that had no answer at first.
     fn answer(&mut self, server: usize) -> Written;
+    /// The reply to a command on one line. All commands of a script to one server share a connection.
+    fn send(&mut self, _server: usize, _words: &[&str]) -> Option<String> {
+        None
+    }
     /// None if the server does not answer.
     fn look(&mut self, server: usize) -> Option<Look>;
     /// The number of full and of partial resyncs so far.
     fn resyncs(&mut self) -> (u64, u64);
 }
 
-#[test]
-fn long_the_model_behaves_like_real_servers() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/conformance");
-    let mut files: Vec<PathBuf> = fs::read_dir(&folder).unwrap().map(|e| e.unwrap().path()).collect();
-    files.sort();
-    assert!(files.len() >= 5, "the scripts are missing: {}", folder.display());
-    let running: Vec<_> = files.into_iter().map(|file| thread::spawn(move || compare(&file))).collect();
-    let wrong: Vec<String> = running.into_iter().flat_map(|thread| thread.join().unwrap()).collect();
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+/// Panics unless servers that speak the Redis protocol produce the output of each script.
+pub fn check<M: Machines>() {
+    check_each(ALL_FOLDERS, |_, script| script::run(script, wired::Wired::<M>::start));
 }
 
-fn compare(file: &Path) -> Vec<String> {
-    let mut expected = fs::read_to_string(file).unwrap();
-    let name = file.file_name().unwrap().to_string_lossy();
-    let modelled = script::run(&expected, model::Model::start);
-    let found = script::run(&expected, real::Real::start);
+#[test]
+fn the_model_of_messages_produces_the_output_of_each_script() {
+    check_each(&[""], |_, script| script::run(script, model::Model::start));
+}
+
+#[test]
+fn long_real_servers_produce_the_output_of_each_script() {
     if std::env::var_os("PRIMACY_REWRITE").is_some() {
-        fs::write(file, &found).unwrap();
-        expected.clone_from(&found);
+        check_each(ALL_FOLDERS, |file, script| {
+            fs::write(file, script::run(script, wired::Wired::<real::Real>::start)).unwrap();
+            script.to_owned()
+        });
     }
-    let both = [("the model", modelled), ("real servers", found)];
-    let wrong = both.into_iter().filter(|(_, said)| *said != expected);
-    wrong.map(|(who, said)| format!("{name}, {who}:\n{}", difference(&expected, &said))).collect()
+    check::<real::Real>();
+}
+
+/// `run` gets the file and the text of a script, and returns its output.
+fn check_each(folders: &[&str], run: fn(&Path, &str) -> String) {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/conformance");
+    let entries = folders.iter().flat_map(|name| fs::read_dir(folder.join(name)).unwrap());
+    let mut files: Vec<PathBuf> =
+        entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_file()).collect();
+    files.sort();
+    assert!(files.len() >= 5, "the scripts are missing: {}", folder.display());
+    let compare = move |file: PathBuf| {
+        let expected = fs::read_to_string(&file).unwrap();
+        let said = run(&file, &expected);
+        (said != expected).then(|| format!("{}:\n{}", file.display(), difference(&expected, &said)))
+    };
+    let running: Vec<_> = files.into_iter().map(|file| std::thread::spawn(move || compare(file))).collect();
+    let wrong: Vec<String> = running.into_iter().filter_map(|thread| thread.join().unwrap()).collect();
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 fn difference(expected: &str, found: &str) -> String {

@@ -45,6 +45,7 @@ impl<S: Servers> Stage<S> {
                 return Some(word(self.servers.write(at?, number(bytes) as usize)).to_owned());
             }
             ["answer", _] => return Some(word(self.servers.answer(at?)).to_owned()),
+            ["send", _, ref command @ ..] => return self.servers.send(at?, command),
             ["look", _] => return Some(self.say(at?)),
             ["settle"] => return Some(self.settle()),
             ["until", _, what, within] => return Some(self.until(at?, what, within)),

@@ -1,59 +1,136 @@
-//! Simulated servers without nodes, for tests of the model.
+//! Simulated servers without nodes, for the scripts of `tests/conformance`.
 
 use super::process::Process;
 use super::{DiskData, Server};
-use crate::executor::{Clock, Executor, Pace, Step};
-use crate::net::{LinkQuality, Net};
-use crate::world::World;
+use crate::executor::{Clock, Executor, Pace};
+use crate::net::{LinkQuality, Net, Socket};
+use bytes::{Buf, Bytes};
+use futures::FutureExt;
 use parking_lot::Mutex;
 use primacy_sim::Dice;
-use std::collections::BTreeMap;
+use primacy_sim::conformance::{Connection, Machines, PATIENCE};
+use std::io::{self, Read, Write};
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
-/// Runs `work` in a simulated world with one simulated Redis server for each of `names`, started with
-/// the configuration `conf`. `work` receives their addresses as `HOST:PORT`. None if no task could
-/// continue before `work` was done.
-pub fn among_servers<T, F>(
-    names: &[&'static str],
-    conf: &str,
-    work: impl FnOnce(BTreeMap<&'static str, String>) -> F,
-) -> Option<T>
-where
-    T: Send + 'static,
-    F: Future<Output = T> + Send + 'static,
-{
-    let executor = Executor::new(1, Pace { in_order: true, step_us: 1 });
-    let link_quality = LinkQuality { delay_min_us: 50, delay_max_us: 100, loss_percent: 0 };
-    let net = Net::new(executor.clone(), 1, link_quality, None);
-    let _installed =
-        primacy_runtime::install(Arc::new(World { executor: executor.clone(), net: net.clone() }));
-    let mut addresses = BTreeMap::new();
-    for (host, name) in (1..).zip(names) {
-        let address = format!("198.51.100.{host}:6379");
-        let announce = format!("replica-announce-ip 198.51.100.{host}\nreplica-announce-port 6379\n");
-        let server =
-            Server::boot(&format!("{conf}\n{announce}"), DiskData::default(), Dice::new(1, host), 0, None);
-        let accepted = net.accept_at(&address, host);
-        let process =
-            Process::new(net.clone(), host, Arc::new(Mutex::new(server)), accepted, Dice::new(2, host));
-        executor.spawn_at(executor.begin(host, Clock::default()), process.run());
-        addresses.insert(*name, address);
-    }
-    let done = Arc::new(Mutex::new(None));
-    let (telling, work) = (done.clone(), work(addresses));
-    let place = executor.begin(names.len() as u64 + 1, Clock::default());
-    executor.spawn_at(place, async move {
-        let result = work.await;
-        *telling.lock() = Some(result);
-    });
-    let result = loop {
-        let stuck = matches!(executor.step(), Step::Dead | Step::Spins);
-        let result = done.lock().take();
-        if stuck || result.is_some() {
-            break result;
+const CLIENT_HOST: u64 = 99;
+
+/// Servers in a world of their own. Its time passes only while the caller waits.
+pub struct ServersAlone {
+    net: Net,
+    /// The `redis.conf` and the last process of each server.
+    servers: Vec<(String, Option<Arc<Mutex<Server>>>)>,
+}
+
+fn host(at: usize) -> u64 {
+    at as u64 + 1
+}
+
+/// Runs the world until `look` finds something, or until the time is over.
+fn run_until<T>(net: &Net, within: Duration, mut look: impl FnMut(&mut Context<'_>) -> Poll<T>) -> Option<T> {
+    let (executor, mut cx) = (net.executor(), Context::from_waker(Waker::noop()));
+    let mut over = executor.sleep_until_us(executor.now_us() + within.as_micros() as u64);
+    while over.poll_unpin(&mut cx).is_pending() {
+        if let Poll::Ready(found) = look(&mut cx) {
+            return Some(found);
         }
-    };
-    executor.end();
-    net.end();
-    result
+        executor.step();
+    }
+    None
+}
+
+impl Machines for ServersAlone {
+    type Connection = BlockingSocket;
+
+    fn boot(confs: Vec<String>) -> ServersAlone {
+        let executor = Executor::new(1, Pace { in_order: true, step_us: 1 });
+        let link_quality = LinkQuality { delay_min_us: 50, delay_max_us: 100, loss_percent: 0 };
+        let servers = confs.into_iter().map(|conf| (conf, None)).collect();
+        let mut all = ServersAlone { net: Net::new(executor, 1, link_quality, None), servers };
+        (0..all.servers.len()).for_each(|at| all.set_running(at, true));
+        all
+    }
+
+    fn address(&self, at: usize) -> String {
+        format!("198.51.100.{}:6379", host(at))
+    }
+
+    fn dial(&self, at: usize) -> Option<BlockingSocket> {
+        let mut dialing = self.net.dial(CLIENT_HOST, &self.address(at));
+        let socket = run_until(&self.net, PATIENCE, |cx| dialing.poll_unpin(cx))?.ok()?;
+        Some(BlockingSocket { net: self.net.clone(), socket, unread: Bytes::new() })
+    }
+
+    fn wait(&self, time: Duration) {
+        run_until(&self.net, time, |_| Poll::<()>::Pending);
+    }
+
+    fn elapsed(&self) -> Duration {
+        Duration::from_micros(self.net.executor().now_us())
+    }
+
+    fn set_running(&mut self, at: usize, runs: bool) {
+        let (net, executor, host, address) = (&self.net, self.net.executor(), host(at), self.address(at));
+        if !runs {
+            net.gone(host, false);
+            return executor.kill(host);
+        }
+        let ((conf, process), now_us) = (&mut self.servers[at], executor.now_us());
+        let dump = process.take().map_or_else(DiskData::default, |ended| ended.lock().files.dump.clone());
+        let server = Arc::new(Mutex::new(Server::boot(conf, dump, Dice::new(now_us, host), now_us, None)));
+        *process = Some(server.clone());
+        let running =
+            Process::new(net.clone(), host, server, net.accept_at(&address, host), Dice::new(2, host));
+        executor.spawn_at(executor.begin(host, Clock::default()), running.run());
+    }
+
+    fn set_frozen(&mut self, at: usize, is_frozen: bool) {
+        if is_frozen {
+            return self.net.executor().freeze(host(at));
+        }
+        self.servers[at].1.iter().for_each(|server| server.lock().thawed());
+        self.net.executor().thaw(host(at));
+    }
+}
+
+impl Drop for ServersAlone {
+    fn drop(&mut self) {
+        self.net.executor().end();
+        self.net.end();
+    }
+}
+
+/// A connection whose reads let the world run.
+pub struct BlockingSocket {
+    net: Net,
+    socket: Socket,
+    unread: Bytes,
+}
+
+impl Read for BlockingSocket {
+    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
+        if self.unread.is_empty() {
+            let taken = run_until(&self.net, PATIENCE, |cx| self.socket.poll_take(cx));
+            self.unread = taken.ok_or(io::ErrorKind::TimedOut)?.unwrap_or_default();
+        }
+        (&mut self.unread).reader().read(to)
+    }
+}
+
+impl Write for BlockingSocket {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.socket.put(Bytes::copy_from_slice(bytes));
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl Connection for BlockingSocket {
+    fn discard_input(&mut self) {
+        let _ = self.socket.poll_take(&mut Context::from_waker(Waker::noop()));
+    }
 }

@@ -1,34 +1,7 @@
-//! The state of a starting server: the lines that `primacy redis-conf` prints, and the data on its disk.
+//! The configuration of a starting server: the lines that `primacy redis-conf` prints.
 
-use bytes::Bytes;
-use sha2::{Digest, Sha256};
+use super::users::User;
 use std::collections::BTreeMap;
-use std::fmt::Write;
-
-/// The keys and their values.
-pub(crate) type Data = BTreeMap<Bytes, Bytes>;
-
-/// A user of the server.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct User {
-    pub(super) on: bool,
-    /// The hash of the password. None for a user without a password.
-    hash: Option<String>,
-}
-
-impl User {
-    pub(super) fn admits(&self, password: &[u8]) -> bool {
-        self.on && self.hash.as_ref().is_none_or(|hash| *hash == hashed(password))
-    }
-}
-
-fn hashed(password: &[u8]) -> String {
-    Sha256::digest(password).iter().fold(String::with_capacity(64), |mut text, byte| {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
-}
 
 /// The configuration in force.
 #[derive(Clone, Debug, Default)]
@@ -39,7 +12,25 @@ pub(super) struct Conf {
 }
 
 /// The defaults of Redis.
-const DEFAULTS: [(&str, &str); 9] = [
+const DEFAULTS: [(&str, &str); 27] = [
+    ("appendfsync", "everysec"),
+    ("appendonly", "no"),
+    ("client-output-buffer-limit", "normal 0 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60"),
+    ("databases", "16"),
+    ("dynamic-hz", "yes"),
+    ("hz", "10"),
+    ("masterauth", ""),
+    ("masteruser", ""),
+    ("maxclients", "10000"),
+    ("maxmemory-policy", "noeviction"),
+    ("no-appendfsync-on-rewrite", "no"),
+    ("notify-keyspace-events", ""),
+    ("repl-backlog-size", "1048576"),
+    ("repl-diskless-load", "disabled"),
+    ("repl-diskless-sync", "yes"),
+    ("save", "3600 1 300 100 60 10000"),
+    ("stop-writes-on-bgsave-error", "yes"),
+    ("timeout", "0"),
     ("cluster-enabled", "no"),
     ("maxmemory", "0"),
     ("requirepass", ""),
@@ -56,6 +47,7 @@ impl Conf {
     pub(super) fn read(text: &str) -> Conf {
         let mut conf = Conf::default();
         conf.settings.extend(DEFAULTS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let mut default_user = User::with(&["on", "nopass", "~*", "&*", "+@all"]);
         for line in text.lines().filter(|line| !line.starts_with('#')) {
             let words: Vec<&str> = line.split_whitespace().collect();
             match words.as_slice() {
@@ -63,15 +55,16 @@ impl Conf {
                     conf.source = port.parse().ok().map(|port| ((*host).to_owned(), port));
                 }
                 ["user", name, rules @ ..] => {
-                    let hash = rules.iter().find_map(|rule| rule.strip_prefix('#')).map(str::to_owned);
-                    conf.users.insert((*name).to_owned(), User { on: rules.contains(&"on"), hash });
+                    conf.users.insert((*name).to_owned(), User::with(rules));
                 }
+                ["requirepass", password] => default_user.apply(&format!(">{}", password.trim_matches('"'))),
                 [name, value] => {
                     conf.settings.insert((*name).to_owned(), (*value).to_owned());
                 }
                 _ => {}
             }
         }
+        conf.users.entry("default".to_owned()).or_insert(default_user);
         conf
     }
 
@@ -82,12 +75,4 @@ impl Conf {
     pub(super) fn number(&self, name: &str) -> u64 {
         self.text(name).parse().unwrap_or(0)
     }
-}
-
-/// The data of a server on its disk.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct DiskData {
-    pub(crate) data: Data,
-    /// The replication id and the offset of the data. A dump contains them, an append-only file does not.
-    pub(crate) place: Option<(String, u64)>,
 }

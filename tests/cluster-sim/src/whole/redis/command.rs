@@ -1,7 +1,7 @@
 //! The commands that a server runs.
 
 use super::resp::take_command;
-use super::{Accepted, Client, MIN_REPLICAS, Server};
+use super::{Accepted, Data, MIN_REPLICAS, Server};
 use crate::defect::Defect;
 use bytes::Bytes;
 use primacy_resp::{Protocol, Value};
@@ -10,7 +10,7 @@ use primacy_resp::{Protocol, Value};
 const FENCED: &str = "1000000";
 
 /// The result of a command.
-enum CommandResult {
+pub(super) enum CommandResult {
     Answer(Value),
     /// The server answers later in another way, or never.
     Silent,
@@ -20,19 +20,32 @@ enum CommandResult {
 
 const NO_NUMBER: &str = "ERR value is not an integer or out of range";
 
+/// The commands that `COMMAND` lists, each with its flag and its category.
+const COMMANDS: [(&str, &str, &str); 21] = [
+    ("acl", "admin", "@admin"),
+    ("auth", "fast", "@connection"),
+    ("client", "admin", "@admin"),
+    ("config", "admin", "@admin"),
+    ("del", "write", "@write"),
+    ("exec", "noscript", "@transaction"),
+    ("function", "noscript", "@scripting"),
+    ("get", "readonly", "@read"),
+    ("hello", "fast", "@connection"),
+    ("incr", "write", "@write"),
+    ("incrby", "write", "@write"),
+    ("info", "loading", "@dangerous"),
+    ("multi", "fast", "@transaction"),
+    ("ping", "fast", "@connection"),
+    ("psync", "admin", "@admin"),
+    ("replconf", "admin", "@admin"),
+    ("replicaof", "admin", "@admin"),
+    ("restore", "write", "@write"),
+    ("role", "fast", "@admin"),
+    ("set", "write", "@write"),
+    ("unlink", "write", "@write"),
+];
+
 impl Server {
-    /// A client has connected.
-    pub(super) fn connected(&mut self, id: u64) {
-        self.clients.insert(id, Client { user: "default".to_owned(), ..Client::default() });
-    }
-
-    /// A client's connection has ended.
-    pub(super) fn hung_up(&mut self, id: u64) {
-        if self.clients.remove(&id).is_some_and(|client| client.replica.is_some()) {
-            self.count_good();
-        }
-    }
-
     /// A client has sent these bytes.
     pub(super) fn received(&mut self, id: u64, bytes: &[u8]) {
         if let Some(client) = self.clients.get_mut(&id) {
@@ -77,36 +90,80 @@ impl Server {
     fn run(&mut self, id: u64, words: &[Bytes], whole: &Bytes) -> CommandResult {
         let text: Vec<&str> =
             words.iter().map(|word| std::str::from_utf8(word).unwrap_or_default()).collect();
-        let Some((name, arguments)) = text.split_first() else { return CommandResult::Silent };
-        let name = name.to_ascii_uppercase();
-        let reply = match (name.as_str(), arguments) {
-            ("SET" | "DEL", _) => return self.write(&name, words, whole),
-            ("GET", [_]) => self.data.get(&words[1]).map_or(Value::Nil, |value| Value::Bulk(value.to_vec())),
-            ("PING", _) => Value::Status("PONG".into()),
-            ("AUTH", [user, password]) => self.log_in(id, user, password),
-            ("INFO", [section]) => Value::text(self.info(section)),
-            ("CONFIG", [what, rest @ ..]) => self.config(what, rest),
-            ("ACL", [what, user, rest @ ..]) => self.acl(what, user, rest),
-            ("CLIENT", [what, rest @ ..]) => self.client(id, what, rest),
-            ("PUBSUB", [_, channel]) => Value::Array(vec![Value::text(*channel), Value::Number(0)]),
+        let (Some((name, arguments)), Some(client)) = (text.split_first(), self.clients.get_mut(&id)) else {
+            return CommandResult::Silent;
+        };
+        client.last_command = (name.to_ascii_lowercase(), self.now_us);
+        let (name, is_logged_in) = (name.to_ascii_uppercase(), client.is_logged_in);
+        if is_logged_in && let Some(result) = self.transact(id, &name, words) {
+            return result;
+        }
+        match (name.as_str(), arguments) {
+            ("AUTH", [password]) => CommandResult::Answer(self.log_in(id, "default", password)),
+            ("AUTH", [user, password]) => CommandResult::Answer(self.log_in(id, user, password)),
+            _ if !is_logged_in => CommandResult::Answer(Value::error("NOAUTH Authentication required.")),
+            _ if Data::is_write(words) => self.write(words, whole),
+            ("REPLCONF", options) => self.replconf(id, options),
             // An inspection tests its rights with arguments that a server refuses.
-            ("PUBSUB", [_]) => Value::Array(vec![]),
             ("REPLICAOF" | "PSYNC", [_, last]) if *last != "ONE" && last.parse::<i64>().is_err() => {
-                Value::error(NO_NUMBER)
+                CommandResult::Answer(Value::error(NO_NUMBER))
             }
+            ("PSYNC", [replid, offset]) => self.psync(id, replid, offset),
+            (name, _) => CommandResult::Answer(self.answer(id, name, arguments).unwrap_or_else(|| {
+                self.unknown_command.get_or_insert_with(|| text.join(" "));
+                Value::error(&format!("ERR unknown command '{name}'"))
+            })),
+        }
+    }
+
+    /// Runs a command that is answered at once. None if the model lacks it.
+    fn answer(&mut self, id: u64, name: &str, arguments: &[&str]) -> Option<Value> {
+        Some(match (name, arguments) {
+            ("PING", _) => self.disk_error().map_or(Value::Status("PONG".into()), Value::error),
+            ("INFO", sections) => Value::text(self.info(sections.first().unwrap_or(&"default"))),
+            ("DEBUG", ["DIGEST"]) => Value::Status(self.data.digest().into()),
             ("ROLE", []) => self.role(),
+            ("COMMAND", []) => Value::Array(COMMANDS.map(describe).into()),
+            ("COMMAND", ["INFO", name]) => {
+                let found = COMMANDS.into_iter().find(|(known, ..)| known.eq_ignore_ascii_case(name));
+                Value::Array(vec![found.map_or(Value::Nil, describe)])
+            }
+            ("FUNCTION", ["LIST", ..]) => self.data.functions(),
+            ("CONFIG", [what, rest @ ..]) => self.config(what, rest)?,
+            ("ACL", [what, rest @ ..]) => self.acl(what, rest)?,
+            ("CLIENT", [what, rest @ ..]) => self.client(id, what, rest)?,
+            ("HELLO", ["2", "SETNAME", name]) => {
+                self.client(id, "SETNAME", &[name])?;
+                Value::Array(vec![
+                    Value::text("server"),
+                    Value::text("redis"),
+                    Value::text("proto"),
+                    Value::Number(2),
+                ])
+            }
+            ("PUBSUB", [_, channel]) => Value::Array(vec![Value::text(*channel), Value::Number(0)]),
+            ("SPUBLISH", [channel, message]) => {
+                if self.is_primary() {
+                    self.feed(&primacy_resp::command(&[name, channel, message]).into());
+                }
+                Value::Number(0)
+            }
+            ("PUBSUB", [_]) => Value::Array(vec![]),
+            ("SELECT", ["0"]) | ("BGSAVE", _) => Value::ok(),
+            ("ECHO", [text]) => Value::text(*text),
+            ("SAVE", []) => {
+                self.save();
+                Value::ok()
+            }
             ("REPLICAOF", [host, port]) => {
                 self.replicate_from(host, port);
                 Value::ok()
             }
-            ("REPLCONF", [what, rest @ ..]) => return self.replconf(id, what, rest),
-            ("PSYNC", [replid, offset]) => return self.psync(id, replid, offset),
-            _ => Value::error(&format!("ERR unknown command '{name}'")),
-        };
-        CommandResult::Answer(reply)
+            _ => self.data.read(name, arguments)?,
+        })
     }
 
-    fn write(&mut self, name: &str, words: &[Bytes], whole: &Bytes) -> CommandResult {
+    fn write(&mut self, words: &[Bytes], whole: &Bytes) -> CommandResult {
         if self.claims_fenced && words.get(1).is_some_and(|key| key.starts_with(b"primacy:")) {
             return CommandResult::Answer(Value::error("NOREPLICAS Not enough good replicas to write."));
         }
@@ -116,137 +173,63 @@ impl Server {
         if self.is_paused() {
             return CommandResult::Waits;
         }
-        let [_, key, value @ ..] = words else {
-            return CommandResult::Answer(Value::error("ERR wrong number"));
-        };
-        if name == "DEL" {
-            let there = self.data.remove(key).is_some();
-            if there {
-                self.feed(whole);
-            }
-            return CommandResult::Answer(Value::Number(i64::from(there)));
+        let name = String::from_utf8_lossy(&words[0]).to_ascii_lowercase();
+        if name != "del" {
+            self.append_to_log();
         }
-        self.data.insert(key.clone(), value.first().cloned().unwrap_or_default());
-        self.feed(whole);
-        let (replid, end) = (self.replid.clone(), self.offset);
-        self.accepted.push(Accepted { key: key.clone(), replid, end, bytes: whole.len() as u64 });
-        CommandResult::Answer(Value::ok())
+        let reply = self.data.write(words).inspect(|_| self.feed(whole));
+        if name == "set" {
+            let (replid, end) = (self.replid.clone(), self.offset);
+            self.accepted.push(Accepted { key: words[1].clone(), replid, end, bytes: whole.len() as u64 });
+        }
+        *self.calls.entry(name).or_default() += 1;
+        CommandResult::Answer(reply.unwrap_or(Value::Number(0)))
     }
 
-    fn log_in(&mut self, id: u64, user: &str, password: &str) -> Value {
-        if !self.conf.users.get(user).is_some_and(|known| known.admits(password.as_bytes())) {
-            return Value::error("WRONGPASS invalid username-password pair or user is disabled.");
-        }
-        if let Some(client) = self.clients.get_mut(&id) {
-            user.clone_into(&mut client.user);
-        }
-        Value::ok()
-    }
-
-    fn config(&mut self, what: &str, rest: &[&str]) -> Value {
+    fn config(&mut self, what: &str, rest: &[&str]) -> Option<Value> {
         match (what, rest) {
             ("GET", [name]) if self.claims_fenced && *name == MIN_REPLICAS => {
-                Value::Array(vec![Value::text(*name), Value::text(FENCED)])
+                Some(Value::Array(vec![Value::text(*name), Value::text(FENCED)]))
             }
-            ("GET", [pattern]) => {
-                let found = self.conf.matching(pattern).into_iter();
-                Value::Array(
+            ("GET", patterns) => {
+                let found = patterns.iter().flat_map(|pattern| self.conf.matching(pattern));
+                Some(Value::Array(
                     found.flat_map(|(name, value)| [Value::text(name), Value::text(value)]).collect(),
-                )
+                ))
             }
-            ("SET", [MIN_REPLICAS, value]) if value.parse::<u64>().is_err() => Value::error(NO_NUMBER),
-            ("SET", [name, value]) => {
-                if *name == MIN_REPLICAS && self.defect == Some(Defect::FenceMadeUp) {
-                    self.claims_fenced = *value == FENCED && self.is_primary();
-                    if self.claims_fenced {
-                        return Value::ok();
-                    }
-                }
-                self.conf.settings.insert((*name).to_owned(), (*value).to_owned());
-                self.count_good();
-                Value::ok()
+            ("SET", [MIN_REPLICAS, value]) if value.parse::<u64>().is_err() => Some(Value::error(NO_NUMBER)),
+            ("SET", pairs) => {
+                pairs.chunks_exact(2).for_each(|pair| self.set(pair[0], pair[1]));
+                Some(Value::ok())
             }
-            _ => Value::error("ERR unknown subcommand of CONFIG"),
+            _ => None,
         }
     }
 
-    fn acl(&mut self, what: &str, name: &str, rest: &[&str]) -> Value {
-        match (what, self.conf.users.get_mut(name), rest) {
-            ("GETUSER", None, _) => Value::Nil,
-            ("GETUSER", Some(user), _) => {
-                let flag = Value::text(if user.on { "on" } else { "off" });
-                Value::Array(vec![Value::text("flags"), Value::Array(vec![flag])])
+    fn set(&mut self, name: &str, value: &str) {
+        if name == MIN_REPLICAS && self.defect == Some(Defect::FenceMadeUp) {
+            self.claims_fenced = value == FENCED && self.is_primary();
+            if self.claims_fenced {
+                return;
             }
-            ("SETUSER", Some(user), [rule @ ("on" | "off")]) => {
-                user.on = *rule == "on";
-                Value::ok()
-            }
-            _ => Value::error("ERR not what a node asks of ACL"),
         }
+        self.conf.settings.insert(name.to_owned(), value.to_owned());
+        self.count_good();
     }
 
-    fn client(&mut self, id: u64, what: &str, rest: &[&str]) -> Value {
-        match (what, rest) {
-            ("SETNAME", [name]) => {
-                if let Some(client) = self.clients.get_mut(&id) {
-                    (*name).clone_into(&mut client.name);
-                }
-                Value::ok()
+    fn replconf(&mut self, id: u64, options: &[&str]) -> CommandResult {
+        for option in options.chunks_exact(2) {
+            let Some(client) = self.clients.get_mut(&id) else { break };
+            match option[0].to_ascii_lowercase().as_str() {
+                "ack" => self.acknowledged(id, option[1].parse().unwrap_or(0)),
+                "getack" => self.acknowledge(),
+                "listening-port" => client.announced.1 = option[1].parse().unwrap_or(0),
+                "ip-address" => option[1].clone_into(&mut client.announced.0),
+                _ => {}
             }
-            ("PAUSE", _) if self.claims_fenced => Value::ok(),
-            ("PAUSE", [ms, "WRITE"]) => {
-                let until_us = self.now_us + ms.parse::<u64>().unwrap_or(0) * 1_000;
-                self.paused_until_us = self.paused_until_us.max(until_us);
-                Value::ok()
-            }
-            ("UNPAUSE", []) => {
-                self.end_pause();
-                Value::ok()
-            }
-            ("LIST", ["TYPE", kind]) => {
-                let named = |(id, client): (&u64, &Client)| {
-                    (client.kind() == *kind).then(|| format!("id={id} name={} flags=N\n", client.name))
-                };
-                Value::text(self.clients.iter().filter_map(named).collect::<String>())
-            }
-            ("KILL", filters) => self.kill_clients(id, filters),
-            _ => Value::error("ERR not what a node asks of CLIENT"),
         }
-    }
-
-    fn kill_clients(&mut self, own: u64, filters: &[&str]) -> Value {
-        let fits = |id: u64, client: &Client| {
-            filters.chunks_exact(2).all(|filter| match filter {
-                ["ID", wanted] => wanted.parse() == Ok(id),
-                ["USER", user] => client.user == *user,
-                ["TYPE", kind] => client.kind() == *kind,
-                _ => true,
-            })
-        };
-        let found = self.clients.iter().filter(|(id, client)| **id != own && fits(**id, client));
-        let killed: Vec<u64> = found.map(|(id, _)| *id).collect();
-        for id in &killed {
-            self.close(*id);
-        }
-        Value::Number(i64::try_from(killed.len()).unwrap_or(i64::MAX))
-    }
-
-    fn replconf(&mut self, id: u64, what: &str, rest: &[&str]) -> CommandResult {
-        let Some(client) = self.clients.get_mut(&id) else { return CommandResult::Silent };
-        match (what.to_ascii_lowercase().as_str(), rest) {
-            ("ack", [offset]) => {
-                self.acknowledged(id, offset.parse().unwrap_or(0));
-                return CommandResult::Silent;
-            }
-            ("getack", [_]) => {
-                self.acknowledge();
-                return CommandResult::Silent;
-            }
-            ("listening-port", [port]) => client.announced.1 = port.parse().unwrap_or(0),
-            ("ip-address", [host]) => (*host).clone_into(&mut client.announced.0),
-            _ => {}
-        }
-        CommandResult::Answer(Value::ok())
+        let is_silent = options.first().is_some_and(|option| option.to_ascii_lowercase().ends_with("ack"));
+        if is_silent { CommandResult::Silent } else { CommandResult::Answer(Value::ok()) }
     }
 
     fn psync(&mut self, id: u64, replid: &str, offset: &str) -> CommandResult {
@@ -257,8 +240,8 @@ impl Server {
     }
 }
 
-impl Client {
-    fn kind(&self) -> &'static str {
-        if self.replica.is_some() { "replica" } else { "normal" }
-    }
+fn describe((name, flag, category): (&str, &str, &str)) -> Value {
+    let list = |word: &str| Value::Array(vec![Value::Status(word.into())]);
+    let [arity, first, last, step] = [-1, 0, 0, 0].map(Value::Number);
+    Value::Array(vec![Value::text(name), arity, list(flag), first, last, step, list(category)])
 }

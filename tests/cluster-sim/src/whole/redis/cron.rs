@@ -34,6 +34,7 @@ impl Server {
     fn replication_cron(&mut self) {
         self.first_turn = false;
         self.cron_loops += 1;
+        self.sync_log();
         if self.cron_loops.is_multiple_of(STALE_FOR) {
             self.stale_offset = self.offset;
         }

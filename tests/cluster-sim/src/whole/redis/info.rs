@@ -7,17 +7,48 @@ use primacy_resp::Value;
 use std::fmt::Write;
 
 const NO_ID: &str = "0000000000000000000000000000000000000000";
+const SECTIONS: [&str; 7] =
+    ["server", "clients", "memory", "persistence", "stats", "replication", "keyspace"];
+const MEMORY_BYTES: u64 = 16 << 30;
 
 impl Server {
     pub(super) fn info(&self, section: &str) -> String {
+        let (keys, libraries) = (self.data.keys.len(), self.data.libraries.len());
+        let status = |has_failed| if has_failed { "err" } else { "ok" };
         match section {
+            "default" => SECTIONS.map(|section| self.info(section)).join("\r\n"),
             "replication" => self.info_replication(),
             "server" => self.info_server(),
             "clients" => format!("# Clients\r\nconnected_clients:{}\r\n", self.clients.len()),
-            "keyspace" if self.data.is_empty() => "# Keyspace\r\n".to_owned(),
-            "keyspace" => format!("# Keyspace\r\ndb0:keys={},expires=0,avg_ttl=0\r\n", self.data.len()),
+            "memory" => format!(
+                "# Memory\r\nused_memory:{}\r\ntotal_system_memory:{MEMORY_BYTES}\r\nmaxmemory:0\r\n\
+                 maxmemory_policy:noeviction\r\nnumber_of_libraries:{libraries}\r\n",
+                (1 << 20) + 100 * keys
+            ),
+            "persistence" => format!(
+                "# Persistence\r\nloading:0\r\nrdb_last_bgsave_status:{}\r\naof_enabled:{}\r\naof_last_write_status:{}\r\n",
+                status(self.save_has_failed()),
+                u8::from(self.logs()),
+                status(self.log_has_failed())
+            ),
+            "stats" => {
+                format!("# Stats\r\nsync_full:{}\r\nsync_partial_ok:{}\r\n", self.resyncs.0, self.resyncs.1)
+            }
+            "commandstats" => {
+                self.calls.iter().fold("# Commandstats\r\n".to_owned(), |text, (name, calls)| {
+                    text + &format!("cmdstat_{name}:calls={calls},usec=0\r\n")
+                })
+            }
+            "keyspace" if keys == 0 => "# Keyspace\r\n".to_owned(),
+            "keyspace" => format!("# Keyspace\r\ndb0:keys={keys},expires=0,avg_ttl=0\r\n"),
             _ => String::new(),
         }
+    }
+
+    /// The offset that a primary reports.
+    fn reported_offset(&self) -> u64 {
+        let is_stale = self.defect == Some(Defect::StaleOffset) && self.is_primary();
+        if is_stale { self.stale_offset } else { self.offset }
     }
 
     /// The reply to `ROLE`. A replica gives only the first word, because nodes read no more.
@@ -33,7 +64,7 @@ impl Server {
         });
         Value::Array(vec![
             Value::text("master"),
-            Value::Number(self.offset.cast_signed()),
+            Value::Number(self.reported_offset().cast_signed()),
             Value::Array(replicas.collect()),
         ])
     }
@@ -63,6 +94,7 @@ impl Server {
                 say("master_host", host);
                 say("master_port", port);
                 say("master_link_status", &if up { "up" } else { "down" });
+                say("master_last_io_seconds_ago", &self.unix_s().saturating_sub(self.link.heard_s));
                 say("master_sync_in_progress", &u8::from(self.link.phase == Phase::Copying));
                 say("slave_read_repl_offset", &self.read_offset());
                 say("slave_repl_offset", &self.offset);
@@ -84,8 +116,7 @@ impl Server {
         };
         say("master_replid", &self.replid);
         say("master_replid2", &replid2);
-        let stale = self.defect == Some(Defect::StaleOffset) && self.is_primary();
-        say("master_repl_offset", if stale { &self.stale_offset } else { &self.offset });
+        say("master_repl_offset", &self.reported_offset());
         say("second_repl_offset", &second);
         say("repl_backlog_active", &u8::from(self.backlog.is_some()));
         say("repl_backlog_first_byte_offset", &self.backlog.as_ref().map_or(0, |backlog| backlog.first));
@@ -96,14 +127,14 @@ impl Server {
 impl Conf {
     /// The settings that match a pattern.
     pub(super) fn matching(&self, pattern: &str) -> Vec<(String, String)> {
-        let fits = |name: &str| match pattern.strip_suffix('*') {
-            Some(begin) => name.starts_with(begin),
-            None => name == pattern,
-        };
-        let found = self
-            .settings
-            .range(pattern.trim_end_matches('*').to_owned()..)
-            .take_while(|(name, _)| fits(name));
+        let part = pattern.trim_matches('*');
+        let found = self.settings.iter().filter(|(name, _)| {
+            match (pattern.starts_with('*'), pattern.ends_with('*')) {
+                (true, _) => name.contains(part),
+                (false, true) => name.starts_with(part),
+                (false, false) => *name == pattern,
+            }
+        });
         found.map(|(name, value)| (name.clone(), value.clone())).collect()
     }
 }

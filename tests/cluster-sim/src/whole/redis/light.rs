@@ -55,7 +55,7 @@ impl Light {
             let _ = socket.set_nodelay(true);
             self.opened += 1;
             self.sockets.insert(self.opened, socket);
-            server.connected(self.opened);
+            server.connected(self.opened, "127.0.0.1:0".to_owned());
         }
         self.sockets.retain(|id, socket| {
             let is_open = read(socket, cx, &mut any, |bytes| server.received(*id, bytes));

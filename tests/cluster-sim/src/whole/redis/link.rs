@@ -2,8 +2,8 @@
 //! the commands that it reads.
 
 use super::resp::{command, take_command, take_line};
-use super::{Data, Server};
-use bytes::{Bytes, BytesMut};
+use super::{Data, DiskFault, Server};
+use bytes::{Buf, BytesMut};
 
 /// The progress of the connection to its source.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -116,9 +116,18 @@ impl Server {
                 true
             }
             Phase::Copying => self.take_copy(),
+            Phase::Up if super::transaction::is_unfinished(&self.link.input) => false,
             Phase::Up => {
                 let Some((words, whole)) = take_command(&mut self.link.input) else { return false };
-                run(&mut self.data, &words);
+                if words.first().is_some_and(|name| name != "PING") {
+                    let ignores = self.conf.text("replica-ignore-disk-write-errors") == "yes";
+                    self.has_panicked |= self.disk_error().is_some() && !ignores;
+                    self.append_to_log();
+                }
+                if self.has_panicked {
+                    return false;
+                }
+                self.data.write(&words);
                 self.feed(&whole);
                 true
             }
@@ -182,20 +191,15 @@ impl Server {
     }
 
     fn take_copy(&mut self) -> bool {
-        let input = &self.link.input;
-        let Some(head) = input.iter().position(|byte| *byte == b'\n') else { return false };
-        let Some(mark) = input.get(5..head.saturating_sub(1)).filter(|mark| mark.len() == 40) else {
+        let Some((file, length)) = whole_copy(&self.link.input) else { return false };
+        if self.files.fault == Some(DiskFault::Full) {
+            // The copy goes to a file first.
+            self.drop_link();
             return false;
-        };
-        let Some(end) = input[head + 1..].windows(mark.len()).position(|bytes| bytes == mark) else {
-            return false;
-        };
-        let whole = self.link.input.split_to(head + 1 + end + 40);
-        let mut commands = BytesMut::from(&whole[head + 1..head + 1 + end]);
-        self.data = Data::new();
-        while let Some((words, _)) = take_command(&mut commands) {
-            run(&mut self.data, &words);
         }
+        self.data = Data::load(file);
+        self.link.input.advance(length);
+        self.sync_log();
         (self.replid, self.offset) = self.link.copied.clone();
         self.replid2 = None;
         self.open_backlog();
@@ -218,15 +222,13 @@ impl Server {
 /// The number of answers that a replica waits for before `PSYNC`.
 const INTRODUCTION: u8 = 4;
 
-/// Runs a command of a stream.
-fn run(data: &mut Data, words: &[Bytes]) {
-    match words {
-        [name, key, value] if name.eq_ignore_ascii_case(b"SET") => {
-            data.insert(key.clone(), value.clone());
-        }
-        [name, key] if name.eq_ignore_ascii_case(b"DEL") => {
-            data.remove(key);
-        }
-        _ => {}
-    }
+/// The file of a copy that has arrived whole, and the length of the copy. Its first line has a size or an end mark.
+fn whole_copy(input: &[u8]) -> Option<(&[u8], usize)> {
+    let head = input.iter().position(|byte| *byte == b'\n')? + 1;
+    let (line, rest) = (str::from_utf8(&input[..head]).ok()?.trim(), &input[head..]);
+    let (size, mark) = match line.strip_prefix("$EOF:") {
+        Some(mark) => (rest.windows(mark.len()).position(|bytes| bytes == mark.as_bytes())?, mark.len()),
+        None => (line.strip_prefix('$')?.parse().ok()?, 0),
+    };
+    Some((rest.get(..size)?, head + size + mark))
 }

@@ -6,22 +6,28 @@
 //! model would not test them. The idea: [`Server`] is one process as a value, without IO and without a
 //! clock of its own. [`process`] moves bytes between the server and its connections, one turn of the event
 //! loop after the other. `tests/sim` models the same rules with messages instead of bytes, because it
-//! needs a thousand runs a second.
+//! needs a thousand runs a second. The scripts of `tests/conformance` hold both models to real servers.
 //!
 //! This module must not know groups, epochs or leases.
 
 pub(crate) mod alone;
 mod boot;
+mod clients;
 mod command;
 mod cron;
+mod data;
+mod disk;
 mod info;
 pub(crate) mod light;
 mod link;
 pub(crate) mod process;
 pub(crate) mod resp;
 mod source;
+mod transaction;
+mod users;
 
-pub(crate) use boot::{Data, DiskData};
+pub(crate) use data::Data;
+pub(crate) use disk::{DiskData, DiskFault};
 
 use crate::defect::Defect;
 use boot::Conf;
@@ -41,6 +47,13 @@ struct Client {
     input: BytesMut,
     output: BytesMut,
     user: String,
+    is_logged_in: bool,
+    /// The address of the client. Empty for a connection that was reset before the server asked its kernel.
+    address: String,
+    /// Whether a list of clients has shown that address. The server then remembers it.
+    is_listed: bool,
+    /// The client's last command, and when it came.
+    last_command: (String, u64),
     name: String,
     /// The host and port under which a replica wants to be listed.
     announced: (String, u16),
@@ -50,6 +63,7 @@ struct Client {
     copy: Option<Bytes>,
     /// Whether the client's next command waits for the end of a pause.
     waits: bool,
+    transaction: transaction::Transaction,
 }
 
 /// An accepted write of a client.
@@ -81,6 +95,15 @@ pub(crate) struct Server {
     offset: u64,
     backlog: Option<Backlog>,
     data: Data,
+    files: disk::Files,
+    /// The number of calls of each command.
+    calls: BTreeMap<String, u64>,
+    /// The number of full and of partial resyncs that it has served.
+    resyncs: (u64, u64),
+    /// The first command that the model lacks.
+    pub(crate) unknown_command: Option<String>,
+    /// Whether the process has ended by itself.
+    has_panicked: bool,
     clients: BTreeMap<u64, Client>,
     /// Connections that the server has closed.
     closed: Vec<u64>,
@@ -111,15 +134,17 @@ impl Server {
         defect: Option<Defect>,
     ) -> Server {
         let mut conf = Conf::read(conf);
-        if defect == Some(Defect::BootsOpen) && now_us > 0 {
+        if defect == Some(Defect::BootsOpen) && now_us > SECOND_US {
             conf.source = None;
             conf.settings.insert(MIN_REPLICAS.to_owned(), "0".to_owned());
         }
         let run_id = hex_id(&mut dice);
+        let mut files = disk::Files::default();
+        files.dump = kept.clone();
         let known = kept.place.is_some();
         let (replid, offset) = kept.place.unwrap_or_else(|| (hex_id(&mut dice), 0));
         let (cron_at_us, skew_us) = (now_us + dice.below(SECOND_US), dice.below(SECOND_US));
-        Server {
+        let mut server = Server {
             source: conf.source.clone(),
             conf,
             dice,
@@ -133,6 +158,11 @@ impl Server {
             offset,
             backlog: None,
             data: kept.data,
+            files,
+            calls: BTreeMap::new(),
+            resyncs: (0, 0),
+            unknown_command: None,
+            has_panicked: false,
             clients: BTreeMap::new(),
             closed: Vec::new(),
             good: 0,
@@ -144,7 +174,9 @@ impl Server {
             claims_fenced: false,
             stale_offset: 0,
             accepted: Vec::new(),
-        }
+        };
+        server.sync_log();
+        server
     }
 
     /// Sets the time.
@@ -172,6 +204,9 @@ impl Server {
 
     /// Why the server would refuse a write. None if it would accept one.
     fn refusal(&self) -> Option<&'static str> {
+        if let Some(error) = self.disk_error() {
+            return Some(error);
+        }
         let wanted = self.conf.number(MIN_REPLICAS);
         let counts = wanted > 0 && self.conf.number("min-replicas-max-lag") > 0;
         if self.is_primary() && counts && self.good < wanted {
@@ -200,11 +235,6 @@ impl Server {
         &self.data
     }
 
-    /// The server's replication id and offset.
-    pub(crate) fn place(&self) -> (&str, u64) {
-        (&self.replid, self.offset)
-    }
-
     /// The state of the server on one line, for a transcript.
     pub(crate) fn describe(&self) -> String {
         let role = match &self.source {
@@ -213,7 +243,7 @@ impl Server {
         };
         let m = self.conf.text(MIN_REPLICAS);
         let id = self.replid.get(..6).unwrap_or_default();
-        format!("{role}, {id}:{}, good {} of {m}, {} keys", self.offset, self.good, self.data.len())
+        format!("{role}, {id}:{}, good {} of {m}, {} keys", self.offset, self.good, self.data.keys.len())
     }
 
     /// Takes the writes that the server has accepted since the last call.
@@ -224,15 +254,6 @@ impl Server {
     /// The server was frozen and resumes.
     pub(crate) fn thawed(&mut self) {
         self.first_turn = true;
-    }
-
-    /// What the server's disk has after its death: a dump with the replication id, an append-only file, or nothing.
-    pub(crate) fn kept(&mut self) -> DiskData {
-        match self.dice.below(3) {
-            0 => DiskData { data: self.data.clone(), place: Some((self.replid.clone(), self.offset)) },
-            1 => DiskData { data: self.data.clone(), place: None },
-            _ => DiskData::default(),
-        }
     }
 
     /// Closes a connection.

@@ -57,9 +57,9 @@ impl Process {
         self.server.lock()
     }
 
-    /// Runs until the process is killed.
+    /// Runs until the process is killed, or ends by itself.
     pub(crate) async fn run(mut self) {
-        loop {
+        while !self.server().has_panicked {
             let timer_us = self.server().next_timer_us();
             let mut timer = self.executor.sleep_until_us(timer_us);
             poll_fn(|cx| {
@@ -90,9 +90,13 @@ impl Process {
         while let Poll::Ready(Some(socket)) = self.accepted.poll_recv(cx) {
             any = true;
             self.opened += 1;
+            server.connected(self.opened, socket.peer.to_string());
             self.sockets.insert(self.opened, socket);
-            server.connected(self.opened);
         }
+        self.sockets
+            .iter()
+            .filter(|(_, socket)| socket.is_reset())
+            .for_each(|(id, _)| server.note_reset(*id));
         self.sockets.retain(|id, socket| {
             while let Poll::Ready(read) = socket.poll_take(cx) {
                 any = true;

@@ -10,8 +10,11 @@ pub(crate) fn command(words: &[&[u8]]) -> Bytes {
     primacy_resp::command(words).into()
 }
 
-/// The next complete command: its words and its original bytes. Any other bytes stay in the input.
+/// The next complete command: its words and its original bytes. Empty lines are dropped, and any other bytes stay in the input.
 pub(super) fn take_command(input: &mut BytesMut) -> Option<(Vec<Bytes>, Bytes)> {
+    while input.starts_with(b"\r\n") {
+        input.advance(2);
+    }
     let mut rest = Some(&input[..]).filter(|rest| rest.starts_with(b"*"))?;
     let words = Decoder::new(&LIMITS).command(&mut rest).ok()??;
     let length = input.len() - rest.len();

@@ -1,7 +1,7 @@
 //! A server as the source of a stream: its backlog, partial and full resyncs, and the count of its replicas.
 
 use super::Server;
-use super::resp::{command, take_command};
+use super::resp::take_command;
 use crate::defect::Defect;
 use bytes::{Bytes, BytesMut};
 use std::collections::VecDeque;
@@ -55,6 +55,9 @@ impl Server {
         };
         self.offset += bytes.len() as u64;
         backlog.bytes.extend(bytes);
+        let surplus = (backlog.bytes.len() as u64).saturating_sub(self.conf.number("repl-backlog-size"));
+        backlog.bytes.drain(..surplus as usize);
+        backlog.first += surplus;
         for replica in self.clients.values_mut().filter_map(|client| client.replica.as_mut()) {
             replica.stream.extend_from_slice(bytes);
         }
@@ -76,6 +79,7 @@ impl Server {
             self.replid2 = None;
             self.open_backlog();
         }
+        *if rest.is_none() { &mut self.resyncs.0 } else { &mut self.resyncs.1 } += 1;
         let copy_at_us = rest.is_none().then(|| self.now_us + self.dice.range(5_000, COPY_MAX_US));
         let line = match rest {
             Some(_) => format!("+CONTINUE {}\r\n", self.replid),
@@ -122,9 +126,7 @@ impl Server {
     fn copy(&mut self) -> Bytes {
         let mark = super::hex_id(&mut self.dice);
         let mut copy = BytesMut::from(format!("$EOF:{mark}\r\n").as_bytes());
-        for (key, value) in &self.data {
-            copy.extend_from_slice(&command(&[b"SET", key, value]));
-        }
+        copy.extend_from_slice(&self.data.dump());
         copy.extend_from_slice(mark.as_bytes());
         copy.freeze()
     }

@@ -1,11 +1,13 @@
-//! The invariants of the Redis servers: one writer, and no acknowledged write is lost without a report.
+//! What has happened in a run, and the invariants of clients without a gate: one writer, and no acknowledged write is lost
+//! without a report.
 
 use super::Servers;
+use super::files::{Entrance, number_of};
+use super::history::{Acknowledged, History};
 use super::redis::Accepted;
-use super::setup::site_of;
 use crate::check::Checker;
 use bytes::Bytes;
-use primacy_core::{Epoch, Group, Revision, State, Transition, TransitionOutcome};
+use primacy_core::{Epoch, Group, Revision, State, Term, Transition, TransitionOutcome};
 use primacy_sim::broken_by_promotion;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +16,11 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct Truth {
     /// Whether the clients have stopped writing.
     pub(crate) over: bool,
+    pub(super) history: History,
+    /// The nodes that an operator has asked to remove.
+    pub(super) removed: BTreeSet<u64>,
+    /// When each new leader committed its first entry, with its term.
+    pub(super) elections: Vec<(u64, Term)>,
     revision: Revision,
     /// The newest state of the group that any node has applied.
     pub(crate) group: Option<Group>,
@@ -33,9 +40,12 @@ impl Checker {
             return;
         }
         self.truth.revision = state.revision;
+        let term = state.leadership.as_ref().map(|leadership| leadership.term);
+        let is_new = term != self.truth.elections.last().map(|(_, term)| *term);
+        self.truth.elections.extend(term.filter(|_| is_new).map(|term| (now_us, term)));
         let Some(group) = state.groups.values().next() else { return };
         let before = self.truth.group.replace(group.clone());
-        if let Some(primary) = &group.primary {
+        if let Some((primary, member)) = group.primary.as_ref().zip(group.primary_member()) {
             let known = self.truth.epochs.insert(primary.lineage.start.replid.clone(), primary.epoch);
             if known != Some(primary.epoch) {
                 let last = before.as_ref().and_then(|b| b.primary.as_ref()).map(|p| p.epoch);
@@ -45,7 +55,10 @@ impl Checker {
                 if let Some((invariant, text)) = broken {
                     self.violate(invariant, now_us, text);
                 }
-                self.count_losses(servers, primary.epoch, site_of(&primary.member));
+                if by.is_none_or(|t| !t.lost_through_gates().is_nothing()) && last.is_some() {
+                    self.truth.history.note_loss(now_us);
+                }
+                self.count_losses(servers, primary.epoch, number_of(&member.site));
             }
         }
         for transition in group.transition.iter().chain(&group.history) {
@@ -55,9 +68,28 @@ impl Checker {
         if before.as_ref().and_then(phase) != phase(group) {
             self.trace(now_us, || match &group.transition {
                 Some(t) => {
-                    format!("transition {} to {} ({}): {}, {}", t.epoch, t.to, t.cause, t.phase, t.lost)
+                    format!(
+                        "transition {} to {} ({}): {}, {}",
+                        t.epoch,
+                        t.to,
+                        t.cause,
+                        t.phase,
+                        t.loss_words()
+                    )
                 }
                 None => "no transition".to_owned(),
+            });
+        }
+        let roles = |group: &Group| {
+            let primary = group
+                .primary
+                .as_ref()
+                .map(|it| (it.witness, it.copy_node, it.fence.min_replicas, it.degraded));
+            (primary, group.short_leases().is_some(), group.blocked.as_ref().map(|block| block.reason.code()))
+        };
+        if before.as_ref().map(roles) != Some(roles(group)) {
+            self.trace(now_us, || {
+                format!("witness, copy, quorum, degraded; short leases; block: {:?}", roles(group))
             });
         }
         let opened = group.history.back().filter(|t| t.outcome == Some(TransitionOutcome::Settled));
@@ -71,7 +103,14 @@ impl Checker {
     }
 
     /// A server has finished a turn.
-    pub(crate) fn look_at_servers(&mut self, now_us: u64, servers: &Servers, site: u64) {
+    pub(crate) fn look_at_servers(&mut self, now_us: u64, servers: &Servers, site: u64, entrance: Entrance) {
+        if let Some(command) = servers.with(site, |server| server.unknown_command.clone()).flatten() {
+            self.violate("runs", now_us, format!("the model of Redis lacks {command}"));
+        }
+        // Where all clients use gates, the old primary may stay open.
+        if entrance == Entrance::Gates {
+            return;
+        }
         let (accepted, of_a_freeze) = servers.take_accepted(site);
         for write in accepted {
             self.count(if of_a_freeze { "written_after_thaw" } else { "written" });
@@ -92,7 +131,8 @@ impl Checker {
     }
 
     /// A client has received the answer to a write.
-    pub(crate) fn acknowledged_write(&mut self, key: Bytes) {
+    pub(super) fn acknowledged_write(&mut self, key: Bytes, write: Acknowledged) {
+        self.truth.history.acknowledged.push(write);
         self.count("writes_acknowledged");
         self.truth.acknowledged.insert(key);
     }
@@ -106,7 +146,11 @@ impl Checker {
             truth.accepted.extract_if(.., |_, write| earlier(write)).map(|(_, w)| w).collect();
         // If the server has ended again, its data is unknown.
         let lacks = servers.with(site, |server| {
-            before.iter().filter(|write| !server.data().contains_key(&write.key)).cloned().collect::<Vec<_>>()
+            before
+                .iter()
+                .filter(|write| !server.data().keys.contains_key(&write.key))
+                .cloned()
+                .collect::<Vec<_>>()
         });
         let lost = lacks.into_iter().flatten().map(|write| (write.key.clone(), (epoch, write.bytes)));
         truth.lost.extend(lost);
@@ -118,16 +162,19 @@ impl Checker {
     /// Checks at the end of a run that every acknowledged write still exists, or that the promotion that lost
     /// it reported a loss at least as large.
     pub(crate) fn settle_writes(&mut self, now_us: u64, servers: &Servers) {
-        let Some(primary) = self.truth.group.as_ref().and_then(|group| group.primary.as_ref()) else {
+        let group = self.truth.group.as_ref();
+        let Some((primary, member)) =
+            group.and_then(|group| group.primary.as_ref().zip(group.primary_member()))
+        else {
             return;
         };
-        let Some(data) = servers.with(site_of(&primary.member), |server| server.data().clone()) else {
+        let Some(data) = servers.with(number_of(&member.site), |server| server.data().clone()) else {
             return;
         };
         let acknowledged = &self.truth.acknowledged;
         let missing = self.truth.accepted.values().find(|write| {
             let own = self.truth.epochs.get(&write.replid) == Some(&primary.epoch);
-            own && acknowledged.contains(&write.key) && !data.contains_key(&write.key)
+            own && acknowledged.contains(&write.key) && !data.keys.contains_key(&write.key)
         });
         let missing = missing.map(|Accepted { key, replid, end, .. }| {
             format!("{key:?}, written to the primary at {replid}:{end}, is missing there")

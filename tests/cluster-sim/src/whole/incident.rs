@@ -1,0 +1,180 @@
+//! Staged incidents: plans that once showed a fault. Unlike a seed, a plan keeps its meaning when the code changes.
+
+use super::fault::{Fault, Kind, Lasts, Target};
+use super::files::{Entrance, Layout};
+use super::plan::{Plan, START_US, Trial};
+use super::redis::DiskFault;
+use super::routine::Routine;
+use primacy_core::Durability;
+
+/// A staged incident at three sites. The seed draws only delays and the order of tasks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Incident {
+    /// One site cannot reach that of the primary.
+    LineToPrimary,
+    /// The two sites without the primary cannot reach each other.
+    LineBetweenStandbys,
+    /// The site of the primary is lost while a line to it is down.
+    SiteLostBehindLine,
+    /// The site of the primary runs on, and no other site reaches it.
+    PrimaryCutOff,
+    /// The same, with `durability = "local"`.
+    LocalPrimaryCutOff,
+    /// The same, with clients that connect to the servers, and without the node beside the primary.
+    LonePrimaryCutOff,
+    /// With clients that connect to the servers, an operator switches over, and the next primary restarts.
+    SwitchoverAndRestart,
+    /// Both standbys stop.
+    StandbysDown,
+    /// The primary stalls again and again while clients come and go.
+    ClientsLeaveInStalls,
+    /// One site is down, and an operator removes the member of another.
+    RemovalBesideLostSite,
+    /// The primary dies as the last server, and all nodes restart.
+    DeathForgotten,
+    /// The disk of the primary is full.
+    FullDisk,
+    /// A standby fails to save, right before a switchover to it.
+    SaveFailsBeforeSwitchover,
+    /// A node dies right before an operator removes another one.
+    NodeDiesBeforeRemoval,
+    /// One standby and the node beside the other are down, and an operator removes that other standby.
+    RemovalBesideSilentNode,
+    /// Both standbys stop, and an operator gives up the copy at a second site. One gate relays bytes.
+    AsyncAfterStall,
+    /// An operator restores a deleted key while the clients write.
+    KeyRestored,
+    /// The primary dies while a node at another site stands in as its witness.
+    DeathBesideStandIn,
+    /// An operator removes the only node that reaches both others.
+    RemovalBehindLine,
+    /// A firewall closes the port of the leader, and then the primary freezes.
+    LeadersPortClosed,
+    /// An operator replaces the node beside the primary while a standby is down.
+    WitnessReplaced,
+    /// The site of a standby is lost right before an operator removes the other standby.
+    SiteLostBeforeRemoval,
+    /// The line to the only standby that runs fails, and the backup reads that standby.
+    BackupBehindLine,
+}
+
+impl Incident {
+    /// When the faults of each incident rest, in microseconds.
+    pub(crate) const CALM_US: u64 = START_US + 20_000_000;
+
+    pub(super) fn plan(self) -> Plan {
+        let fault =
+            |at_ms: u64, lasts, target, kind| Fault { at_us: START_US + at_ms * 1_000, lasts, target, kind };
+        let lasting = |target, kind| fault(0, Lasts::UntilRepaired, target, kind);
+        let (first, second, mut layout) =
+            (Target::AfterPrimary(1), Target::AfterPrimary(2), Layout::default_for(3));
+        let line = |from, to| lasting(from, Kind::Line { to, one_way: false });
+        let cut_off = [first, second].map(|to| line(Target::Primary, to));
+        let node_dies = Kind::Node(crate::fault::Kind::Kill);
+        let (faults, trial) = match self {
+            Incident::LineToPrimary => (vec![line(Target::Primary, second)], Trial::None),
+            Incident::LineBetweenStandbys => (vec![line(first, second)], Trial::None),
+            Incident::SiteLostBehindLine => {
+                (vec![line(Target::Primary, second)], Trial::Forecast(Target::Primary, Kind::SiteLoss))
+            }
+            Incident::PrimaryCutOff => (cut_off.into(), Trial::None),
+            Incident::LocalPrimaryCutOff => {
+                layout.durability = Durability::Local;
+                (cut_off.into(), Trial::None)
+            }
+            Incident::LonePrimaryCutOff => {
+                (layout.entrance, layout.durability) = (Entrance::Direct, Durability::Async);
+                let death = lasting(Target::Primary, node_dies);
+                (cut_off.into_iter().chain([death]).collect(), Trial::None)
+            }
+            Incident::SwitchoverAndRestart => {
+                (layout.entrance, layout.durability) = (Entrance::Direct, Durability::Async);
+                let switchover = fault(0, Lasts::Us(0), first, Kind::Routine(Routine::Switchover));
+                (
+                    vec![switchover, fault(6_000, Lasts::Us(3_000_000), Target::Primary, Kind::ServerKill)],
+                    Trial::None,
+                )
+            }
+            Incident::StandbysDown => {
+                ([first, second].map(|at| lasting(at, Kind::ServerKill)).into(), Trial::None)
+            }
+            Incident::ClientsLeaveInStalls => {
+                let stall = |number: u64| {
+                    fault(number * 400, Lasts::Us(200_000), Target::Primary, Kind::ServerFreeze)
+                };
+                ((0..48).map(stall).collect(), Trial::None)
+            }
+            Incident::RemovalBesideLostSite => {
+                (vec![lasting(second, Kind::SiteLoss)], Trial::Routine(first, Routine::RemoveMember, None))
+            }
+            Incident::DeathForgotten => {
+                let stop = |target| fault(0, Lasts::Us(19_000_000), target, Kind::ServerKill);
+                let death = fault(14_000, Lasts::Beyond, Target::Primary, Kind::ServerKill);
+                (
+                    vec![
+                        stop(first),
+                        stop(second),
+                        death,
+                        fault(16_000, Lasts::Us(100_000), first, Kind::AllNodes),
+                    ],
+                    Trial::None,
+                )
+            }
+            Incident::FullDisk => {
+                layout.has_backup = true;
+                (vec![lasting(Target::Primary, Kind::ServerDisk(DiskFault::Full))], Trial::None)
+            }
+            Incident::SaveFailsBeforeSwitchover => {
+                layout.server_line = "replica-ignore-disk-write-errors yes";
+                (
+                    Vec::new(),
+                    Trial::Routine(
+                        first,
+                        Routine::Switchover,
+                        Some((first, Kind::ServerDisk(DiskFault::SaveFails))),
+                    ),
+                )
+            }
+            Incident::NodeDiesBeforeRemoval => {
+                (Vec::new(), Trial::Routine(first, Routine::RemoveNode, Some((second, node_dies))))
+            }
+            Incident::RemovalBesideSilentNode => (
+                vec![lasting(second, Kind::ServerKill), lasting(first, node_dies)],
+                Trial::Routine(first, Routine::RemoveMember, None),
+            ),
+            Incident::AsyncAfterStall => {
+                layout.gate_line = "relay = \"bytes\"";
+                let change = fault(12_000, Lasts::Us(0), first, Kind::Routine(Routine::Async));
+                let stops = [first, second].map(|at| fault(0, Lasts::Us(19_000_000), at, Kind::ServerKill));
+                (stops.into_iter().chain([change]).collect(), Trial::None)
+            }
+            Incident::KeyRestored => {
+                layout.has_backup = true;
+                (Vec::new(), Trial::Routine(first, Routine::Restore, None))
+            }
+            Incident::DeathBesideStandIn => (
+                vec![lasting(Target::Primary, node_dies)],
+                Trial::Forecast(Target::Primary, Kind::ServerKill),
+            ),
+            Incident::RemovalBehindLine => {
+                (vec![line(Target::Primary, second)], Trial::Routine(first, Routine::RemoveNode, None))
+            }
+            Incident::LeadersPortClosed => (
+                vec![lasting(Target::Leader, Kind::NodePort)],
+                Trial::Forecast(Target::Primary, Kind::ServerFreeze),
+            ),
+            Incident::WitnessReplaced => (
+                vec![lasting(second, Kind::ServerKill)],
+                Trial::Routine(Target::Primary, Routine::MoveNode, None),
+            ),
+            Incident::SiteLostBeforeRemoval => {
+                (Vec::new(), Trial::Routine(first, Routine::RemoveMember, Some((second, Kind::SiteLoss))))
+            }
+            Incident::BackupBehindLine => {
+                (layout.has_backup, layout.durability) = (true, Durability::Local);
+                (vec![lasting(first, Kind::SiteLoss), line(Target::Primary, second)], Trial::None)
+            }
+        };
+        Plan { layout, faults: faults.into_iter().enumerate().collect(), trial }
+    }
+}
