@@ -19,6 +19,8 @@ use std::time::Duration;
 pub const UNSEEN: &str = "an unknown address";
 /// How long a client counts after it was last seen.
 pub const COUNTS_FOR: Duration = Duration::from_secs(30);
+/// How long a gate remembers a closed connection. A server that was cut off may list it for minutes.
+pub const KNOWN_FOR_MAX: Duration = Duration::from_mins(10);
 /// Requests that were delayed on their way cause one surplus of writes. A second one within this time has a client.
 const SURPLUS_AGAIN_WITHIN: Duration = Duration::from_secs(150);
 /// A server counts times in whole seconds.
@@ -48,6 +50,8 @@ pub struct ListedClient {
     pub usage: Usage,
     /// The time since then.
     pub idle: Duration,
+    /// The time since the connection was opened.
+    pub age: Duration,
 }
 
 /// What the primary shows at one moment.
@@ -96,6 +100,9 @@ enum ClientOrigin {
     Gate,
     DirectReader,
     DirectWriter,
+    /// The connection is older than a gate, and was last used at this age. A server that was frozen or cut off runs the
+    /// last requests of the gate's earlier process late. Only a further use shows a client.
+    MayBeLeftOver(Duration),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -123,7 +130,8 @@ enum WriteBalance {
 impl DirectClients {
     /// The connections about which the gates must be asked.
     pub fn unclaimed<'a>(&'a self, list: &'a ClientList) -> impl Iterator<Item = &'a ListedClient> {
-        list.clients.iter().filter(|client| client.touches_data() && !self.origins.contains_key(&client.id))
+        let is_open = |id| matches!(self.origins.get(id), None | Some(ClientOrigin::MayBeLeftOver(_)));
+        list.clients.iter().filter(move |client| client.touches_data() && is_open(&client.id))
     }
 
     /// Takes in one look. A connection that has written once is a writer for as long as it is open.
@@ -134,7 +142,13 @@ impl DirectClients {
         let before = std::mem::take(&mut self.origins);
         let (mut addresses, mut is_conclusive) = (Vec::new(), true);
         for client in &list.clients {
-            let known = before.get(&client.id).copied();
+            let (known, first_use) = match before.get(&client.id).copied() {
+                Some(ClientOrigin::MayBeLeftOver(first_use)) => (None, first_use),
+                known => (known, client.last_use()),
+            };
+            let may_be_left_over = claims.known_for < KNOWN_FOR_MAX
+                && client.age + ROUNDING > claims.known_for
+                && client.last_use() <= first_use + ROUNDING;
             let may_be_gate =
                 claims.writes.is_none() || client.host().is_some_and(|ip| node_hosts.contains(&ip));
             let origin = match known {
@@ -149,6 +163,10 @@ impl DirectClients {
                 None if claims.writes.is_none() || (may_be_gate && is_translated) => {
                     is_conclusive &= balance == WriteBalance::Even;
                     continue;
+                }
+                None if may_be_gate && may_be_left_over => {
+                    is_conclusive &= balance == WriteBalance::Even;
+                    ClientOrigin::MayBeLeftOver(first_use)
                 }
                 Some(ClientOrigin::DirectReader) | None if client.usage == Usage::Write => {
                     ClientOrigin::DirectWriter
@@ -207,6 +225,11 @@ impl ListedClient {
         matches!(self.usage, Usage::Write | Usage::Read)
     }
 
+    /// The age of the connection at its last command.
+    fn last_use(&self) -> Duration {
+        self.age.saturating_sub(self.idle)
+    }
+
     fn host(&self) -> Option<IpAddr> {
         self.address.parse().ok().map(|address: SocketAddr| address.ip().to_canonical())
     }
@@ -250,7 +273,13 @@ mod tests {
 
         fn connect(&mut self, address: &str, usage: Usage) {
             let (id, address) = (self.list.clients.len() as u64, address.to_owned());
-            self.list.clients.push(ListedClient { id, address, usage, idle: Duration::ZERO });
+            self.list.clients.push(ListedClient {
+                id,
+                address,
+                usage,
+                idle: Duration::ZERO,
+                age: Duration::ZERO,
+            });
         }
 
         /// All that is found in so many seconds, in each of which so many writes are sent and run. `?` is a doubt.
@@ -302,6 +331,18 @@ mod tests {
             scene.list.opaque_calls += 1;
             assert_eq!(scene.after(1, 100, 900), found, "nothing shows that a lasting connection only reads");
         }
+    }
+
+    #[test]
+    fn a_connection_from_before_the_start_of_a_gate_is_named_once_it_is_used_again() {
+        let mut scene = Scene::new();
+        scene.connect("10.0.0.1:3002", Usage::Write);
+        scene.list.clients[2].age = 2 * scene.claims.known_for;
+        assert_eq!(scene.after(3, 100, 100), "", "the server has run the last request of a killed gate late");
+        scene.list.opaque_calls += 1;
+        assert_eq!(scene.after(1, 100, 100), "?");
+        scene.list.clients[2].age += Duration::from_secs(2);
+        assert_eq!(scene.after(1, 100, 100), "10.0.0.1:3002");
     }
 
     #[test]

@@ -3,13 +3,13 @@
 //! All that a primary sees beyond the traffic of all gates comes from [direct clients](primacy_core::view::direct_clients).
 
 use parking_lot::Mutex;
+use primacy_core::view::direct_clients::KNOWN_FOR_MAX;
 use primacy_core::{Address, Moment};
 use primacy_runtime::now;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 /// The connections and writes of one gate.
 #[derive(Default)]
@@ -38,9 +38,6 @@ struct SourceUse {
 pub(crate) struct OpenSource(Arc<Traffic>, SocketAddr);
 
 impl Traffic {
-    /// How long a closed connection is remembered. A server that was cut off may list it for minutes.
-    pub const KEPT_FOR: Duration = Duration::from_mins(10);
-
     /// Whether the gate has had a connection from `source` at some moment after `since`.
     pub fn has_used(&self, source: SocketAddr, since: Moment) -> bool {
         self.sources
@@ -66,8 +63,8 @@ impl Traffic {
 
     pub(crate) fn open(self: &Arc<Self>, member: &Address, source: SocketAddr) -> OpenSource {
         let (mut sources, source, at) = (self.sources.lock(), plain(source), now());
-        if at.since(sources.pruned_at) >= Traffic::KEPT_FOR {
-            sources.uses.retain(|_, used| used.open > 0 || at.since(used.closed_at) < Traffic::KEPT_FOR);
+        if at.since(sources.pruned_at) >= KNOWN_FOR_MAX {
+            sources.uses.retain(|_, used| used.open > 0 || at.since(used.closed_at) < KNOWN_FOR_MAX);
             sources.pruned_at = at;
         }
         sources.uses.entry(source).or_default().open += 1;

@@ -54,17 +54,21 @@ pub(crate) fn second_site(group: &Group, view: &View, now: Moment) -> (String, V
 
 /// What lets the gates fence the primary again.
 pub(crate) fn against_obstacle(group: &Group, obstacle: &Obstacle, view: &View, now: Moment) -> Vec<Remedy> {
+    let primary =
+        group.primary.as_ref().map_or_else(|| "the primary".to_owned(), |it| group.spec.locate(&it.member));
     vec![match obstacle {
         Obstacle::Durability => Remedy::edit_groups("set durability = \"site\""),
         Obstacle::OldNode(id) => Remedy::repair(format!("upgrade {}", node(*id, view))),
-        Obstacle::DirectClient => Remedy::repair("connect every client to a gate"),
+        Obstacle::DirectClient => Remedy::repair(format!("connect every client of {primary} to a gate")),
         Obstacle::Relay(..) => {
             Remedy::edit_node("set relay = \"commands\" for that gate, and cert_file if the members use TLS")
         }
         Obstacle::NoRemoteCopy => return second_site(group, view, now).1,
         Obstacle::StandbyMissing(name) => return any_standby(group, view, now, |m| m.name == *name),
         Obstacle::NodeSilent(id) => Remedy::repair(format!("start the node {}", node(*id, view))),
-        Obstacle::Unchecked => Remedy::repair("if that lasts, let the gates reach the servers without NAT"),
+        Obstacle::Unchecked => {
+            Remedy::repair(format!("if that lasts, let the gates reach {primary} without NAT"))
+        }
     }]
 }
 

@@ -4,6 +4,7 @@ use super::{Source, Surroundings};
 use crate::decide::short_leases::{self, Obstacle};
 use crate::decide::writes::absent;
 use crate::state::findings::{Finding, FindingKind, Remedy};
+use crate::view::direct_clients::UNSEEN;
 use crate::view::{Bypass, BypassKind, Facts};
 use crate::{Group, NodeId};
 use std::collections::BTreeSet;
@@ -15,7 +16,8 @@ pub(super) fn findings(facts: &Facts<'_>, around: &Surroundings, group: &Group) 
     }
     let mut named = BTreeSet::new();
     let bypasses = short_leases::bypasses(group, view, now).filter(|(_, bypass)| named.insert(*bypass));
-    let mut found: Vec<Finding> = bypasses.filter_map(|(node, bypass)| direct_client(node, bypass)).collect();
+    let mut found: Vec<Finding> =
+        bypasses.filter_map(|(node, bypass)| direct_client(group, node, bypass)).collect();
     if matches!(around.source, Source::Leader)
         && group.open_primary().is_some()
         && !group.is_fenced_by_gates()
@@ -25,11 +27,16 @@ pub(super) fn findings(facts: &Facts<'_>, around: &Surroundings, group: &Group) 
     found
 }
 
-fn direct_client(node: NodeId, Bypass { kind, address }: &Bypass) -> Option<Finding> {
+fn direct_client(group: &Group, node: NodeId, Bypass { kind, address }: &Bypass) -> Option<Finding> {
     let (fact, remedy) = match kind {
         BypassKind::Writer => (
             format!("a client at {address} uses the primary without a gate"),
-            Remedy::repair("connect that client to a gate"),
+            Remedy::repair(if address == UNSEEN {
+                let primary = &group.primary_member()?.address;
+                format!("find that client with MONITOR at {primary}, and connect it to a gate")
+            } else {
+                format!("connect the client at {address} to a gate")
+            }),
         ),
         BypassKind::Sentinel => (
             format!("the Sentinel port of n{node} has told the client at {address} the address of a server"),

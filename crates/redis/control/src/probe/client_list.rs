@@ -94,12 +94,13 @@ impl ClientLister {
             None if command != "NULL" => Usage::Write,
             Some(_) | None => Usage::Other,
         };
-        let idle = Duration::from_secs(value("idle=")?.parse::<u32>().unwrap_or(0).into());
+        let seconds = |key| Some(Duration::from_secs(value(key)?.parse::<u32>().unwrap_or(0).into()));
         Some(ListedClient {
             id: value("id=")?.parse().ok()?,
             address: value("addr=")?.to_owned(),
             usage,
-            idle,
+            idle: seconds("idle=")?,
+            age: seconds("age=").unwrap_or_default(),
         })
     }
 }

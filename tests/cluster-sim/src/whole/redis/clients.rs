@@ -8,7 +8,9 @@ impl Server {
     pub(super) fn connected(&mut self, id: u64, address: String) {
         let is_logged_in = self.conf.users.get("default").is_some_and(super::users::User::needs_no_login);
         let (user, last_command) = ("default".to_owned(), ("NULL".to_owned(), self.now_us));
-        self.clients.insert(id, Client { user, is_logged_in, address, last_command, ..Client::default() });
+        let opened_us = self.now_us;
+        self.clients
+            .insert(id, Client { user, is_logged_in, address, opened_us, last_command, ..Client::default() });
     }
 
     /// The kernel has got a reset for a client's connection, and no longer tells its address.
@@ -49,12 +51,12 @@ impl Server {
             self.clients.iter_mut().filter(|(_, client)| kind.is_none_or(|kind| client.kind() == kind));
         let lines = listed.map(|(id, client)| {
             client.is_listed = true;
-            let Client { name, user, last_command: (command, at_us), .. } = &*client;
+            let Client { name, user, opened_us, last_command: (command, at_us), .. } = &*client;
             let address = if client.address.is_empty() { "?:0" } else { &client.address };
-            let (idle, flags) =
-                ((self.now_us - at_us) / SECOND_US, if client.replica.is_some() { 'S' } else { 'N' });
+            let [age, idle] = [opened_us, at_us].map(|at_us| self.now_us / SECOND_US - at_us / SECOND_US);
+            let flags = if client.replica.is_some() { 'S' } else { 'N' };
             format!(
-                "id={id} addr={address} name={name} idle={idle} flags={flags} db=0 cmd={command} user={user}\n"
+                "id={id} addr={address} name={name} age={age} idle={idle} flags={flags} db=0 cmd={command} user={user}\n"
             )
         });
         Value::text(lines.collect::<Vec<_>>().concat())

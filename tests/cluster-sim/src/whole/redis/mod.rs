@@ -52,6 +52,7 @@ struct Client {
     address: String,
     /// Whether a list of clients has shown that address. The server then remembers it.
     is_listed: bool,
+    opened_us: u64,
     /// The client's last command, and when it came.
     last_command: (String, u64),
     name: String,

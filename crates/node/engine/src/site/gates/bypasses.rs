@@ -8,11 +8,10 @@ use super::{Gates, redis};
 use crate::site::SiteServices;
 use futures::future::join_all;
 use parking_lot::Mutex;
-use primacy_core::view::direct_clients::{COUNTS_FOR, ClientList, DirectClients, GateClaims};
+use primacy_core::view::direct_clients::{COUNTS_FOR, ClientList, DirectClients, GateClaims, KNOWN_FOR_MAX};
 use primacy_core::view::{Bypass, BypassKind, EntranceReport};
 use primacy_core::{Address, CollectOrdered, Epoch, Group, GroupName, Moment, NodeId, State};
 use primacy_redis::ClientLister;
-use primacy_redis_gate::Traffic;
 use primacy_runtime::{interval, now, timeout};
 use primacy_wire::v1;
 use primacy_wire::v1::site_client::SiteClient;
@@ -77,7 +76,7 @@ impl Gates {
     fn claim(&self, question: &v1::ConnectionQuestion, at: Moment) -> Option<v1::ConnectionClaim> {
         let (group, primary): (GroupName, Address) =
             (question.group.parse().ok()?, question.primary.parse().ok()?);
-        let (mut claim, mut known_for) = (v1::ConnectionClaim::default(), Traffic::KEPT_FOR);
+        let (mut claim, mut known_for) = (v1::ConnectionClaim::default(), KNOWN_FOR_MAX);
         for entrance in self.of(&group) {
             let traffic = match &*entrance.relay() {
                 Relay::Redis(gate) => gate.traffic(),
@@ -230,7 +229,7 @@ impl WatchedPrimary {
 }
 
 fn joined<'a>(of_nodes: impl Iterator<Item = Option<&'a v1::ConnectionClaim>>) -> GateClaims {
-    let mut all = GateClaims { writes: Some(0), known_for: Traffic::KEPT_FOR, ..GateClaims::default() };
+    let mut all = GateClaims { writes: Some(0), known_for: KNOWN_FOR_MAX, ..GateClaims::default() };
     for claim in of_nodes {
         all.writes = all.writes.zip(claim).map(|(writes, claim)| writes.saturating_add(claim.writes));
         let Some(claim) = claim else { continue };
