@@ -32,8 +32,9 @@ fn alone_a_group_leaves_a_site_that_keeps_failing_and_the_next_leader_keeps_it_a
         remedy::finding(d, "site_keeps_failing").await;
         eventually("the failback to wait", async || {
             let status = d.cli(["status", GROUP]).await?.stdout;
-            let waits = |line: &str| line.contains("east-a") && line.contains("the site east keeps failing");
-            anyhow::ensure!(status.lines().any(waits), "{status}");
+            let unwrapped = status.split_whitespace().collect::<Vec<_>>().join(" ");
+            let waits = "away from east-a; cannot return yet: the site east keeps failing";
+            anyhow::ensure!(unwrapped.contains(waits), "{status}");
             Ok(())
         })
         .await;

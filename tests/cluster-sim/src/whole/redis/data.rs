@@ -55,7 +55,7 @@ impl Data {
         let (name, arguments) = words.split_first()?;
         match (&name.to_ascii_uppercase()[..], arguments) {
             (b"SET", [key, value]) | (b"RESTORE", [key, _, value, ..]) => {
-                drop(self.keys.insert(key.clone(), value.clone()))
+                self.keys.insert(key.clone(), value.clone());
             }
             (b"DEL" | b"UNLINK", [key]) => return self.keys.remove(key).map(|_| Value::Number(1)),
             (b"INCR" | b"INCRBY", [key, by @ ..]) => {
