@@ -217,7 +217,7 @@ fn a_group_with_on_no_site_degrade_continues_without_a_remote_copy() {
         let gap = load.ledger().longest_gap(fault..Instant::now()).length();
         eprintln!("FIGURE site: no reply for {gap:?} after both standbys were killed, then degraded");
         let history = harness::ok(&d, &format!("status {GROUP}")).await;
-        assert!(history.contains("no second site gets a copy"), "{history}");
+        assert!(history.contains("a copy at a second site, but none confirms one"), "{history}");
         restart_standbys(&mut d).await;
         wait_for_fence(&d, "a remote copy that is acknowledged", |fence| fence["degraded"] == false).await;
         harness::writes_go_on(&load, 300).await;

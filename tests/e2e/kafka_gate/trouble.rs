@@ -90,7 +90,7 @@ async fn a_partition_in_trouble_refuses_its_own_producers_or_is_released() {
 
     d.apply(&format!("{lines}\non_no_site = \"degrade\"")).await.unwrap();
     let released = send_all(&patient, "views", "released", 30).await;
-    let status = status_says(&d, "the released topics views,").await;
+    let status = status_says(&d, r#"the released topics views""#).await;
     assert!(
         status["fence"]["sync_standby"] == "west" && status["fence"]["sync_complete"] == false,
         "{status}"

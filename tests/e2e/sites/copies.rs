@@ -115,8 +115,9 @@ fn the_rehearsal_of_the_manual_restores_production_and_leaves_it_alone() {
     let path = store.path().display().to_string();
     Hosts::run(&format!("--backup {path}"), async |mut hosts| {
         let writer = Writer::start(&hosts).await;
-        hosts.ok("east", &format!("{APP}; app SET owner production")).await;
-        hosts.says("east", "primacy backup find features --key owner", "SET").await;
+        // A write from before the first base is in the backup, but not as a command.
+        let write = format!("{APP}; app SET owner production && primacy backup find features --key owner");
+        hosts.says("east", &write, "SET").await;
         let recipe = blocks(&["backup.md"]).remove("backup.md#rehearse-the-loss-of-everything").unwrap();
         let init = recipe[0].replace("/mnt/backup/prod", &path).replace("10.9.0.1", "$south");
         hosts.ok(OPERATOR, &init.replace("10.9.1.1", "$spare").replace("10.9.2.1", "$extra")).await;

@@ -68,7 +68,7 @@ async fn heavy_persons_watch_a_failover_switch_over_approve_and_lose_their_node(
         &format!(
             "see .member.primary | {next}
          see #events | east-a stopped. {next} took over
-         see #attention | What to do: start east-a"
+         see #attention | What to do: start Redis on 127.0.0.1"
         ),
     );
     assert_eq!(operator.run("evaluate", &["document.activeElement.value"]).unwrap(), "half typed");
