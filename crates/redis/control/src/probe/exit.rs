@@ -136,10 +136,6 @@ pub(super) fn watch(claim: Claim) -> Task<bool> {
     primacy_runtime::spawn(async move {
         let opened = primacy_runtime::blocking(move || open(&claim)).await;
         let Ok(Some((_, pidfd))) = opened else { return false };
-        // A simulation has no tokio reactor, and no processes either.
-        if tokio::runtime::Handle::try_current().is_err() {
-            return false;
-        }
         #[expect(
             deprecated,
             reason = "unsound for descriptors that can be closed behind its back; this one is owned"
@@ -166,8 +162,12 @@ fn open_as(claim: &Claim, pid: u32) -> Option<(u32, OwnedFd)> {
     is_that_server(claim, pid).then_some((pid, pidfd))
 }
 
-/// Whether the address belongs to this host: only local addresses can be bound.
+/// Whether the address belongs to this host: only local addresses can be bound. A simulated server is never here, although
+/// this host may have its address.
 pub(crate) fn is_here(address: &Address) -> bool {
+    if primacy_runtime::is_simulated() {
+        return false;
+    }
     let ips = primacy_runtime::addresses_of(&address.host, address.port);
     !ips.is_empty() && ips.into_iter().all(|ip| UdpSocket::bind((ip, 0)).is_ok())
 }
