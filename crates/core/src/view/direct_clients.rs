@@ -72,6 +72,8 @@ pub struct GateClaims {
     pub ids: BTreeSet<u64>,
     /// The hosts from which the gates connect to the primary.
     pub hosts: BTreeSet<IpAddr>,
+    /// The IP addresses at which the nodes listen. A node that has just started has no connection to the primary yet.
+    pub nodes: BTreeSet<IpAddr>,
     /// The writes that the gates have sent; none unless every node has answered.
     pub writes: Option<u64>,
     /// How far back the gates know their connections. A connection idle for longer may be left from an earlier process.
@@ -149,8 +151,8 @@ impl DirectClients {
             let may_be_left_over = claims.known_for < KNOWN_FOR_MAX
                 && client.age + ROUNDING > claims.known_for
                 && client.last_use() <= first_use + ROUNDING;
-            let may_be_gate =
-                claims.writes.is_none() || client.host().is_some_and(|ip| node_hosts.contains(&ip));
+            let is_of_node = |ip| node_hosts.contains(&ip) || claims.nodes.contains(&ip);
+            let may_be_gate = claims.writes.is_none() || client.host().is_some_and(is_of_node);
             let origin = match known {
                 Some(ClientOrigin::DirectReader) | None if claims.ids.contains(&client.id) => {
                     ClientOrigin::Gate
@@ -261,8 +263,13 @@ mod tests {
     impl Scene {
         fn new() -> Scene {
             let hosts = [IpAddr::from([10, 0, 0, 1])].into();
-            let claims =
-                GateClaims { ids: [1].into(), hosts, writes: Some(0), known_for: Duration::from_mins(1) };
+            let claims = GateClaims {
+                ids: [1].into(),
+                hosts,
+                nodes: [].into(),
+                writes: Some(0),
+                known_for: Duration::from_mins(1),
+            };
             let mut scene =
                 Scene { rule: DirectClients::default(), list: ClientList::default(), claims, at: Moment(0) };
             scene.connect("10.0.0.1:3000", Usage::Own);
@@ -343,6 +350,15 @@ mod tests {
         assert_eq!(scene.after(1, 100, 100), "?");
         scene.list.clients[2].age += Duration::from_secs(2);
         assert_eq!(scene.after(1, 100, 100), "10.0.0.1:3002");
+    }
+
+    #[test]
+    fn what_a_node_has_left_behind_is_not_named_before_that_node_has_connected() {
+        let mut scene = Scene::new();
+        scene.connect("10.0.0.2:3000", Usage::Write);
+        (scene.list.clients[2].age, scene.list.clients[2].idle) = (Duration::from_mins(1), ROUNDING);
+        (scene.claims.known_for, scene.claims.nodes) = (ROUNDING / 2, [[10, 0, 0, 2].into()].into());
+        assert_eq!(scene.after(1, 100, 100), "");
     }
 
     #[test]

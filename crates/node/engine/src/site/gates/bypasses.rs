@@ -172,10 +172,11 @@ impl SiteServices {
         let questions =
             listed.iter().map(|(name, list, primary)| primary.question(name, list, now().since(began)));
         let asked = v1::ConnectionQuestions { questions: questions.collect() };
-        let nodes = self.consensus.membership().nodes.into_keys();
-        let answers = join_all(nodes.map(|node| self.ask_for_claims(node, &asked))).await;
+        let nodes = self.consensus.membership().nodes;
+        let answers = join_all(nodes.keys().map(|node| self.ask_for_claims(*node, &asked))).await;
         for (name, list, primary) in listed {
-            let claims = joined(answers.iter().map(|of_node| of_node.get(name.as_str())));
+            let mut claims = joined(answers.iter().map(|of_node| of_node.get(name.as_str())));
+            claims.nodes.extend(nodes.values().filter_map(|node| node.address.parse::<Address>().ok()?.ip()));
             let writers = primary.clients.take_in(&list, &claims, now());
             primary.due = began.after(PAUSE_MAX.min(PAUSE_PER_CLIENT * list.clients.len() as u32));
             let mut all = self.gates.bypasses.lock();
