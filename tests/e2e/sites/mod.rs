@@ -156,6 +156,7 @@ fn lost_hosts_come_back_under_approvals() {
 
         hosts.power_off("north");
         hosts.says(OPERATOR, "primacy site replace west --dry-run", "last_standby").await;
+        hosts.says(OPERATOR, "primacy site replace west=$spare --dry-run", "last_standby").await;
         hosts.boot("spare").await;
         set_up(&hosts, "primacy site replace north=$spare", "spare").await;
         let refusal =

@@ -100,7 +100,10 @@ fn check_copies(goal: &Goal, cluster: &ClusterSnapshot, group: &GroupSnapshot) -
     let (going, staying): (Vec<_>, Vec<_>) =
         group.spec.members.iter().partition(|member| goal.removes(member) || is_reinstalled(goal, member));
     let copies = |members: &[&MemberSpec]| members.iter().filter(|member| group.has_copy(member)).count();
-    let is_copied_first = goal.members.get(name).is_some_and(|new| !is_reinstalled(goal, new));
+    // No new member becomes a candidate while a node is silent.
+    let mut others = cluster.nodes.iter().filter(|node| node.site != site.as_str());
+    let is_copied_first = goal.members.get(name).is_some_and(|new| !is_reinstalled(goal, new))
+        && others.all(|node| node.reachable);
     // After `refound` a server may follow again while its site has no node. Only this command gives it one.
     let gets_node_back = goal.node.is_some() && cluster.peers().all(|node| node.site != *site);
     let (rule, message) = match (copies(&going), copies(&staying)) {
