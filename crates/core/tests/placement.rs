@@ -99,6 +99,8 @@ fn a_leader_at_the_primarys_site_moves_to_the_site_of_the_next_candidate() -> Re
     assert_eq!(better_leader(&state, &view, NOW), Some(NodeId(3)));
     view.heard.insert(NodeId(3), Moment(NOW.0 - 1_000_000));
     assert_eq!(better_leader(&state, &view, NOW), Some(NodeId(2)), "node 3 does not report");
+    view.cut_lines.insert((NodeId(2), NodeId(3)));
+    assert_eq!(better_leader(&state, &view, NOW), None, "node 2 would miss a node that runs");
     Ok(())
 }
 

@@ -125,7 +125,7 @@ fn command(d: &Draw, state: &State, index: u64) -> Command {
             }
         }
         7 => Command::ConfirmOpen { group, epoch, acknowledgements: Acknowledgements::AtOpen, at },
-        8 => Command::Settle { group, epoch, note: String::new(), at },
+        8 => Command::Settle { group, epoch, note: String::new(), outage_lasts: d.flag, at },
         9 => Command::RollBack { group, epoch, failure: "late".into(), at },
         10 => Command::ConfirmRollBack { group, epoch, acknowledgements: Acknowledgements::AtOpen, at },
         11 if d.flag => Command::Pause { group, by: "ops".into(), reason: None, at },

@@ -10,7 +10,7 @@
 //! to a node that reaches them, even during a transition. So does a leader to which no node can connect.
 //!
 //! Each move costs an election, and the next leader starts without observations. So the leader moves only
-//! while no group is in trouble, and only to a node that reaches every member that it reaches itself. The site of
+//! while no group is in trouble, and only to a node that reaches all that it reaches itself. The site of
 //! that node must have fewer primaries, or as many and more next candidates. The leader stays if the nodes at
 //! other sites are no majority: without its site they could not elect a leader anyway.
 //!
@@ -156,13 +156,14 @@ fn waits_for_operator(reason: &BlockReason) -> bool {
     }
 }
 
-/// Whether a node reaches each member that this leader reaches. A node that is cut off from a site cannot act
-/// there.
+/// Whether a node reaches each member and each node that this leader reaches. A node that is cut off from a site
+/// cannot act there.
 fn sees_as_much(view: &View, node: NodeId) -> bool {
     let up = |seen: &BTreeMap<NodeId, Observation>, by| {
         seen.get(&by).is_some_and(|observation| observation.status().is_some())
     };
     view.seen.values().all(|seen| !up(seen, view.me) || up(seen, node))
+        && view.cut_lines.iter().all(|(from, to)| *from != node && *to != node)
 }
 
 /// How many groups have their primary at a site.

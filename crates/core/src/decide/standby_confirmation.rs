@@ -105,12 +105,13 @@ pub fn why_new(group: &Group, member: &MemberName, view: &View, now: Moment) -> 
     let Err(nodes) = known_since(group, added, view, now) else {
         return Some("is new, and must first catch up with the primary".to_owned());
     };
-    let first = nodes.first()?;
+    // A node that reports learns of the member by itself.
+    let remedy = nodes.iter().find(|node| !view.is_heard(**node, now)).map_or_else(
+        || "yet".to_owned(),
+        |silent| format!("(start node {silent}, or remove it by `primacy cluster remove {silent}`)"),
+    );
     let nodes: Vec<String> = nodes.iter().map(|node| format!("node {}", node.0)).collect();
-    Some(format!(
-        "is new, and the gates of {} may not know of it (start such a node, or remove it by `primacy cluster remove {first}`)",
-        nodes.join(" and ")
-    ))
+    Some(format!("is new, and the gates of {} may not know of it {remedy}", nodes.join(" and ")))
 }
 
 /// Whether every gate asks the member that was `added` in that revision, and the member has all that gates have

@@ -41,6 +41,8 @@ pub struct Condition {
     pub local: LocalFacts,
     /// Whether the node that reports gets no answer on its cluster bus.
     pub bus_unreachable: bool,
+    /// Whether the server has as many connections as `maxclients` permits. Servers before Redis 7.0 do not tell.
+    pub refuses_connections: bool,
     /// Set if the server runs in cluster mode.
     pub shard: Option<Arc<ShardStatus>>,
 }

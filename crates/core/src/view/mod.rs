@@ -59,6 +59,7 @@ use crate::{
     AccessFailure, ActionKey, CollectOrdered, Group, GroupName, Lineage, MemberName, Moment, NodeId,
     SiteName, State, Term, WallTime,
 };
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -329,16 +330,21 @@ pub struct View {
 pub enum NodeVersion {
     /// A version before 0.5.0. Its Kafka gates treat all held partitions alike, and it would not store released topics.
     Before0_5,
-    /// Version 0.5.0 or later.
-    Since0_5,
+    /// Version 0.5. It does not know that the outage of a Redis failover can outlast that failover.
+    Is0_5,
+    /// Version 0.6.0 or later.
+    Since0_6,
 }
 
 impl NodeVersion {
     /// From the version that a node reports. The first version reports none.
     pub fn of(version: &str) -> NodeVersion {
         let mut numbers = version.split('.').map(|number| number.parse::<u32>().unwrap_or(0));
-        let is_old = (numbers.next(), numbers.next()) < (Some(0), Some(5));
-        if is_old { NodeVersion::Before0_5 } else { NodeVersion::Since0_5 }
+        match (numbers.next(), numbers.next()).cmp(&(Some(0), Some(5))) {
+            Ordering::Less => NodeVersion::Before0_5,
+            Ordering::Equal => NodeVersion::Is0_5,
+            Ordering::Greater => NodeVersion::Since0_6,
+        }
     }
 }
 

@@ -232,7 +232,7 @@ fn digest(status: &MemberStatus) -> u64 {
     let Condition { syncing, obstacle, persistence, mark, from_disk, writes_wait, .. } = &status.condition;
     (syncing, obstacle.as_ref().map(discriminant), discriminant(persistence), from_disk, writes_wait)
         .hash(hasher);
-    mark.as_ref().map(|mark| mark.epoch.0).hash(hasher);
+    (mark.as_ref().map(|mark| mark.epoch.0), status.condition.refuses_connections).hash(hasher);
     if let Some(shard) = &status.condition.shard {
         shard.hash(hasher);
     }

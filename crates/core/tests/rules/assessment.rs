@@ -1,6 +1,7 @@
 //! The one assessment: writes, ready standbys, lost sites, and remedies that the checks accept.
 
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, gate_report, member, redis, replica_of};
+use primacy_core::decide::{check, detect};
 use primacy_core::report::assess::{
     self, Assessment, GroupAssessment, NodeFacts, SiteEffect, Source, Surroundings, WriteAccess,
 };
@@ -173,6 +174,23 @@ fn with_one_standby_left_no_failover_lets_writes_pass_that_need_two_sites() {
 }
 
 #[test]
+fn a_standby_behind_a_closed_port_is_no_first_choice_and_a_cut_line_needs_no_third_site() {
+    let mut scene = redis();
+    let GroupKind::Redis(spec) = &mut scene.group.spec.kind else { panic!("it is a Redis group") };
+    (spec.durability, spec.on_no_site) = (Durability::Site, OnNoSite::Refuse);
+    let next = |scene: &Scene| detect::candidates(&scene.group, &scene.view, NOW)[0].member.name.to_string();
+    let killed = |scene: &Scene| scene.assessed().outlook.unwrap().forecasts.remove(0);
+    assert_eq!(next(&scene), "north");
+    scene.misses(3, "north", 9_000);
+    assert_eq!(next(&scene), "west");
+    assert!(killed(&scene).ms.is_some(), "the leader at north attaches the standby beside it");
+    scene.misses(2, "west", 9_000);
+    let forecast = killed(&scene);
+    assert_eq!(forecast.ms, None);
+    assert_eq!(forecast.remedies[0].to_string(), "let 10.0.0.2 and 10.0.0.3 reach each other");
+}
+
+#[test]
 fn only_standbys_that_follow_the_primary_are_ready() {
     let mut scene = redis();
     assert_eq!(scene.assessed().standbys_ready, 2);
@@ -219,7 +237,7 @@ fn no_remedy_names_a_process_on_a_lost_host() {
 
 #[test]
 fn a_block_keeps_its_begin_when_the_reason_changes() {
-    for (version, since) in [(NodeVersion::Since0_5, WallTime(5)), (NodeVersion::Before0_5, WALL)] {
+    for (version, since) in [(NodeVersion::Is0_5, WallTime(5)), (NodeVersion::Before0_5, WALL)] {
         let mut scene = redis();
         scene.view.versions.insert(NodeId(3), version);
         for name in ["east", "north", "west"] {
@@ -252,4 +270,34 @@ fn copies_that_break_off_again_and_again_are_no_copy_under_way() {
     assert_eq!(scene.findings(FindingKind::StandbyUnready), [""; 0]);
     scene.answers("west", NOW, |_| {});
     assert_eq!(scene.findings(FindingKind::CannotAttach), [""; 0]);
+}
+
+#[test]
+fn a_server_at_maxclients_is_named_although_it_answers_the_nodes() {
+    let mut scene = redis();
+    scene.answers("east", NOW, |status| status.condition.refuses_connections = true);
+    let found = scene.findings(FindingKind::RefusesConnections).concat();
+    assert!(found.starts_with("New clients get an error: east") && found.contains("10.0.0.1"), "{found}");
+}
+
+#[test]
+fn a_new_member_does_not_replace_the_last_standby_that_counts() {
+    let mut scene = with_gates();
+    let GroupKind::Redis(spec) = &mut scene.group.spec.kind else { panic!("it is a Redis group") };
+    (spec.durability, spec.on_no_site) = (Durability::Site, OnNoSite::Refuse);
+    let mut next = scene.group.spec.clone();
+    next.members.retain(|it| it.name != member("north"));
+    let mut down = next.members[1].clone();
+    (down.name, down.address) = (member("south"), "10.0.0.4:6379".parse().unwrap());
+    next.members.push(down.clone());
+    scene.group.spec.members.push(down);
+    let would_stop = |scene: &Scene| {
+        let mut state = scene.state();
+        Arc::make_mut(&mut state.admin.journal.progress).gate_nodes.insert(scene.name(), [NodeId(1)].into());
+        let facts = Facts { state: &state, view: &scene.view, now: NOW, wall: WALL };
+        check::would_stop(&facts, &scene.group, &next, None).is_some()
+    };
+    assert!(!would_stop(&scene));
+    scene.primary().new_members.insert(member("west"), primacy_core::Revision(20));
+    assert!(would_stop(&scene));
 }

@@ -350,7 +350,13 @@ fn a_group_remembers_its_last_transitions() {
         let t = scene.in_phase(Phase::Settle, Cause::Death).clone();
         scene.group.history = std::iter::repeat_n(t, known).collect();
         let mut state = scene.state();
-        let settled = Command::Settle { group: scene.name(), epoch: NEXT, note: String::new(), at: WALL };
+        let settled = Command::Settle {
+            group: scene.name(),
+            epoch: NEXT,
+            note: String::new(),
+            outage_lasts: false,
+            at: WALL,
+        };
         apply(&mut state, &settled).unwrap();
         state.groups[&scene.name()].history.len()
     };

@@ -142,6 +142,7 @@ fn a_new_member_is_a_candidate_once_every_node_knows_it_and_it_has_caught_up() {
     scene.has_applied(2, Revision(21), ago(1_000));
     scene.has_applied(3, Revision(19), ago(1_000));
     assert!(why_not(&scene).contains("the gates of node 3 and node 4 may not know of it"));
+    assert!(why_not(&scene).contains("cluster remove 4"), "node 3 runs");
     assert_eq!(scene.plan().wait.unwrap().reason, format!("west {}", why_not(&scene)));
 
     scene.has_applied(3, ADDED, ago(1_000));

@@ -4,9 +4,10 @@ use crate::common::{self, RedisKeys};
 use crate::rules::scene::{self, EPOCH, NOW, Scene, WALL, ago, reads_to};
 use primacy_core::report::record::PresentOutage;
 use primacy_core::state::findings::FindingKind;
-use primacy_core::view::{Facts, GateReport, MemberRole, WitnessReport};
+use primacy_core::view::{Facts, GateReport, MemberRole, NodeVersion, WitnessReport};
 use primacy_core::{
-    Cause, Command, Durability, GroupKind, Moment, NodeId, Pause, Period, PeriodKind, Phase, WriteObstacle,
+    Cause, Command, Durability, Entrance, GroupKind, Moment, NodeId, Pause, Period, PeriodKind, Phase,
+    WriteObstacle,
 };
 use std::sync::Arc;
 
@@ -194,4 +195,36 @@ fn clients_of_gates_lose_nothing_only_if_the_candidate_gets_all_that_replies_rel
         scene.copies(3, 5_500, 6_000);
         scene.answers("north", NOW, reads_to(5_000));
     }));
+}
+
+#[test]
+fn a_gate_beside_a_primary_that_the_other_sites_miss_still_serves() {
+    let mut scene = scene::redis();
+    scene.gate_of(1, None);
+    for node in [2, 3] {
+        scene.misses(node, "east", 9_000);
+        scene.gate_of(node, Some(ago(9_000)));
+    }
+    assert_eq!(scene.outage(), None);
+    scene.gate_of(1, Some(ago(2_000)));
+    assert_eq!(scene.outage().unwrap(), "all: east is silent");
+}
+
+#[test]
+fn the_outage_of_a_failover_lasts_while_no_gate_has_passed_a_reply() {
+    let outage_lasts = |stalled_ms: u64, version| {
+        let mut scene = scene::redis();
+        scene.group.spec.keys().entrance = Entrance::Gate;
+        scene.view.versions.insert(NodeId(3), version);
+        scene.taken_over(Phase::Settle);
+        scene.transition().opened_at = Some(WALL);
+        scene.answers("west", ago(501), |_| {});
+        scene.gate_of(2, Some(ago(stalled_ms)));
+        scene.in_it_for(5_000);
+        scene.commit_at(40, &scene.proposed());
+        scene.group.history[0].outage_ms().is_none()
+    };
+    assert!(outage_lasts(4_900, NodeVersion::Since0_6));
+    assert!(!outage_lasts(1_600, NodeVersion::Since0_6), "replies have passed in between");
+    assert!(!outage_lasts(4_900, NodeVersion::Is0_5));
 }

@@ -35,7 +35,7 @@ impl Scene {
 
     /// All nodes are new, and `orders` has lacked records for long.
     fn trouble(&mut self) {
-        self.view.versions = (1..=3).map(|node| (NodeId(node), NodeVersion::Since0_5)).collect();
+        self.view.versions = (1..=3).map(|node| (NodeId(node), NodeVersion::Is0_5)).collect();
         let sync = self.sync();
         (sync.current_at, sync.working_at) = (Some(ago(60_000)), Some(NOW));
         sync.troubles.insert("orders".to_owned(), "orders-1: no leader".to_owned());
@@ -206,7 +206,8 @@ fn a_standby_is_given_up_for_trouble_that_cannot_stay_with_its_partition() {
         scene.commits(103, "no synchronous standby");
         assert!(scene.steps().is_empty());
     }
-    assert_eq!(["0.5.0", "0.10.1", "1.0.0"].map(NodeVersion::of), [NodeVersion::Since0_5; 3]);
+    assert_eq!(NodeVersion::of("0.5.0"), NodeVersion::Is0_5);
+    assert_eq!(["0.6.0", "0.10.1", "1.0.0"].map(NodeVersion::of), [NodeVersion::Since0_6; 3]);
 }
 
 #[test]

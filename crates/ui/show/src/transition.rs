@@ -99,7 +99,7 @@ impl TransitionReport {
     }
 
     /// Whether a new primary is open, and its gates still hold all acknowledgements.
-    pub fn producers_wait(&self) -> bool {
+    pub fn writes_wait(&self) -> bool {
         self.serves() && self.outage_ms.is_none()
     }
 
@@ -143,8 +143,8 @@ impl TransitionReport {
             (_, Some(outage)) => {
                 format!("{when}  {}  {}  {}", self.cause, millis(outage), self.losses().join(",\n"))
             }
-            (_, None) if self.producers_wait() => {
-                format!("{when}  {}  producers wait  {}", self.cause, self.losses().join(",\n"))
+            (_, None) if self.writes_wait() => {
+                format!("{when}  {}  writes wait  {}", self.cause, self.losses().join(",\n"))
             }
             (_, None) => format!("{when}  {}  under way", self.cause),
         }
@@ -169,8 +169,8 @@ impl TransitionReport {
                 self.epoch,
                 millis(outage)
             ),
-            (None, _) if self.producers_wait() => format!(
-                "{0} is served by {1}{place}, epoch {2}, {loss}. Producers still wait for a standby: primacy status {0}",
+            (None, _) if self.writes_wait() => format!(
+                "{0} is served by {1}{place}, epoch {2}, {loss}. Writes still wait for a standby: primacy status {0}",
                 self.group, self.to, self.epoch
             ),
             (None, _) => {
@@ -235,8 +235,7 @@ pub fn history_text(transitions: &[TransitionReport], now_us: u64, screen: Scree
     ]);
     for transition in transitions {
         let outage = transition.outage_ms.filter(|_| transition.from.is_some());
-        let unknown =
-            if transition.producers_wait() { Cell::new("lasts", Tone::Bad) } else { Cell::from("-") };
+        let unknown = if transition.writes_wait() { Cell::new("lasts", Tone::Bad) } else { Cell::from("-") };
         table.row([
             Cell::from(transition.epoch.to_string()),
             Cell::from(ago(now_us, transition.started_at.0)),

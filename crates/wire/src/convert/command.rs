@@ -240,7 +240,8 @@ fn kind_of(command: &Command) -> Kind {
                 at_us: at.0,
             })
         }
-        Command::Settle { group, epoch, note, at } => Kind::Settle(command::Settle {
+        Command::Settle { group, epoch, note, outage_lasts, at } => Kind::Settle(command::Settle {
+            outage_lasts: *outage_lasts,
             group: group.as_str().to_owned(),
             epoch: epoch.0,
             note: note.clone(),
@@ -426,6 +427,7 @@ fn command_from_kind(kind: Kind) -> Result<Command, WireError> {
             group: parsed(&c.group, "group")?,
             epoch: Epoch(c.epoch),
             note: c.note,
+            outage_lasts: c.outage_lasts,
             at: WallTime(c.at_us),
         },
         Kind::RollBack(c) => Command::RollBack {

@@ -50,6 +50,7 @@ impl From<&Condition> for v1::Condition {
             process_unseen: condition.process_unseen,
             writes_wait: condition.writes_wait,
             bus_unreachable: condition.bus_unreachable,
+            refuses_connections: condition.refuses_connections,
             resources: condition.resources.map(Into::into),
         }
     }
@@ -79,6 +80,7 @@ impl From<v1::Condition> for Condition {
             process_unseen: condition.process_unseen,
             writes_wait: condition.writes_wait,
             bus_unreachable: condition.bus_unreachable,
+            refuses_connections: condition.refuses_connections,
             resources: condition.resources.map(Into::into),
         }
     }

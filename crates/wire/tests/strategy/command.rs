@@ -153,12 +153,9 @@ pub(crate) fn command() -> impl Strategy<Value = Command> {
                 at
             }
         ),
-        (group_name(), epoch(), text(), wall()).prop_map(|(group, epoch, note, at)| Command::Settle {
-            group,
-            epoch,
-            note,
-            at
-        }),
+        (group_name(), epoch(), text(), any::<bool>(), wall()).prop_map(
+            |(group, epoch, note, outage_lasts, at)| Command::Settle { outage_lasts, group, epoch, note, at }
+        ),
         (group_name(), epoch(), text(), wall()).prop_map(|(group, epoch, failure, at)| Command::RollBack {
             group,
             epoch,

@@ -114,7 +114,7 @@ fn condition() -> impl Strategy<Value = Condition> {
         },
     );
     (
-        any::<[bool; 7]>(),
+        any::<[bool; 8]>(),
         option::of(obstacle()),
         persistence,
         mark,
@@ -124,7 +124,16 @@ fn condition() -> impl Strategy<Value = Condition> {
     )
         .prop_map(
             |(
-                [syncing, markable, from_disk, mark_collides, process_unseen, writes_wait, bus_unreachable],
+                [
+                    syncing,
+                    markable,
+                    from_disk,
+                    mark_collides,
+                    process_unseen,
+                    writes_wait,
+                    bus_unreachable,
+                    refuses_connections,
+                ],
                 obstacle,
                 persistence,
                 mark,
@@ -138,6 +147,7 @@ fn condition() -> impl Strategy<Value = Condition> {
                 process_unseen,
                 writes_wait,
                 bus_unreachable,
+                refuses_connections,
                 follows_name: false,
                 resources,
                 syncing,

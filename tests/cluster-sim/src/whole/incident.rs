@@ -56,6 +56,14 @@ pub enum Incident {
     SiteLostBeforeRemoval,
     /// The line to the only standby that runs fails, and the backup reads that standby.
     BackupBehindLine,
+    /// A firewall closes the port of the first standby to other sites, and then the site of the primary is lost.
+    StandbysPortClosed,
+    /// A firewall closes the port of the primary to other sites, and no standby runs.
+    LastServersPortClosed,
+    /// An operator evacuates the site of the primary while the other two sites cannot reach each other.
+    EvacuationBehindLine,
+    /// The primary dies while the two other sites cannot reach each other.
+    DeathBehindLine,
 }
 
 impl Incident {
@@ -169,6 +177,21 @@ impl Incident {
             ),
             Incident::SiteLostBeforeRemoval => {
                 (Vec::new(), Trial::Routine(first, Routine::RemoveMember, Some((second, Kind::SiteLoss))))
+            }
+            Incident::StandbysPortClosed => {
+                (vec![lasting(first, Kind::ServerPort)], Trial::Forecast(Target::Primary, Kind::SiteLoss))
+            }
+            Incident::LastServersPortClosed => {
+                layout.durability = Durability::Local;
+                let stops = [first, second].map(|at| lasting(at, Kind::ServerKill));
+                let port = fault(8_000, Lasts::UntilRepaired, Target::Primary, Kind::ServerPort);
+                (stops.into_iter().chain([port]).collect(), Trial::None)
+            }
+            Incident::EvacuationBehindLine => {
+                (vec![line(first, second)], Trial::Routine(Target::Primary, Routine::Evacuate, None))
+            }
+            Incident::DeathBehindLine => {
+                (vec![line(first, second)], Trial::Forecast(Target::Primary, Kind::ServerKill))
             }
             Incident::BackupBehindLine => {
                 (layout.has_backup, layout.durability) = (true, Durability::Local);

@@ -49,7 +49,7 @@ impl World {
             leading_since_wall: self.wall(),
             heard: [(node_id(n), at)].into(),
             times: self.times(n),
-            versions: (0..self.nodes.len()).map(|n| (node_id(n), NodeVersion::Since0_5)).collect(),
+            versions: (0..self.nodes.len()).map(|n| (node_id(n), NodeVersion::Since0_6)).collect(),
             nodes,
             ..View::default()
         };

@@ -76,7 +76,11 @@ fn has_second_site(
     let has_nodes = nodes().count() > 1 && nodes().any(|(_, site)| *site != home.site);
     let standbys = || spec.members.iter().filter(|member| member.name != home.name);
     let all_confirm = standbys().all(follows);
-    let mut remote = standbys().filter(|member| member.site != home.site && member.priority > 0);
+    let remote = standbys().filter(|member| member.site != home.site && member.priority > 0);
+    // No remote copy relies on a member that is no candidate yet.
+    let is_established = |member: &MemberSpec| !primary.new_members.contains_key(&member.name);
     !(Group { spec: spec.clone(), ..group.clone() }).needs_second_site()
-        || (remote.any(follows) && (all_confirm || has_nodes))
+        || remote
+            .filter(|member| follows(member))
+            .any(|member| all_confirm || (has_nodes && is_established(member)))
 }

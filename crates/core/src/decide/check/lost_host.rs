@@ -38,8 +38,10 @@ pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) ->
     let is_fenced = spec.has_fence_quorum();
     if is_fenced && !detect::can_be_waited_out(group, view, now) {
         let why = format!("nothing could prove that {} refuses writes", primary.member);
-        let strangers = format!("stop the replicas of {} that are not members", spec.locate(&primary.member));
-        let remedies = absent::all_members(group, view, now).into_iter().chain([Remedy::Repair(strangers)]);
+        let missing = absent::all_members(group, view, now);
+        let strangers = (missing.is_none() || detect::unmanaged_replicas(group, view) > 0)
+            .then(|| format!("stop the replicas of {} that are not members", spec.locate(&primary.member)));
+        let remedies = missing.into_iter().chain(strangers.map(Remedy::Repair));
         return would_block(&why, remedies.collect());
     }
     let (key, budget, is_allowed) = match spec.mirror() {

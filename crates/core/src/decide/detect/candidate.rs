@@ -5,6 +5,10 @@ use crate::decide::{hindrances, shards, standby_confirmation};
 use crate::view::{FENCED_MIN_REPLICAS, MemberRole, MemberStatus, View, compare};
 use crate::{Group, GroupKind, MemberName, MemberSpec, Moment, Primary};
 use std::cmp::Reverse;
+use std::time::Duration;
+
+/// A probe that fails for a shorter time does not change the order of the candidates.
+const CUT_OFF_AFTER: Duration = Duration::from_secs(2);
 
 /// A member that may be promoted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,8 +26,8 @@ pub struct Candidate<'a> {
 
 /// The members that can replace the present primary, best first. The order: those that completed their link
 /// in the present lineage, those that would accept writes, the highest offset read live, priority, the order
-/// of the file. Among those that would lose no more than the first, a member that is avoided comes last, and one
-/// that differs from the primary comes after those that differ less.
+/// of the file. Among those that would lose no more than the first, a member that fewer standbys could follow
+/// comes last, then one that is avoided, and one that differs from the primary comes after those that differ less.
 pub fn candidates<'a>(group: &'a Group, view: &View, now: Moment) -> Vec<Candidate<'a>> {
     let Some(primary) = &group.primary else { return vec![] };
     let mut found: Vec<Candidate<'a>> =
@@ -35,9 +39,13 @@ pub fn candidates<'a>(group: &'a Group, view: &View, now: Moment) -> Vec<Candida
 }
 
 fn order_equals(group: &Group, view: &View, found: &mut [Candidate<'_>], now: Moment) {
-    let drawbacks =
-        |c: &Candidate<'_>| (view.avoids_member(group, c.member), compare::rank(group, view, &c.member.name));
-    let Some(best) = found.first().filter(|best| drawbacks(best) != (false, None)).cloned() else { return };
+    let drawbacks = |c: &Candidate<'_>| {
+        let cut_off = standbys_cut_off(group, c.member, view, now);
+        (cut_off, view.avoids_member(group, c.member), compare::rank(group, view, &c.member.name))
+    };
+    let Some(best) = found.first().filter(|best| drawbacks(best) != (0, false, None)).cloned() else {
+        return;
+    };
     // A witness that has lost its connection may have less than a standby.
     let witness =
         view.witness(group).filter(|(_, report)| report.attached || report.end_bytes >= best.reach_bytes);
@@ -56,6 +64,19 @@ fn order_equals(group: &Group, view: &View, found: &mut [Candidate<'_>], now: Mo
         let is_as_good = c.in_lineage == best.in_lineage && accepts(c) >= accepts(&best) && gets_as_much(c);
         (!is_as_good, is_as_good.then(|| drawbacks(c)))
     });
+}
+
+/// How many other Redis standbys run at a site whose nodes have missed `candidate` for a while.
+fn standbys_cut_off(group: &Group, candidate: &MemberSpec, view: &View, now: Moment) -> usize {
+    let name = &group.spec.name;
+    let is_cut_off = |standby: &&MemberSpec| {
+        let mut beside =
+            view.current(name, &candidate.name, now).filter(|(_, site, _)| **site == standby.site);
+        beside.any(|(node, ..)| view.is_cut_off(node, name, &candidate.name, CUT_OFF_AFTER, now))
+            && view.answer(name, &standby.name, now).is_some()
+    };
+    let others = group.spec.members.iter().filter(|m| *m != candidate && Some(*m) != group.primary_member());
+    others.filter(|_| group.spec.is_redis()).filter(is_cut_off).count()
 }
 
 /// Why a member may not be promoted; none when it may.

@@ -1,20 +1,23 @@
 //! Ends the outage of a transition when the first acknowledgement can pass.
 //!
 //! The problem: Kafka gates that wait for a standby are open before a mirror into it runs, and there may be no standby
-//! for hours. After a rollback, a Redis primary refuses writes until its replicas are back. The idea: the transition
-//! records that acknowledgements are held, and a later command records until when. The transition may have ended by then.
+//! for hours. After a rollback, a Redis primary refuses writes until its replicas are back, and after a failover its gates
+//! may find no second site. The idea: the transition records that acknowledgements are held, and a later command
+//! records until when. The transition may have ended by then.
 
 use super::endpoint::phase_since;
 use super::{Context, Step};
 use crate::decide::detect::kafka;
 use crate::decide::sync_standby;
 use crate::decide::writes::{self, Writes};
-use crate::view::{Facts, UNWATCHED_AFTER};
+use crate::view::{Facts, NodeVersion, UNWATCHED_AFTER, group_entries};
 use crate::{Acknowledgements, Command, Group, Moment, ProducerAnswers, Transition, WallTime};
 use std::time::Duration;
 
 /// How long a transition waits with its end, so that its command and its alert can name the outage.
 const SETTLE_WITHIN: Duration = Duration::from_secs(5);
+/// A gate with clients tries a reply within this time after the primary is open.
+const FIRST_TRIAL_WITHIN: Duration = Duration::from_secs(2);
 
 /// What the gates do when they open. The first primary of a group ends no outage.
 pub(super) fn at_open(group: &Group) -> Acknowledgements {
@@ -35,20 +38,35 @@ pub(super) fn at_roll_back(group: &Group, t: &Transition) -> Acknowledgements {
     }
 }
 
-/// The rolled-back transition of Redis whose outage goes on.
-pub(super) fn lasting_roll_back(group: &Group) -> Option<&Transition> {
+/// Whether all clients use gates, and each gate that reports has been stalled since a failover opened the Redis primary.
+/// A leader before version 0.6.0 would never end that outage.
+pub(super) fn none_has_passed(c: &Context<'_>, t: &Transition) -> bool {
+    let reports = group_entries(&c.view.gates, &t.group);
+    let mut gates =
+        reports.filter(|((_, node), report)| c.view.is_heard(*node, c.now) && report.has_gates()).peekable();
+    let first_trial = opened_at(c).after(FIRST_TRIAL_WITHIN);
+    !t.planned
+        && t.from.is_some()
+        && c.group.spec.has_only_gate_clients()
+        && c.view.versions.values().all(|version| *version == NodeVersion::Since0_6)
+        && gates.peek().is_some()
+        && gates.all(|(_, report)| report.shut_since.is_some_and(|since| since <= first_trial))
+}
+
+/// The last transition of Redis, if its outage goes on.
+pub(super) fn lasting_outage(group: &Group) -> Option<&Transition> {
     group.history.back().filter(|t| t.holds_acknowledgements() && group.spec.is_redis())
 }
 
 /// The step that ends that outage, once a later answer of the primary shows that clients can write.
-pub(super) fn confirm_roll_back(c: &Context<'_>, facts: &Facts<'_>) -> Option<Vec<Step>> {
-    let (t, primary) = (lasting_roll_back(c.group)?, c.group.primary.as_ref()?);
+pub(super) fn end_lasting_outage(c: &Context<'_>, facts: &Facts<'_>) -> Option<Vec<Step>> {
+    let (t, primary) = (lasting_outage(c.group)?, c.group.primary.as_ref()?);
     let (at, status) = c.view.answer(&t.group, &primary.member, c.now)?;
     let is_open = at > opened_at(c) && status.accepts_writes();
     if !is_open || matches!(writes::writes(facts, c.group), Writes::Fail { .. }) {
         return None;
     }
-    // No leader may have watched since the rollback. The journal has what is known of that time.
+    // No leader may have watched since the transition. The journal has what is known of that time.
     let lifted_at = t.opened_at?;
     let is_new = c.now.since(c.view.leading_since) <= UNWATCHED_AFTER;
     let was_unwatched = is_new && c.wall.since(lifted_at) > 2 * UNWATCHED_AFTER;

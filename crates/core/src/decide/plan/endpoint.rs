@@ -171,7 +171,7 @@ fn proceed(c: &Context<'_>, t: &Transition) -> Option<Proposal> {
                 GroupKind::Kafka(_) => format!("{} is the active cluster", t.to),
                 GroupKind::Endpoint | GroupKind::Redis(_) => format!("gates lead to {}", t.to),
             };
-            Some(("settle", Command::Settle { group, epoch, note, at }))
+            Some(("settle", Command::Settle { group, epoch, note, outage_lasts: false, at }))
         }
         Phase::RollBack => {
             Some(("roll_back", Command::ConfirmRollBack { group, epoch, acknowledgements, at }))

@@ -14,7 +14,7 @@ pub(super) fn is_idle(c: &Context<'_>) -> bool {
     let (group, view, name) = (c.group, c.view, &c.group.spec.name);
     group.primary.is_some()
         && group.transition.is_none()
-        && super::acknowledgements::lasting_roll_back(group).is_none()
+        && super::acknowledgements::lasting_outage(group).is_none()
         && group.blocked.is_none()
         && view.leaving.is_empty()
         && group.spec.durability() != Durability::Site

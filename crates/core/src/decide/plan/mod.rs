@@ -115,7 +115,7 @@ pub fn plan_group(state: &State, name: &GroupName, view: &View, now: Moment, wal
     let (steps, returns_at) = match context.steps() {
         steps if steps.is_empty() => {
             let facts = Facts { state, view, now, wall };
-            acknowledgements::confirm_roll_back(&context, &facts)
+            acknowledgements::end_lasting_outage(&context, &facts)
                 .map(|steps| (steps, None))
                 .or_else(|| leave_unstable::steps(&facts, group))
                 .unwrap_or_else(|| failback::steps(&facts, group))
@@ -159,7 +159,7 @@ impl Context<'_> {
         let busy = self.group.transition.is_some()
             || self.group.primary.is_none()
             || self.doubts_the_primary()
-            || acknowledgements::lasting_roll_back(self.group).is_some();
+            || acknowledgements::lasting_outage(self.group).is_some();
         let look_again = self.now.after(if busy { BUSY_EVERY } else { STEADY_EVERY });
         let expiry = self.group.transition.as_ref().filter(|t| t.phase == Phase::Fence && !t.planned);
         let expiry = expiry.map(|t| detect::expires_at(self.group, t, self.view));

@@ -172,7 +172,8 @@ fn silent_site(site: &SiteName, view: &View, now: Moment) -> Option<Absence> {
     is_silent.then(|| (format!("{first} does not report"), format!("start the node {first}")))
 }
 
-fn catch_up(group: &Group, primary: &MemberSpec, standby: &MemberSpec) -> String {
+/// The work that lets a standby follow a primary.
+pub(crate) fn catch_up(group: &Group, primary: &MemberSpec, standby: &MemberSpec) -> String {
     if group.spec.is_kafka() {
         return format!("let the mirror to {} catch up", group.spec.locate(&standby.name));
     }

@@ -3,8 +3,8 @@
 use super::{OutageCause, Writes, absent};
 use crate::decide::standby_confirmation;
 use crate::state::findings::Remedy;
-use crate::view::{Facts, NODE_SILENCE_MAX, UNWATCHED_AFTER, View};
-use crate::{Group, MemberSpec, Moment, NodeId, RepliesOn, WallTime};
+use crate::view::{Facts, MemberStatus, NODE_SILENCE_MAX, UNWATCHED_AFTER, View};
+use crate::{Group, MemberName, MemberSpec, Moment, NodeId, RepliesOn, WallTime};
 
 /// One gate that passes writes is enough, because a client can have the addresses of all.
 pub(super) fn writes(&Facts { state, view, now, wall }: &Facts<'_>, group: &Group) -> Writes {
@@ -42,6 +42,17 @@ pub(super) fn writes(&Facts { state, view, now, wall }: &Facts<'_>, group: &Grou
         return Writes::Unknown;
     }
     fail((format!("no gate leads to the primary: {}", states.join(", ")), remedies), Some(since))
+}
+
+/// Whether a node whose gates pass replies finds that a Redis primary accepts writes. A quorum of sites may miss it all the same.
+pub(super) fn one_reaches(group: &Group, primary: &MemberName, view: &View, now: Moment) -> bool {
+    let name = &group.spec.name;
+    let serves = |node| {
+        let report = view.gates.get(&(name.clone(), node));
+        view.is_heard(node, now) && report.is_some_and(|report| report.open && report.shut_since.is_none())
+    };
+    let mut seen = view.current(name, primary, now).filter(|_| group.spec.is_redis());
+    seen.any(|(node, _, seen)| serves(node) && seen.status().is_some_and(MemberStatus::accepts_writes))
 }
 
 /// Since when no gate of a Redis group has passed a reply, if each one says so or has no node that may have a lease.

@@ -83,6 +83,12 @@ pub(crate) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
     }
     let (name, verdict) = (&group.spec.name, detect::verdict(group, primary, view, now));
     let since = verdict.since.map(|since| wall.before(now.since(since)));
+    if verdict.health == Health::Silent
+        && group.transition.is_none()
+        && gates::one_reaches(group, primary, view, now)
+    {
+        return gates::writes(facts, group);
+    }
     if let Some(blocked) = group.outage_block() {
         let since = since.unwrap_or(wall).min(blocked.since);
         let reason = detect::present_block(group, view, now).unwrap_or_else(|| blocked.reason.clone());

@@ -24,7 +24,7 @@ pub(super) fn findings(&Facts { state, view, wall, .. }: &Facts<'_>, around: &Su
     });
     let old = named(|node| node.lacks_audit).map(|old| {
         let nodes = around.nodes.iter().filter(|(_, node)| node.lacks_audit);
-        let hosts: Vec<String> = nodes.map(|(id, _)| node_host(around, *id)).collect();
+        let hosts: Vec<String> = nodes.map(|(id, _)| around.host(*id)).collect();
         Finding::new(
             FindingKind::OldNodes,
             "There are no roles and no audit trail before every node runs 0.3.0",
@@ -50,14 +50,8 @@ pub(super) fn findings(&Facts { state, view, wall, .. }: &Facts<'_>, around: &Su
         .collect()
 }
 
-/// The host of a node, as a remedy names it.
-pub(super) fn node_host(around: &Surroundings, id: NodeId) -> String {
-    let known = around.nodes.get(&id).and_then(|node| node.address.rsplit_once(':'));
-    known.map_or_else(|| format!("the host of n{id}"), |(host, _)| host.trim_matches(['[', ']']).to_owned())
-}
-
 fn node_findings(around: &Surroundings, id: NodeId, node: &NodeFacts) -> Vec<Finding> {
-    let host = node_host(around, id);
+    let host = around.host(id);
     // No node knows where the key of the authority is.
     let ends = node.certificate_ends_at.map(|at| {
         Finding::new(FindingKind::CertificateEnds, format!("The certificate of n{id} ends on {at}")).remedy(
@@ -100,11 +94,8 @@ fn forgotten_revocations(around: &Surroundings) -> Option<Finding> {
         Some((id, lists().find(|(other, known)| *other > id && lacks_one_of(known, revoked))?.0))
     })?;
     let detail = format!("n{later} admits a certificate that n{earlier} knows as revoked");
-    let remedy = format!(
-        "copy the crl_file of n{earlier} from {} to {}",
-        node_host(around, earlier),
-        node_host(around, later)
-    );
+    let remedy =
+        format!("copy the crl_file of n{earlier} from {} to {}", around.host(earlier), around.host(later));
     Some(Finding::new(FindingKind::FileNotInForce, detail).remedy(Remedy::repair(remedy)))
 }
 

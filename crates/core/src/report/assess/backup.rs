@@ -1,7 +1,6 @@
 //! What is wrong with the backup of a group.
 
 use super::Surroundings;
-use super::access_and_files::node_host;
 use crate::state::findings::{Finding, FindingKind, Remedy};
 use crate::upkeep::backup::{GroupBackup, Pace};
 use crate::view::{StoreAccess, Trouble};
@@ -49,7 +48,7 @@ pub(super) fn findings(backup: &GroupBackup<'_>, around: &Surroundings, at: Wall
 fn remedy(backup: &GroupBackup<'_>, around: &Surroundings, trouble: Trouble) -> Remedy {
     let store = &backup.spec.store;
     let node = backup.recorder.map(|(node, _)| node).or_else(|| Some(backup.failures().next()?.0));
-    let host = node.map_or_else(|| "the host of a node".to_owned(), |node| node_host(around, node));
+    let host = node.map_or_else(|| "the host of a node".to_owned(), |node| around.host(node));
     match trouble {
         Trouble::Store if backup.recorder.is_none() => Remedy::repair(format!(
             "repair the store {store}, or correct node.toml on {host} and reload the node; a rehearsal keeps its read_only, and has no backup"
@@ -80,7 +79,7 @@ fn upkeep(backup: &GroupBackup<'_>, around: &Surroundings) -> impl Iterator<Item
 fn unfit_nodes(backup: &GroupBackup<'_>, around: &Surroundings) -> impl Iterator<Item = Finding> {
     let failures = backup.failures().map(move |(node, why)| {
         Finding::new(FindingKind::BackupNodeUnfit, format!("n{node} is unfit to record the backup: {why}"))
-            .remedy(Remedy::repair(format!("correct that on {}", node_host(around, node))))
+            .remedy(Remedy::repair(format!("correct that on {}", around.host(node))))
     });
     let unnamed = backup.reports.iter().filter(|(_, report)| report.access == StoreAccess::Unnamed).count();
     let alone =
@@ -100,7 +99,7 @@ fn differences(backup: &GroupBackup<'_>, around: &Surroundings) -> Vec<Finding> 
     let Some((recorder, own)) = stores().find(|(node, _)| Some(*node) == recorder) else { return Vec::new() };
     let (store, key) = (&backup.spec.store, &backup.spec.key);
     let differences = stores().filter_map(|(node, other)| {
-        let both = format!("{} and {}", node_host(around, recorder), node_host(around, node));
+        let both = format!("{} and {}", around.host(recorder), around.host(node));
         if own.is_shared_with(other) {
             let detail = format!("The backup key {key} of n{node} is not that of n{recorder}, so n{node} could not take over the backup");
             (own.key_id != other.key_id)

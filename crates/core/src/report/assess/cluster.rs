@@ -72,7 +72,7 @@ fn node_down(around: &Surroundings, id: NodeId, node: &NodeFacts) -> Finding {
     let host = around.host(id);
     let start = || {
         vec![Remedy::repair(format!(
-            "start the node on {host}, or mend the network to it; if it stops again, its log says what to do"
+            "start the node on {host}, restart it if it hangs, or mend the network to it; if it stops again, its log says what to do"
         ))]
     };
     let (state, remedies) = match (node.log_fault, node.silence) {

@@ -1,6 +1,5 @@
 //! The gates of a Redis group that pass no writes, while another gate does.
 
-use super::access_and_files::node_host;
 use super::{Source, Surroundings, WriteAccess};
 use crate::Group;
 use crate::decide::writes::why_gate_is_shut;
@@ -25,7 +24,7 @@ pub(super) fn findings(
         view.is_heard(*node, now) && report.shut_since.is_some_and(|since| now.since(since) >= OPENS_WITHIN)
     });
     let findings = shut.map(|((_, node), _)| {
-        let (host, (why, remedy)) = (node_host(around, *node), why_gate_is_shut(group, *node, view, now));
+        let (host, (why, remedy)) = (around.host(*node), why_gate_is_shut(group, *node, view, now));
         let detail =
             format!("Clients cannot write through the gate on {host}, and need another one. n{node} {why}");
         Finding::new(FindingKind::GateClosed, detail).remedy(remedy)

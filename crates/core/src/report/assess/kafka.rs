@@ -1,6 +1,5 @@
 //! The findings about Kafka clusters, the mirrors between them, and their gates.
 
-use super::access_and_files::node_host;
 use super::{Source, Surroundings};
 use crate::decide::detect::kafka::{self, FRESH};
 use crate::decide::{check, sync_standby};
@@ -24,7 +23,7 @@ pub(super) fn findings(facts: &Facts<'_>, around: &Surroundings, group: &Group) 
         let detail = format!("The gate {listen} of n{node} leaves its clients to other gates");
         Finding::new(FindingKind::Detour, detail).remedy(Remedy::repair(format!(
             "check that {} reaches the active cluster and the leader",
-            node_host(around, *node)
+            around.host(*node)
         )))
     }));
     found.extend(around.refused_commits.get(&group.spec.name).map(|ids| refused_commits(ids)));
@@ -137,7 +136,7 @@ impl Mirror<'_> {
         let seconds = now.since(since).as_secs();
         let detail =
             format!("{to} gets no new records: {which} has been out of reach of n{node} for {seconds} s");
-        let mend = Remedy::repair(format!("mend the network from {} to them", node_host(around, *node)));
+        let mend = Remedy::repair(format!("mend the network from {} to them", around.host(*node)));
         Some(Finding::new(FindingKind::NotCopied, detail).remedies([kafka::start_brokers(cluster), mend]))
     }
 

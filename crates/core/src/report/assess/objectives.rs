@@ -8,7 +8,9 @@ use crate::state::findings::{Finding, FindingKind, Remedy, capitalised};
 pub(super) fn findings(group: &Group, outlook: &Outlook, writes: WriteAccess) -> Vec<Finding> {
     let mut found: Vec<Finding> = outlook.degraded.iter().cloned().collect();
     // What the next fault would cost only distracts from the present one.
-    if writes != WriteAccess::Fail {
+    let stops_all = writes == WriteAccess::Fail
+        || (writes == WriteAccess::DirectOnly && group.spec.has_only_gate_clients());
+    if !stops_all {
         let present = if writes == WriteAccess::Pass { "Clients can write. " } else { "" };
         let risks = outlook.would_block.iter().chain(&outlook.problems);
         found.extend(

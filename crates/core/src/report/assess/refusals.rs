@@ -20,6 +20,7 @@ pub(super) fn findings(facts: &Facts<'_>, group: &Group) -> Vec<Finding> {
         let of_answer = answer.into_iter().flat_map(|(_, status)| {
             [
                 refuses_writes(facts, group, member, status),
+                refuses_connections(group, member, status),
                 cannot_attach(facts, group, member, status),
                 refuses_mark(group, member, status),
                 small_backlog(facts, group, member, status),
@@ -65,6 +66,17 @@ fn refuses_writes(
         if is_primary(group, member) { "refuses writes" } else { "would refuse writes as the primary" };
     let remedies = hindrance_remedies(facts, group, member, Hindrance::RefusesWrites(obstacle));
     Some(Finding::new(FindingKind::RefusesWrites, format!("{member} {does}: {obstacle}")).remedies(remedies))
+}
+
+/// The nodes keep their connections, so all else looks healthy.
+fn refuses_connections(group: &Group, member: &MemberName, status: &MemberStatus) -> Option<Finding> {
+    status.condition.refuses_connections.then(|| {
+        let effect =
+            if is_primary(group, member) { "New clients get an error" } else { "A failover may fail" };
+        let remedy = format!("close idle connections, or raise maxclients of {}", group.spec.locate(member));
+        Finding::new(FindingKind::RefusesConnections, format!("{effect}: {member} has reached maxclients"))
+            .remedy(Remedy::Repair(remedy))
+    })
 }
 
 /// A standby does not report why its link is down, so the finding says where the cause stands.

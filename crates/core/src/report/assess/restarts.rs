@@ -23,7 +23,7 @@ pub(super) fn findings(facts: &Facts<'_>, around: &Surroundings, group: &Group) 
     let members = group.spec.members.iter();
     let members =
         members.filter_map(|member| Some(restart_finding(facts, around, group, member)?.about(&member.name)));
-    members.chain(unseen_processes(group, facts.view)).collect()
+    members.chain(unseen_processes(around, group, facts.view)).collect()
 }
 
 fn restart_finding(
@@ -41,8 +41,12 @@ fn restart_finding(
             }
             None => (FindingKind::WrongRestart, format!("{name} would not restart fenced: {why}")),
         },
-        // The node that could read its files may be down with it.
-        BootFence::Unproven { .. } if view.answer(&group.spec.name, name, now).is_none() => return None,
+        // The node that could read its files may be down, with it or alone.
+        BootFence::Unproven { .. }
+            if view.answer(&group.spec.name, name, now).is_none() || has_silent_node(around, member) =>
+        {
+            return None;
+        }
         BootFence::Unproven { why } => {
             (FindingKind::Unproven, format!("It is unproven that {name} restarts fenced: {why}"))
         }
@@ -57,13 +61,18 @@ fn restart_finding(
     (group.spec.fence() != FencePolicy::None).then(|| Finding::new(kind, detail).remedy(lines))
 }
 
-fn unseen_processes(group: &Group, view: &View) -> Option<Finding> {
+fn has_silent_node(around: &Surroundings, member: &MemberSpec) -> bool {
+    around.nodes.values().any(|node| node.site == member.site && !node.answers)
+}
+
+fn unseen_processes(around: &Surroundings, group: &Group, view: &View) -> Option<Finding> {
     let is_unseen = |member: &&MemberSpec| {
         let mut answers =
             view.of(&group.spec.name, &member.name).filter_map(|(_, _, seen)| seen.status()).peekable();
         answers.peek().is_some() && answers.all(|status| status.condition.process_unseen)
     };
-    let unseen = group.spec.members.iter().filter(is_unseen);
+    let unseen =
+        group.spec.members.iter().filter(is_unseen).filter(|member| !has_silent_node(around, member));
     let (unseen, hosts): (Vec<&str>, Vec<&str>) =
         unseen.map(|m| (m.name.as_str(), m.address.host.as_str())).unzip();
     (!unseen.is_empty() && group.spec.fence() != FencePolicy::None).then(|| {

@@ -68,9 +68,10 @@ pub(super) fn findings(
         };
         let finding = match health(facts, group, standby) {
             Health::Dead => down("is dead", start().to_string()),
-            Health::Silent | Health::Suspected => {
-                down("does not answer", format!("{}, or mend the network to it", start()))
-            }
+            Health::Silent | Health::Suspected => down(
+                "does not answer",
+                format!("{}, restart it if it hangs, or mend the network to it", start()),
+            ),
             _ if !can_be_followed || standby.priority == 0 => return None,
             Health::Up | Health::Busy | Health::Unseen | Health::Restarted | Health::Demoted => {
                 unready(facts, group, standby, following)?

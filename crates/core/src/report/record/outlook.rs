@@ -227,12 +227,23 @@ fn forecasts(
     }
     let would_block = would_block.or_else(|| check::lost_majority(group, view, now));
     if group.needs_second_site() {
-        let add = unlinked.is_empty().then(|| Remedy::edit_groups("add a member at a third site"));
-        let remedies: Vec<Remedy> = unlinked.into_iter().chain(add).chain([Remedy::degrade()]).collect();
         // The next primary needs a standby at another site than its own.
-        let counts = |link: &&LinkDelay| would_follow_next(group, link, view, now);
-        let mut sites: BTreeSet<&SiteName> =
-            links.iter().filter(counts).map(|link| &link.site).collect_ordered();
+        let next =
+            detect::candidates(group, view, now).first().map(|best| best.member).filter(|_| spec.is_redis());
+        let (counted, cut_off): (Vec<_>, Vec<_>) =
+            links.iter().partition(|link| would_follow_next(facts, group, next, link));
+        let mut sites: BTreeSet<&SiteName> = counted.iter().map(|link| &link.site).collect_ordered();
+        let mut remedies = unlinked;
+        if remedies.is_empty() {
+            let lines = cut_off
+                .iter()
+                .filter_map(|link| Some(absent::catch_up(group, next?, spec.member(&link.member)?)));
+            remedies.extend(lines.map(Remedy::Repair));
+        }
+        if remedies.is_empty() {
+            remedies.push(Remedy::edit_groups("add a member at a third site"));
+        }
+        remedies.push(Remedy::degrade());
         if sites.len() < 2 {
             need_operator(forecasts.iter_mut().filter(|forecast| forecast.ms.is_some()), &remedies);
         }
@@ -255,22 +266,29 @@ fn forecasts(
     (forecasts, would_block)
 }
 
-/// Whether a standby would be the next primary, or follow it. For Redis that depends on the line to the best candidate,
+/// Whether a standby would be the next primary, or follow it. For Redis that depends on the line to the `next` one,
 /// and not on the one to the present primary.
-fn would_follow_next(group: &Group, link: &LinkDelay, view: &View, now: Moment) -> bool {
+fn would_follow_next(
+    &Facts { view, now, .. }: &Facts<'_>,
+    group: &Group,
+    next: Option<&MemberSpec>,
+    link: &LinkDelay,
+) -> bool {
     let (name, follows) = (&group.spec.name, link.processing.is_some());
-    let next = detect::candidates(group, view, now)
-        .first()
-        .map(|best| best.member)
-        .filter(|_| group.spec.is_redis());
     let Some((next, member)) = next.zip(group.spec.member(&link.member)) else { return follows };
     let mut seen = view.current(name, &next.name, now).filter(|(_, site, _)| **site == link.site).peekable();
     // An idle group is probed only from its own sites.
     let reaches =
         if seen.peek().is_some() { seen.any(|(_, _, seen)| seen.status().is_some()) } else { follows };
-    let mut from_next =
-        view.current(name, &link.member, now).filter(|(_, site, _)| **site == next.site).peekable();
-    let is_reached = from_next.peek().is_none() || from_next.any(|(_, _, seen)| seen.status().is_some());
+    // The leader attaches the standby. One that is lost with the primary, or misses the next one, is replaced.
+    let misses_next =
+        view.current(name, &next.name, now).any(|(by, _, seen)| by == view.me && seen.status().is_none());
+    let home = group.primary_member().map(|primary| &primary.site);
+    let leader =
+        view.nodes.get(&view.me).filter(|site| Some(*site) != home && !misses_next).unwrap_or(&next.site);
+    let mut from_leader =
+        view.current(name, &link.member, now).filter(|(_, site, _)| *site == leader).peekable();
+    let is_reached = from_leader.peek().is_none() || from_leader.any(|(_, _, seen)| seen.status().is_some());
     let is_fit =
         view.answer(name, &link.member, now).is_some_and(|(_, status)| status.condition.obstacle.is_none());
     reaches

@@ -370,7 +370,7 @@ fn alert_transition(t: &Transition, draft: &mut Draft) {
     let lasts = if t.outcome == Some(TransitionOutcome::RolledBack) {
         "the history will have the length of the outage"
     } else {
-        "producers still wait for a standby"
+        "writes still wait for a standby"
     };
     let outage = t.outage_ms().map_or(lasts.to_owned(), |ms| format!("{ms:.0} ms without writes"));
     let failure = t.failure.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();

@@ -184,8 +184,8 @@ impl State {
             Command::ConfirmOpen { group, epoch, acknowledgements, at } => {
                 (transition::confirm_open(self, revision, group, *epoch, *acknowledgements, *at)?, *at)
             }
-            Command::Settle { group, epoch, note, at } => {
-                (transition::settle(self, revision, group, *epoch, note, *at)?, *at)
+            Command::Settle { group, epoch, note, outage_lasts, at } => {
+                (transition::settle(self, revision, group, *epoch, note, *outage_lasts, *at)?, *at)
             }
             Command::RollBack { group, epoch, failure, at } => {
                 (transition::roll_back(self, revision, group, *epoch, failure, *at)?, *at)

@@ -57,7 +57,7 @@ pub(super) fn start(
     if let Some(previous) = group.transition.take() {
         events.extend(supersede(group, previous, start.at));
     }
-    // What is left of a rollback's outage belongs to the next transition.
+    // What is left of an outage belongs to the next transition.
     if group.spec.is_redis() {
         end_outage(group, start.at);
     }
@@ -390,9 +390,13 @@ pub(super) fn settle(
     name: &GroupName,
     epoch: Epoch,
     note: &str,
+    outage_lasts: bool,
     at: WallTime,
 ) -> Result<Vec<Event>, Rejected> {
-    let (group, transition) = take(state, revision, name, epoch, Phase::Settle)?;
+    let (group, mut transition) = take(state, revision, name, epoch, Phase::Settle)?;
+    if outage_lasts {
+        transition.acknowledgements = Acknowledgements::Held;
+    }
     Ok(finish_settled(group, transition, note, at))
 }
 

@@ -272,6 +272,8 @@ pub enum Command {
         epoch: Epoch,
         /// The result, in a few words.
         note: String,
+        /// Whether no gate has passed a reply of the new primary, so that its acknowledgements count as held.
+        outage_lasts: bool,
         /// When the command was proposed.
         at: WallTime,
     },

@@ -142,7 +142,7 @@ pub enum Acknowledgements {
     /// Writes are acknowledged as soon as the primary is open.
     AtOpen,
     /// Writes are not acknowledged yet: Kafka gates wait for a mirror into the synchronous standby, or a Redis primary
-    /// waits for the replicas that a rolled-back transition has taken away.
+    /// waits for the replicas that a rolled-back transition has taken away, or its gates wait for a copy.
     Held,
     /// Acknowledgements were held until this time.
     Since(WallTime),

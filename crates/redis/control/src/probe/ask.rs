@@ -130,21 +130,30 @@ pub(super) fn status(
     if let Some(refused) = [replication, min_replicas].into_iter().find_map(reply::refusal) {
         return Err(refused_us(&refused));
     }
-    let replication = reply::text(replication).and_then(info::Replication::parse);
-    let replication = replication.ok_or_else(|| not_redis("INFO replication has no role or no history"))?;
+    let of_replication = reply::text(replication).unwrap_or_default();
+    let replication = info::Replication::parse(of_replication)
+        .ok_or_else(|| not_redis("INFO replication has no role or no history"))?;
     if let [server, clients, keyspace, repl_timeout, idle_timeout, sentinels, condition @ ..] = rest {
         let keyspace = reply::text(keyspace).unwrap_or_default();
         let timeout_s = reply::setting_number(repl_timeout).unwrap_or_default();
+        let of_clients = |name| info::number(reply::text(clients).unwrap_or_default(), name);
+        let (clients, clients_max) = (of_clients("connected_clients"), of_clients("maxclients"));
+        // Replicas and the bus of a cluster count towards the limit, and are no clients.
+        let replicas = info::number(of_replication, "connected_slaves");
+        let connections = clients + replicas + of_clients("cluster_connections");
         *known = Some(FullProbeValues {
             server: info::Server::parse(reply::text(server).unwrap_or_default()),
-            clients: info::number(reply::text(clients).unwrap_or_default(), "connected_clients"),
-            blocked_clients: info::number(reply::text(clients).unwrap_or_default(), "blocked_clients"),
+            clients,
+            blocked_clients: of_clients("blocked_clients"),
             keys: info::sum_over_databases(keyspace, "keys"),
             closes_silent_links: !replication.is_primary() || (1..=2).contains(&timeout_s),
             idle_timeout_s: reply::setting_number(idle_timeout).unwrap_or_default(),
             // 0 if the user may not ask.
             sentinels: reply::listeners(sentinels).unwrap_or_default(),
-            condition: condition::read(condition, info::sum_over_databases(keyspace, "expires")),
+            condition: Condition {
+                refuses_connections: (1..=connections).contains(&clients_max),
+                ..condition::read(condition, info::sum_over_databases(keyspace, "expires"))
+            },
             refuses_mark: condition::refuses_mark(condition),
             shares_functions: condition::shares_functions(condition),
         });
@@ -236,7 +245,7 @@ mod tests {
             bulk(PRIMARY),
             setting("0"),
             bulk("run_id:r1\r\nprocess_id:77\r\nredis_version:7.0.15\r\n"),
-            bulk("connected_clients:3\r\n"),
+            bulk("connected_clients:3\r\ncluster_connections:2\r\nmaxclients:5\r\n"),
             bulk("db0:keys=2,expires=0\r\ndb3:keys=5,expires=1\r\n"),
             Value::Array(vec![bulk("repl-timeout"), bulk("2")]),
             Value::Array(vec![bulk("timeout"), bulk("0")]),
@@ -244,7 +253,7 @@ mod tests {
         ];
         let first = status(&full, &mut known, Duration::from_micros(90)).unwrap();
         assert_eq!((first.keys, first.clients, first.pid, first.rtt_us), (7, 3, 77, 90));
-        assert_eq!(first.sentinels, 3);
+        assert_eq!((first.sentinels, first.condition.refuses_connections), (3, true));
         let brief = [error("LOADING wait"), bulk(PRIMARY), setting("1000000")];
         let second = status(&brief, &mut known, Duration::ZERO).unwrap();
         assert_eq!((second.run_id.as_str(), second.loading, second.min_replicas), ("r1", true, 1_000_000));

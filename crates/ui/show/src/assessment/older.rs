@@ -38,7 +38,7 @@ pub(crate) fn dropped(status: &v1::StatusResponse) -> Option<v1::AssessedFinding
     let leader = cluster.leader.as_ref()?;
     let version = cluster.nodes.iter().find(|node| node.id == leader.id)?.version.as_ref()?;
     let is_dropped =
-        NodeVersion::of(version) == NodeVersion::Since0_5 && status.groups.first()?.assessment.is_none();
+        NodeVersion::of(version) != NodeVersion::Before0_5 && status.groups.first()?.assessment.is_none();
     is_dropped.then(|| {
         Finding::new(
             FindingKind::AssessmentDropped,

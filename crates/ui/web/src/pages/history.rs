@@ -71,8 +71,8 @@ fn summary(visit: &Visit, t: &TransitionReport) -> Markup {
         }
         @if let Some(outage) = t.outage_ms.filter(|_| t.from.is_some()) {
             span { (millis(outage)) " without writes, " (t.loss_words()) }
-        } @else if t.producers_wait() {
-            span { "producers still wait for a standby, " (t.loss_words()) }
+        } @else if t.writes_wait() {
+            span { "writes still wait for a standby, " (t.loss_words()) }
         } @else if t.from.is_none() && !t.is_first_ever() {
             span { (t.loss_words()) }
         }

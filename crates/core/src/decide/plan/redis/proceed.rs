@@ -15,7 +15,7 @@ use super::write_access::{answers, may_open};
 use crate::decide::detect::{self, Health, Tail, Until, Verdict};
 use crate::decide::lost_sites::keeps_its_data;
 use crate::decide::plan::block::block;
-use crate::decide::plan::{Context, Step, repeated_failovers};
+use crate::decide::plan::{Context, Step, acknowledgements, repeated_failovers};
 use crate::decide::{hindrances, shards};
 use crate::view::{CURRENT_WITHIN, MemberRole, MemberStatus};
 use crate::{
@@ -436,7 +436,8 @@ fn settle(c: &Context<'_>, t: &Transition) -> Vec<Step> {
         c.wait(format!("{} must follow {}", away.join(", "), t.to), since, Some(since.after(SETTLE_WITHIN)));
         return vec![];
     };
-    let command = Command::Settle { group: t.group.clone(), epoch: t.epoch, note, at: c.wall };
+    let outage_lasts = !away.is_empty() && acknowledgements::none_has_passed(c, t);
+    let command = Command::Settle { group: t.group.clone(), epoch: t.epoch, note, outage_lasts, at: c.wall };
     Context::propose(RULE, command)
 }
 

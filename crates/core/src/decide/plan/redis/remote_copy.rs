@@ -52,9 +52,9 @@ fn wanted(c: &Context<'_>, primary: &Primary, site: &SiteName) -> (Option<NodeId
             let is_worth_it = |other: &NodeId| !keeps_failing(c, *other) || unable_for >= Some(IDLE_FOR_LONG);
             another(c, primary, site).filter(is_worth_it).or(Some(id))
         }
-        Some(id) if fed && is_avoided(c, id) => {
-            another(c, primary, site).filter(|other| !is_avoided(c, *other)).or(Some(id))
-        }
+        Some(id) if fed && is_avoided(c, id) => another(c, primary, site)
+            .filter(|other| !is_avoided(c, *other) && !is_cut_off(c, primary, *other, site))
+            .or(Some(id)),
         // The gates close, because no node could acknowledge the stream.
         Some(_) if idle && refuses => None,
         Some(id) => Some(id),
@@ -112,11 +112,23 @@ fn another(c: &Context<'_>, primary: &Primary, site: &SiteName) -> Option<NodeId
         .iter()
         .filter(|(id, _)| may_keep_copy(c, primary, **id, site) && Some(**id) != primary.copy_node);
     let others = others.filter(|(id, _)| heard(c, **id) && !c.view.leaving.contains(id));
-    // A node that lacks the log does not learn that it was chosen.
     let rank = |id: &NodeId, at| {
-        (c.view.without_log.contains(id), c.view.avoids(at), Reverse(best == Some(at)), *id)
+        (is_cut_off(c, primary, *id, site), c.view.avoids(at), Reverse(best == Some(at)), *id)
     };
     others.min_by_key(|(id, at)| rank(id, *at)).map(|(id, _)| *id)
+}
+
+/// Whether a node could acknowledge no copy. It lacks the log and so does not learn that it was chosen, or it misses the
+/// witness, or every candidate that could continue from its copy.
+fn is_cut_off(c: &Context<'_>, primary: &Primary, node: NodeId, site: &SiteName) -> bool {
+    let misses = |member: &MemberSpec| {
+        let mut seen = c.view.current(&c.group.spec.name, &member.name, c.now);
+        seen.any(|(by, _, seen)| by == node && seen.status().is_none())
+    };
+    let candidates = detect::candidates(c.group, c.view, c.now);
+    c.view.without_log.contains(&node)
+        || primary.witness.is_some_and(|witness| c.view.cut_lines.contains(&(node, witness)))
+        || candidates.iter().map(|it| it.member).filter(|member| member.site != *site).all(misses)
 }
 
 /// The site of the best candidate that is not at the primary's site.
