@@ -44,6 +44,11 @@ impl View {
         self.of(group, member).filter(move |(node, _, seen)| self.is_current(*node, seen, now))
     }
 
+    /// Whether a node gets no answer of a member, by an observation that still counts.
+    pub(crate) fn misses(&self, node: NodeId, group: &GroupName, member: &MemberName, now: Moment) -> bool {
+        self.current(group, member, now).any(|(by, _, seen)| by == node && seen.status().is_none())
+    }
+
     /// The latest answer of a member and its time; none unless an answer still counts.
     pub fn answer(
         &self,

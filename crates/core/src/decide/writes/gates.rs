@@ -83,10 +83,7 @@ fn shut_since(
 
 /// Why the gates of a node that reports pass no writes, as a clause about that node, and the remedy.
 pub(crate) fn why_gate_is_shut(group: &Group, node: NodeId, view: &View, now: Moment) -> (String, Remedy) {
-    let is_missed = |member: &&MemberSpec| {
-        view.current(&group.spec.name, &member.name, now)
-            .any(|(by, _, seen)| by == node && seen.status().is_none())
-    };
+    let is_missed = |member: &&MemberSpec| view.misses(node, &group.spec.name, &member.name, now);
     let node = absent::node(node, view);
     match group.primary_member().filter(is_missed) {
         Some(primary) => (

@@ -281,8 +281,7 @@ fn would_follow_next(
     let reaches =
         if seen.peek().is_some() { seen.any(|(_, _, seen)| seen.status().is_some()) } else { follows };
     // The leader attaches the standby. One that is lost with the primary, or misses the next one, is replaced.
-    let misses_next =
-        view.current(name, &next.name, now).any(|(by, _, seen)| by == view.me && seen.status().is_none());
+    let misses_next = view.misses(view.me, name, &next.name, now);
     let home = group.primary_member().map(|primary| &primary.site);
     let leader =
         view.nodes.get(&view.me).filter(|site| Some(*site) != home && !misses_next).unwrap_or(&next.site);

@@ -1,7 +1,7 @@
 //! `forecast_holds`: the run reads the forecast of a fault, and then causes that fault. Writes go on or stop as it said,
 //! within its time and its loss.
 
-use super::{SECOND_US, TRIAL_FAULT, next_write, serves};
+use super::{LEASE_MAX, SECOND_US, TRIAL_FAULT, next_write, serves};
 use crate::whole::Scene;
 use crate::whole::api::Report;
 use crate::whole::fault::{self, Fault, Kind, Lasts, Target};
@@ -14,8 +14,6 @@ use std::time::Duration;
 const MARGIN_US: u64 = SECOND_US + PAUSE_MAX_US;
 /// After this time without a write, writes count as stopped.
 const STOPPED_AFTER: Duration = Duration::from_secs(20);
-/// Gates may go on for the rest of a lease.
-const LEASE_MAX: Duration = Duration::from_secs(6);
 
 /// What `status` says about a fault.
 #[derive(Debug)]

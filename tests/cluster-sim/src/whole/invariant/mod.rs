@@ -14,6 +14,8 @@ use std::time::Duration;
 
 const SECOND_US: u64 = 1_000_000;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// Gates may go on for the rest of a lease.
+const LEASE_MAX: Duration = Duration::from_secs(6);
 
 /// The number under which a trial has its fault.
 const TRIAL_FAULT: usize = usize::MAX;

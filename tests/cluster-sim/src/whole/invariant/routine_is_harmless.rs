@@ -1,6 +1,6 @@
 //! `routine_is_harmless`: a change without a flag of consent leaves a serving group serving, or is refused.
 
-use super::{TRIAL_FAULT, next_write, serves};
+use super::{LEASE_MAX, TRIAL_FAULT, next_write, serves};
 use crate::whole::Scene;
 use crate::whole::api::Failure;
 use crate::whole::fault::{self, Fault, Kind, Lasts, Target};
@@ -8,8 +8,6 @@ use crate::whole::routine::Routine;
 use primacy_runtime::sleep;
 use std::time::Duration;
 
-/// Gates may go on for the rest of a lease.
-const LEASE_MAX: Duration = Duration::from_secs(6);
 const SERVES_WITHIN: Duration = Duration::from_secs(3);
 
 /// Makes the change, right after `fault` if that is the only one. Returns whether anything may have changed.

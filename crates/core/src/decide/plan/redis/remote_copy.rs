@@ -121,10 +121,7 @@ fn another(c: &Context<'_>, primary: &Primary, site: &SiteName) -> Option<NodeId
 /// Whether a node could acknowledge no copy. It lacks the log and so does not learn that it was chosen, or it misses the
 /// witness, or every candidate that could continue from its copy.
 fn is_cut_off(c: &Context<'_>, primary: &Primary, node: NodeId, site: &SiteName) -> bool {
-    let misses = |member: &MemberSpec| {
-        let mut seen = c.view.current(&c.group.spec.name, &member.name, c.now);
-        seen.any(|(by, _, seen)| by == node && seen.status().is_none())
-    };
+    let misses = |member: &MemberSpec| c.view.misses(node, &c.group.spec.name, &member.name, c.now);
     let candidates = detect::candidates(c.group, c.view, c.now);
     c.view.without_log.contains(&node)
         || primary.witness.is_some_and(|witness| c.view.cut_lines.contains(&(node, witness)))
