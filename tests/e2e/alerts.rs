@@ -179,15 +179,19 @@ async fn a_failover_counts_as_a_loss_only_if_clients_wrote() {
     const LOSSES: &str = "primacy_losses_total";
     let mut d = harness::deployment().await;
     harness::place_leader(&d).await;
-    // The promotion has written its mark. Each ping adds 14 bytes, so these are five seconds without a write.
     let offset = async || {
         let status: Value = serde_json::from_str(&harness::ok(&d, "status features -o json").await)?;
         let members = status["groups"][0]["members"].as_array().context("no members")?.iter();
         members.filter_map(|member| member["offset_bytes"].as_u64()).max().context(status.to_string())
     };
-    let before = offset().await.unwrap();
-    eventually("five pings", async || {
-        ensure!(offset().await? >= before + 5 * 14);
+    let mut written_until = offset().await.unwrap();
+    eventually("five pings without a write between them", async || {
+        let end = offset().await?;
+        // Each ping adds 14 bytes. Any other growth is the mark in the data, which the leader may write a second time.
+        if !end.abs_diff(written_until).is_multiple_of(14) {
+            written_until = end;
+        }
+        ensure!(end >= written_until + 5 * 14);
         Ok(())
     })
     .await;
