@@ -8,6 +8,10 @@ use std::path::Path;
 pub fn free_disk_bytes(host: &str, dir: Option<&Path>) -> Option<u64> {
     backend::with(|installed| match installed {
         Some(backend) => backend.free_disk_bytes(host),
-        None => rustix::fs::statvfs(dir?).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)),
+        None => rustix::fs::statvfs(dir?).ok().map(|disk| {
+            // A file system without a limit of inodes reports a total of 0.
+            let takes_no_file = disk.f_files > 0 && disk.f_favail == 0;
+            if takes_no_file { 0 } else { disk.f_bavail.saturating_mul(disk.f_frsize) }
+        }),
     })
 }
