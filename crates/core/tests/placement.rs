@@ -2,7 +2,7 @@
 
 use crate::common;
 use crate::rules::scene;
-use primacy_core::decide::placement::{STAYS, awaits_first_reports, better_leader};
+use primacy_core::decide::placement::{STAYS, awaits_first_reports, better_leader, in_its_place};
 use primacy_core::view::vouch::FULL_PACE_GROUPS;
 use primacy_core::view::{MemberRole, MemberStatus, Observation, Reach, View};
 use primacy_core::{
@@ -297,4 +297,16 @@ fn a_leader_stays_while_a_group_is_in_trouble() -> Result {
     group.blocked = Some(Block { reason: by_hand, since: WallTime(0) });
     assert_eq!(better_leader(&state, &view, late), Some(NodeId(2)), "the group waits for an operator");
     Ok(())
+}
+
+#[test]
+fn a_leader_that_misses_a_standby_moves_at_once_only_if_that_must_follow() {
+    let mut scene = scene::redis();
+    let next = |scene: &scene::Scene| in_its_place(&scene.state(), &scene.view, scene::NOW);
+    scene.misses(scene.view.me.0, "west", 3_000);
+    assert_eq!(next(&scene), None);
+    assert!(better_leader(&scene.state(), &scene.view, scene::NOW).is_some(), "once all is calm");
+    scene.answers("west", scene::NOW, |status| status.role = scene::replica_of("127.0.0.1", 1, false, 0));
+    scene.misses(scene.view.me.0, "west", 3_000);
+    assert!(next(&scene).is_some());
 }

@@ -6,21 +6,24 @@
 //! would be promoted next, which also saves a round trip between sites.
 //!
 //! A leader that does not reach a Redis primary can neither make it accept writes nor set its `min_replicas`.
-//! A leader that does not reach another member that accepts writes cannot fence it. Such a leader hands over
-//! to a node that reaches them, even during a transition. So does a leader to which no node can connect.
+//! A leader that does not reach another member can neither fence it, nor detach it, nor let it follow. Such a leader hands over
+//! to a node that reaches them, even during a transition. A leader to which no node can connect also hands over.
 //!
 //! Each move costs an election, and the next leader starts without observations. So the leader moves only
 //! while no group is in trouble, and only to a node that reaches all that it reaches itself. The site of
 //! that node must have fewer primaries, or as many and more next candidates. The leader stays if the nodes at
 //! other sites are no majority: without its site they could not elect a leader anyway.
 //!
+//! Behind a cut line a leader gets no reports from one site, and would say less than it could. So a node that reaches
+//! more Redis members is a better place, whatever its site.
+//!
 //! A site that is evacuated or keeps failing may be gone at any moment. So the leader leaves it in any case, and never
 //! moves there for a better place.
 
-use crate::decide::detect::{Health, known_since, verdict};
+use crate::decide::detect::{self, Health, known_since, verdict};
 use crate::view::vouch::FULL_PACE_GROUPS;
 use crate::view::{Observation, View};
-use crate::{BlockReason, Group, GroupName, MemberName, Moment, NodeId, Phase, SiteName, State};
+use crate::{BlockReason, Group, GroupName, MemberName, MemberSpec, Moment, NodeId, Phase, SiteName, State};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,6 +32,8 @@ use std::time::Duration;
 pub const STAYS: Duration = Duration::from_secs(10);
 /// How long the leader may fail to reach a primary that another node reaches.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// The leader has detached the standbys that it reaches after this time.
+const DETACHED_WITHIN: Duration = Duration::from_secs(1);
 /// How long a leader that has a majority may get no report.
 const UNREACHED_MAX: Duration = Duration::from_secs(5);
 /// How long a node may take to report to a new leader, besides three round trips.
@@ -54,10 +59,13 @@ pub fn better_leader(state: &State, view: &View, now: Moment) -> Option<NodeId> 
     if stays || state.admin.journal.progress.run.is_some() {
         return None;
     }
-    let rank =
-        |site: &SiteName| (view.avoids(site), primaries(state, site), Reverse(successors(state, view, site)));
-    let here = rank(site);
-    let better = view.nodes.iter().map(|(id, site)| (rank(site), *id)).filter(|(rank, _)| *rank < here);
+    let missed: Vec<_> = missed(state, view, now).collect();
+    let rank = |id: NodeId, site: &SiteName| {
+        let misses = missed.iter().filter(|(group, member)| !reaches(view, id, group, member)).count();
+        (view.avoids(site), misses, primaries(state, site), Reverse(successors(state, view, site)))
+    };
+    let here = rank(view.me, site);
+    let better = view.nodes.iter().map(|(id, site)| (rank(*id, site), *id)).filter(|(rank, _)| *rank < here);
     let better = better.filter(|((is_avoided, ..), id)| !is_avoided && !view.leaving.contains(id));
     let (_, best) = better.filter(|(_, id)| view.is_heard(*id, now) && sees_as_much(view, *id)).min()?;
     state.groups.values().all(|group| is_calm(group, view, now)).then_some(best)
@@ -86,18 +94,25 @@ fn many_have_moved(state: &State, view: &View, now: Moment) -> bool {
     state.groups.values().filter(has_moved).count() > FULL_PACE_GROUPS
 }
 
-/// A node that can act where this leader cannot. The leader misses a member that it has to open or to fence,
-/// and that node reaches all of them.
+/// A node that can act where this leader cannot. The leader misses a member that it has to open, to fence or to
+/// point elsewhere, and that node reaches all of them.
 pub fn in_its_place(state: &State, view: &View, now: Moment) -> Option<NodeId> {
-    if now < view.leading_since.after(PATIENCE) {
+    if now < view.leading_since.after(PATIENCE) || missed(state, view, now).next().is_none() {
         return None;
     }
     let redis = || state.groups.values().filter(|group| group.spec.is_redis());
-    let primaries: Vec<_> = redis().filter_map(|group| Some((&group.spec.name, to_open(group)?))).collect();
-    let open = redis().flat_map(|group| to_shut(group, view, now).map(|member| (&group.spec.name, member)));
-    let all: Vec<_> = primaries.iter().copied().chain(open).collect();
-    // If no node reaches all of them, the primaries count more.
-    who_reaches(&all, view, now).or_else(|| who_reaches(&primaries, view, now))
+    let mut needed: Vec<_> = redis().filter_map(|group| Some((&group.spec.name, to_open(group)?))).collect();
+    let primaries = needed.len();
+    needed
+        .extend(redis().flat_map(|group| to_shut(group, view, now).map(|member| (&group.spec.name, member))));
+    let writers = needed.len();
+    needed.extend(
+        redis().flat_map(|group| to_point(group, view, now).map(|member| (&group.spec.name, member))),
+    );
+    // If no node reaches all of them, the earlier ones count more.
+    let mut counts = vec![needed.len(), writers, primaries];
+    counts.dedup();
+    counts.into_iter().find_map(|count| who_reaches(&needed[..count], view, now))
 }
 
 /// Another node that reaches all these members, if this node misses any of them.
@@ -111,12 +126,26 @@ fn who_reaches(needed: &[(&GroupName, &MemberName)], view: &View, now: Moment) -
         view.of(group, member).any(|(_, _, seen)| seen.status().is_some() && now.since(seen.at) <= PATIENCE)
     };
     let needed: Vec<_> = needed.iter().filter(is_up).collect();
-    let reaches = |id: NodeId, (group, member): &(&GroupName, &MemberName)| {
-        view.of(group, member).any(|(by, _, seen)| by == id && seen.status().is_some())
-    };
     let others = view.nodes.iter().filter(|(id, _)| **id != view.me && view.is_heard(**id, now));
-    let able = others.filter(|(id, _)| needed.iter().all(|member| reaches(**id, member)));
+    let able =
+        others.filter(|(id, _)| needed.iter().all(|(group, member)| reaches(view, **id, group, member)));
     able.min_by_key(|(_, site)| view.avoids(site)).map(|(id, _)| *id)
+}
+
+/// The Redis members that this leader has not reached for a while, and that another node reaches.
+fn missed<'a>(
+    state: &'a State,
+    view: &'a View,
+    now: Moment,
+) -> impl Iterator<Item = &'a (GroupName, MemberName)> {
+    view.seen.keys().filter(move |(group, member)| {
+        view.is_cut_off(view.me, group, member, PATIENCE, now)
+            && state.groups.get(group).is_some_and(|group| group.spec.is_redis())
+    })
+}
+
+fn reaches(view: &View, node: NodeId, group: &GroupName, member: &MemberName) -> bool {
+    view.of(group, member).any(|(by, _, seen)| by == node && seen.status().is_some())
 }
 
 /// The present or next primary, which the leader makes accept writes.
@@ -134,6 +163,26 @@ fn to_shut<'a>(group: &'a Group, view: &'a View, now: Moment) -> impl Iterator<I
     others.filter(move |name| {
         view.answer(&group.spec.name, name, now).is_some_and(|(_, status)| status.accepts_writes())
     })
+}
+
+/// The standbys that the leader must point elsewhere: away from a silent primary that they keep open, or at a new one.
+fn to_point<'a>(group: &'a Group, view: &'a View, now: Moment) -> impl Iterator<Item = &'a MemberName> {
+    let is_wrong = move |member: &&MemberSpec| match &group.transition {
+        // The next leader waits for the leases of this one. So it takes over only where the proof cannot come otherwise.
+        Some(t) if t.phase == Phase::Fence => {
+            !t.planned
+                && view.phase_since.get(&t.group).is_some_and(|since| now.since(*since) >= DETACHED_WITHIN)
+                && detect::shuts_at(group, t, view, now).is_none()
+                && detect::to_take_away(group, t, view, now).any(|attached| attached.name == member.name)
+        }
+        Some(t) if t.phase != Phase::Settle => false,
+        Some(_) | None => {
+            let answer = view.answer(&group.spec.name, &member.name, now).filter(|_| group.paused.is_none());
+            let primary = group.primary_member().filter(|primary| primary.name != member.name);
+            primary.zip(answer).is_some_and(|(primary, (_, status))| !status.role.follows(&primary.address))
+        }
+    };
+    group.spec.members.iter().filter(is_wrong).map(|member| &member.name)
 }
 
 /// A group whose primary is down is calm only while it waits for an operator, not for the leader.

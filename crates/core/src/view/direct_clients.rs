@@ -95,6 +95,8 @@ pub struct DirectClients {
     origins: BTreeMap<u64, ClientOrigin>,
     counts: Option<WriteCounts>,
     surplus_at: Option<Moment>,
+    /// The IP addresses of all nodes that the cluster has had since the first look.
+    nodes: BTreeSet<IpAddr>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,8 +104,8 @@ enum ClientOrigin {
     Gate,
     DirectReader,
     DirectWriter,
-    /// The connection is older than a gate, and was last used at this age. A server that was frozen or cut off runs the
-    /// last requests of the gate's earlier process late. Only a further use shows a client.
+    /// The connection is older than a gate or comes from the host of a removed node, and was last used at this age. A server
+    /// that was frozen or cut off runs the last requests of an earlier process late. Only a further use shows a client.
     MayBeLeftOver(Duration),
 }
 
@@ -142,15 +144,19 @@ impl DirectClients {
         // Every node has a connection of its own. If none comes from the host of a gate, NAT or a proxy lies between.
         let is_translated = !claims.hosts.is_subset(&node_hosts);
         let before = std::mem::take(&mut self.origins);
+        self.nodes.extend(&claims.nodes);
         let (mut addresses, mut is_conclusive) = (Vec::new(), true);
         for client in &list.clients {
             let (known, first_use) = match before.get(&client.id).copied() {
                 Some(ClientOrigin::MayBeLeftOver(first_use)) => (None, first_use),
                 known => (known, client.last_use()),
             };
-            let may_be_left_over = claims.known_for < KNOWN_FOR_MAX
-                && client.age + ROUNDING > claims.known_for
-                && client.last_use() <= first_use + ROUNDING;
+            let predates_a_gate =
+                claims.known_for < KNOWN_FOR_MAX && client.age + ROUNDING > claims.known_for;
+            let is_of_removed_node =
+                client.host().is_some_and(|ip| self.nodes.contains(&ip) && !claims.nodes.contains(&ip));
+            let may_be_left_over =
+                (predates_a_gate || is_of_removed_node) && client.last_use() <= first_use + ROUNDING;
             let is_of_node = |ip| node_hosts.contains(&ip) || claims.nodes.contains(&ip);
             let may_be_gate = claims.writes.is_none() || client.host().is_some_and(is_of_node);
             let origin = match known {
@@ -166,7 +172,7 @@ impl DirectClients {
                     is_conclusive &= balance == WriteBalance::Even;
                     continue;
                 }
-                None if may_be_gate && may_be_left_over => {
+                None if (may_be_gate || is_of_removed_node) && may_be_left_over => {
                     is_conclusive &= balance == WriteBalance::Even;
                     ClientOrigin::MayBeLeftOver(first_use)
                 }
@@ -359,6 +365,18 @@ mod tests {
         (scene.list.clients[2].age, scene.list.clients[2].idle) = (Duration::from_mins(1), ROUNDING);
         (scene.claims.known_for, scene.claims.nodes) = (ROUNDING / 2, [[10, 0, 0, 2].into()].into());
         assert_eq!(scene.after(1, 100, 100), "");
+    }
+
+    #[test]
+    fn a_connection_from_the_host_of_a_removed_node_is_named_once_it_is_used_again() {
+        let mut scene = Scene::new();
+        scene.claims.nodes = [[10, 0, 0, 2].into()].into();
+        scene.after(1, 100, 100);
+        scene.claims.nodes.clear();
+        scene.connect("10.0.0.2:3001", Usage::Write);
+        assert_eq!(scene.after(3, 100, 100), "");
+        scene.list.clients[2].age = 3 * ROUNDING;
+        assert_eq!(scene.after(1, 100, 100), "10.0.0.2:3001");
     }
 
     #[test]

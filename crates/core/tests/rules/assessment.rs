@@ -146,6 +146,10 @@ fn the_loss_of_a_site_is_forecast_with_the_majority() {
     let mut reports_only = with_gates();
     reports_only.view.without_log.insert(NodeId(3));
     assert_eq!(losses(&reports_only)[0], (Stops, true));
+    let mut just_elected = with_gates();
+    just_elected.view.heard.remove(&NodeId(3));
+    just_elected.view.leading_since = ago(1_500);
+    assert_eq!(losses(&just_elected)[0], (Stops, true), "node 3 has never reported");
     let mut apart = with_gates();
     apart.view.cut_lines.insert((NodeId(3), NodeId(2)));
     assert_eq!(losses(&apart), [(Stops, true), (Serves, false), (Serves, false)]);

@@ -122,6 +122,16 @@ fn a_group_of_any_kind_has_an_outage_when_none_of_its_gates_leads() {
 }
 
 #[test]
+fn a_new_leader_records_stalled_gates_before_the_lease_of_a_silent_node_is_over() {
+    let mut scene = scene::redis();
+    scene.gate_of(1, Some(ago(3_000)));
+    scene.gate_of(3, None);
+    scene.view.heard.remove(&NodeId(3));
+    scene.view.leading_since = ago(1_000);
+    assert!(scene.outage().unwrap().starts_with("gates: no gate leads to the primary: n1 has closed"));
+}
+
+#[test]
 fn replies_that_no_copy_and_no_standbys_release_are_an_outage_of_gates() {
     for (durability, lack) in [
         (Durability::Site, "a second site, but none confirms one (west does not answer)"),
@@ -175,6 +185,17 @@ fn clients_of_gates_lose_nothing_only_if_the_candidate_gets_all_that_replies_rel
     assert!(!is_proven_with_old_tail(3_000, Some(scene::witness())), "another witness has gone on");
     assert!(!is_proven_with_old_tail(9_000, None), "this leader may not know of that other witness");
     assert!(is_proven(&lose_site), "the candidate has all of the remote copy");
+    let is_proven_beside_former_copy = |leased_ms| {
+        is_proven(&|scene| {
+            lose_site(scene);
+            scene.copies(2, 2_000, 4_000);
+            let former = (scene.name(), NodeId(2));
+            scene.view.remote_copies.get_mut(&former).unwrap().at = ago(20_000);
+            scene.view.granted.insert(former, ago(leased_ms));
+        })
+    };
+    assert!(is_proven_beside_former_copy(20_000), "that node has fallen silent");
+    assert!(!is_proven_beside_former_copy(3_000), "its gates may have gone on with its own copy");
     let is_proven_after = |uptime_s| {
         is_proven(&|scene| {
             scene.view.growth.clear();

@@ -6,6 +6,7 @@ use crate::rules::scene::{EPOCH, NOW, Scene, WALL, WEST, ago, member, reads_to, 
 use primacy_core::decide::detect::{
     Until, can_be_waited_out, candidates, expected_loss, expired, expires_at, present_block, to_take_away,
 };
+use primacy_core::decide::placement::in_its_place;
 use primacy_core::decide::plan::StepKind;
 use primacy_core::view::{
     AttachedReplica, MemberRole, MemberStatus, Observation, Reach, WitnessGrant, WitnessReport,
@@ -64,6 +65,22 @@ fn waiting_proves_the_fence_if_enough_replicas_can_be_detached() {
     assert!(!scene.waits(), "west has only just become a member, and was attached before");
     scene.primary_said(without(WEST));
     assert!(scene.waits(), "west is refused by it");
+}
+
+#[test]
+fn a_leader_that_cannot_detach_a_standby_hands_over_or_names_the_line() {
+    let mut scene = silent_primary();
+    scene.in_phase(Phase::Fence, Cause::Silence);
+    scene.misses(scene.view.me.0, "west", 3_000);
+    scene.view.done.insert(scene.key("north", ActionVerb::Detach), ago(500));
+    assert_eq!(in_its_place(&scene.state(), &scene.view, NOW), None, "west alone does not keep it open");
+    scene.primary().fence.min_replicas = 1;
+    assert!(in_its_place(&scene.state(), &scene.view, NOW).is_some());
+
+    scene.view.phase_since.insert(scene.name(), ago(15_000));
+    scene.view.done.insert(scene.key("north", ActionVerb::Detach), ago(14_000));
+    let outage = scene.outage().unwrap();
+    assert!(outage.contains(", and waits: east does not answer"), "{outage}");
 }
 
 /// The promotion of `north` was not committed. As a replica it would forget which lineage it continued.

@@ -30,7 +30,10 @@ pub fn would_stop(
         view.is_heard(**node, now) && report.is_some_and(|report| report.shut_since.is_none())
     };
     let serving: Vec<NodeId> = gates.iter().filter(serves).copied().collect();
-    if serving.is_empty() || !has_second_site(facts, group, &group.spec, None) {
+    // A remote copy that has begun goes on for a while without a standby that follows.
+    let takes_the_copy =
+        view.copy_node(group).is_some_and(|(node, copy)| copy.covers && leaving == Some(node));
+    if serving.is_empty() || !(takes_the_copy || has_second_site(facts, group, &group.spec, None)) {
         return None;
     }
     if leaving.is_some_and(|node| serving == [node]) {

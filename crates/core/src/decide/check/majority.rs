@@ -1,5 +1,6 @@
 //! Whether the nodes keep their majority if a site is lost, or a node is removed.
 
+use crate::decide::placement::awaits_first_reports;
 use crate::decide::writes::absent;
 use crate::state::findings::Remedy;
 use crate::view::{NODE_SILENCE_MAX, View};
@@ -43,6 +44,8 @@ pub(crate) fn majority_remedy(view: &View, now: Moment, locate: impl Fn(NodeId) 
 
 /// Whether a node reports and acknowledges the log.
 pub(crate) fn answers(view: &View, node: NodeId, now: Moment) -> bool {
-    let reports = now.since(view.heard_at(node)) <= NODE_SILENCE_MAX;
+    let heard_at = view.heard.get(&node);
+    let reports =
+        heard_at.map_or_else(|| awaits_first_reports(view, now), |at| now.since(*at) <= NODE_SILENCE_MAX);
     node == view.me || (reports && !view.without_log.contains(&node))
 }

@@ -66,6 +66,15 @@ fn order_equals(group: &Group, view: &View, found: &mut [Candidate<'_>], now: Mo
     });
 }
 
+/// The candidate that would be promoted after a fault. A node then has the last writes, so a lead of some bytes counts for nothing.
+pub(crate) fn likely_next<'a>(group: &'a Group, view: &View, now: Moment) -> Option<&'a MemberSpec> {
+    let rank = |c: &Candidate<'_>| {
+        let refuses = hindrances::would_refuse(group, &c.member.name, view).is_some();
+        (!c.in_lineage, refuses, standbys_cut_off(group, c.member, view, now))
+    };
+    candidates(group, view, now).into_iter().min_by_key(rank).map(|next| next.member)
+}
+
 /// How many other Redis standbys run at a site whose nodes have missed `candidate` for a while.
 fn standbys_cut_off(group: &Group, candidate: &MemberSpec, view: &View, now: Moment) -> usize {
     let name = &group.spec.name;

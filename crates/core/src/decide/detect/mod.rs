@@ -25,8 +25,8 @@ pub(crate) mod seal;
 mod silence;
 
 pub(crate) use busy::busy_since;
-pub(crate) use candidate::promoted_out_of;
 pub use candidate::{Candidate, candidates, why_not};
+pub(crate) use candidate::{likely_next, promoted_out_of};
 pub use endpoint::{candidate as endpoint, gates_shut, nothing_leads};
 pub use fence::{can_be_waited_out, expired, expires_at, to_take_away, unmanaged_replicas, window_max};
 pub(crate) use fence::{shut_at, shuts_at, unmanaged_in};

@@ -7,8 +7,8 @@ use crate::view::{Facts, MemberStatus, NODE_SILENCE_MAX, UNWATCHED_AFTER, View};
 use crate::{Group, MemberName, MemberSpec, Moment, NodeId, RepliesOn, WallTime};
 
 /// One gate that passes writes is enough, because a client can have the addresses of all.
-pub(super) fn writes(&Facts { state, view, now, wall }: &Facts<'_>, group: &Group) -> Writes {
-    let name = &group.spec.name;
+pub(super) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
+    let (Facts { state, view, now, wall }, name) = (*facts, &group.spec.name);
     let Some(nodes) = state.admin.journal.progress.gate_nodes.get(name) else { return Writes::Pass };
     let fail = |(reason, remedies): (String, Vec<Remedy>), since: Option<Moment>| Writes::Fail {
         cause: OutageCause { reason, remedies, gates_only: true },
@@ -38,7 +38,8 @@ pub(super) fn writes(&Facts { state, view, now, wall }: &Facts<'_>, group: &Grou
         states.push(format!("n{node} {state}"));
         remedies.push(remedy);
     }
-    if !is_known {
+    // A silent node may have a lease yet. Beside gates that are shut, it does not keep the outage from the record for so long.
+    if !is_known && (states.is_empty() || failing_since(facts, group).is_none()) {
         return Writes::Unknown;
     }
     fail((format!("no gate leads to the primary: {}", states.join(", ")), remedies), Some(since))

@@ -7,9 +7,10 @@ mod remedies;
 pub(crate) use gates::{failing_since, standbys_confirm, why_gate_is_shut};
 pub use remedies::block_remedies;
 pub(crate) use remedies::hindrance_remedies;
+use remedies::stall_remedies;
 
 use crate::decide::detect::{self, Health};
-use crate::decide::{hindrances, shards};
+use crate::decide::{hindrances, plan, shards};
 use crate::state::findings::Remedy;
 use crate::view::{Condition, Facts, MemberStatus, View};
 use crate::{
@@ -101,7 +102,7 @@ pub(crate) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
         );
     }
     if let Some(t) = group.transition.as_ref().filter(|t| t.phase.refuses_writes()) {
-        return in_transition(group, t, wall);
+        return in_transition(facts, group, t);
     }
     let refuses_nodes = || {
         hindrances::may_serve(group, view, now)
@@ -148,7 +149,7 @@ fn through_gates(facts: &Facts<'_>, group: &Group) -> Writes {
         (Writes::Fail { cause, is_certain, .. }, Some(t)) => {
             Writes::Fail { cause, since: t.opened_at, is_certain }
         }
-        (Writes::Pass | Writes::Unknown, Some(t)) => in_transition(group, t, facts.wall),
+        (Writes::Pass | Writes::Unknown, Some(t)) => in_transition(facts, group, t),
     }
 }
 
@@ -173,12 +174,26 @@ fn without_primary(facts: &Facts<'_>, group: &Group) -> Writes {
 }
 
 /// A planned change becomes an outage when it takes longer than `rto`.
-fn in_transition(group: &Group, t: &Transition, wall: WallTime) -> Writes {
-    let since = outage_span(t).start;
+fn in_transition(facts: &Facts<'_>, group: &Group, t: &Transition) -> Writes {
+    let (since, wall) = (outage_span(t).start, facts.wall);
     if t.cause == Cause::Initial || (is_planned(t) && !misses(group.spec.policy.rto_ms, wall.since(since))) {
         return Writes::Unknown;
     }
-    Writes::fail(outage_reason(t), vec![], Some(since), Certainty::Suspected)
+    let (reason, remedies) = match stall(facts, group, t) {
+        Some(wait) => {
+            (format!("{}, and waits: {}", outage_reason(t), wait.reason), stall_remedies(facts, group))
+        }
+        None => (outage_reason(t), vec![]),
+    };
+    Writes::fail(reason, remedies, Some(since), Certainty::Suspected)
+}
+
+/// What the failover of a Redis group has long waited for, if no time ends that wait.
+fn stall(&Facts { view, now, wall, .. }: &Facts<'_>, group: &Group, t: &Transition) -> Option<plan::Wait> {
+    const STALLED_AFTER: Duration = Duration::from_secs(12);
+    let is_long = |since: &Moment| now.since(*since) >= STALLED_AFTER;
+    let applies = group.spec.is_redis() && !t.planned && view.phase_since.get(&t.group).is_some_and(is_long);
+    applies.then(|| plan::wait(group, view, now, wall))?.filter(|wait| wait.until.is_none())
 }
 
 /// A transition as the reason of an outage.

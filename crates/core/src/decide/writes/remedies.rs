@@ -62,6 +62,17 @@ pub fn block_remedies(facts: &Facts<'_>, group: &Group, reason: &BlockReason) ->
     [Remedy::Repair(repair)].into_iter().chain(commands).collect()
 }
 
+/// What lets a failover go on: the leader gets to a member that only other nodes reach, or the missing members come back.
+pub(super) fn stall_remedies(&Facts { view, now, .. }: &Facts<'_>, group: &Group) -> Vec<Remedy> {
+    let name = &group.spec.name;
+    let unreached = group.spec.members.iter().filter(|member| {
+        view.misses(view.me, name, &member.name, now) && view.answer(name, &member.name, now).is_some()
+    });
+    let lines =
+        unreached.map(|member| format!("let {} reach {}", absent::node(view.me, view), member.address));
+    lines.map(Remedy::Repair).chain(absent::all_members(group, view, now)).collect()
+}
+
 /// What ends a hindrance of a member. If replicas are lacking, it names those that are missing.
 pub(crate) fn hindrance_remedies(
     facts: &Facts<'_>,

@@ -64,7 +64,11 @@ pub(super) fn all(
             let has_node = view.nodes.iter().any(|(node, at)| *at == standby.site && stays(node));
             standby.site != home.site && standby.priority > 0 && (has_node || !group.spec.is_redis())
         };
-        let lacks_copy = group.needs_second_site() && !all_confirm && !left.iter().any(holds_copy);
+        // A remote copy that has begun goes on for a while without a standby that follows.
+        let keeps_copy = group.spec.members.iter().all(|member| member.site != *site)
+            && view.copy_node(group).is_some_and(|(node, copy)| copy.covers && stays(&node));
+        let lacks_copy =
+            group.needs_second_site() && !all_confirm && !keeps_copy && !left.iter().any(holds_copy);
         // A gate that does not reach the present primary may reach the next one.
         let is_shut = |node: &NodeId| {
             *site != home.site

@@ -68,6 +68,11 @@ pub(super) fn findings(
         };
         let finding = match health(facts, group, standby) {
             Health::Dead => down("is dead", start().to_string()),
+            Health::Silent if facts.view.answer(&group.spec.name, name, facts.now).is_some() => Finding::new(
+                FindingKind::StandbyDown,
+                format!("{name} at {address} runs, but most sites do not reach it"),
+            )
+            .remedy(Remedy::repair(format!("open {address} to the other sites, or mend the network to it"))),
             Health::Silent | Health::Suspected => down(
                 "does not answer",
                 format!("{}, restart it if it hangs, or mend the network to it", start()),

@@ -228,8 +228,7 @@ fn forecasts(
     let would_block = would_block.or_else(|| check::lost_majority(group, view, now));
     if group.needs_second_site() {
         // The next primary needs a standby at another site than its own.
-        let next =
-            detect::candidates(group, view, now).first().map(|best| best.member).filter(|_| spec.is_redis());
+        let next = detect::likely_next(group, view, now).filter(|_| spec.is_redis());
         let (counted, cut_off): (Vec<_>, Vec<_>) =
             links.iter().partition(|link| would_follow_next(facts, group, next, link));
         let mut sites: BTreeSet<&SiteName> = counted.iter().map(|link| &link.site).collect_ordered();
@@ -276,18 +275,18 @@ fn would_follow_next(
 ) -> bool {
     let (name, follows) = (&group.spec.name, link.processing.is_some());
     let Some((next, member)) = next.zip(group.spec.member(&link.member)) else { return follows };
-    let mut seen = view.current(name, &next.name, now).filter(|(_, site, _)| **site == link.site).peekable();
-    // An idle group is probed only from its own sites.
-    let reaches =
-        if seen.peek().is_some() { seen.any(|(_, _, seen)| seen.status().is_some()) } else { follows };
-    // The leader attaches the standby. One that is lost with the primary, or misses the next one, is replaced.
-    let misses_next = view.misses(view.me, name, &next.name, now);
+    let is_reached_from = |site: &SiteName, member: &MemberName| {
+        let seen = view.current(name, member, now).filter(|(_, from, _)| *from == site);
+        seen.map(|(_, _, seen)| seen.status().is_some()).max()
+    };
+    // If no node reports from the standby's site, the other direction tells of the line. An idle group is probed only from its own sites.
+    let reaches = is_reached_from(&link.site, &next.name)
+        .unwrap_or_else(|| follows && is_reached_from(&next.site, &link.member) != Some(false));
+    // A node that reaches both takes over the leadership, and attaches the standby.
     let home = group.primary_member().map(|primary| &primary.site);
-    let leader =
-        view.nodes.get(&view.me).filter(|site| Some(*site) != home && !misses_next).unwrap_or(&next.site);
-    let mut from_leader =
-        view.current(name, &link.member, now).filter(|(_, site, _)| *site == leader).peekable();
-    let is_reached = from_leader.peek().is_none() || from_leader.any(|(_, _, seen)| seen.status().is_some());
+    let is_reached = view.nodes.iter().filter(|(_, site)| Some(*site) != home).any(|(node, _)| {
+        [&next.name, &link.member].into_iter().all(|member| !view.misses(*node, name, member, now))
+    });
     let is_fit =
         view.answer(name, &link.member, now).is_some_and(|(_, status)| status.condition.obstacle.is_none());
     reaches

@@ -28,6 +28,8 @@ const COPY_SILENT_MAX: Duration = Duration::from_secs(30);
 /// A witness is replaced if its node is silent for this long, or misses the primary for as long while another
 /// reaches it.
 const WITNESS_AWAY: Duration = Duration::from_secs(2);
+/// The successor of a silent witness is appointed this long before it may attach.
+const APPOINTED_AHEAD: Duration = Duration::from_millis(500);
 
 pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     let Some(primary) = &c.group.primary else { return vec![] };
@@ -144,9 +146,11 @@ fn appoint_witness(c: &Context<'_>) -> Vec<Step> {
     let Some(primary) = &c.group.primary else { return vec![] };
     let Some(member) = c.group.spec.member(&primary.member) else { return vec![] };
     let node = witness_for(c, member, primary.witness, primary.copy_node);
-    // A new leader lets no other witness attach before the leases of earlier leaders are over. Gates would wait for that.
-    let is_too_early =
-        c.now < c.view.times.lease_over(c.view.leading_since) && c.view.is_witness_attached(c.group, c.now);
+    // A new leader lets no other witness attach before the leases of earlier leaders are over. Gates would wait for that,
+    // although the present witness may serve behind a cut line.
+    let ahead = if c.view.is_witness_attached(c.group, c.now) { Duration::ZERO } else { APPOINTED_AHEAD };
+    let is_too_early = primary.witness.is_some_and(|present| c.view.nodes.contains_key(&present))
+        && c.now.after(ahead) < c.view.times.lease_over(c.view.leading_since);
     if node == primary.witness || is_too_early {
         return vec![];
     }
@@ -257,7 +261,8 @@ fn wanted(c: &Context<'_>, primary: &Primary, status: &MemberStatus) -> u64 {
 fn cannot_attach(c: &Context<'_>, m: &MemberSpec) -> bool {
     let runs = c.view.freshest(&c.group.spec.name, &m.name).map_or(0, |(_, status)| status.uptime_s);
     let missing = missing_for(c, m).unwrap_or_default().min(Duration::from_secs(runs));
-    missing >= EXCLUDE_AFTER && answers(c, m) && !takes_a_copy(c, m)
+    let copies_fail = c.view.copies_fail_since(&c.group.spec.name, &m.name).is_some();
+    missing >= EXCLUDE_AFTER && answers(c, m) && (copies_fail || !takes_a_copy(c, m))
 }
 
 /// Whether the primary refuses writes because too few replicas are attached.

@@ -46,14 +46,15 @@ fn wanted(c: &Context<'_>, primary: &Primary, site: &SiteName) -> (Option<NodeId
     let present = primary.copy_node.filter(|id| may_keep_copy(c, primary, *id, site) && !is_away(c, *id));
     let idle = unable_for.is_some_and(|d| d >= IDLE);
     let (fed, refuses) = (can_be_fed(c, site), !c.group.may_degrade());
+    let is_doubtful = |id: NodeId| is_avoided(c, id) || is_isolated(c, id, site);
     let node = match present {
         Some(id) if c.view.leaving.contains(&id) && fed => another(c, primary, site).or(Some(id)),
         Some(id) if idle && fed => {
             let is_worth_it = |other: &NodeId| !keeps_failing(c, *other) || unable_for >= Some(IDLE_FOR_LONG);
             another(c, primary, site).filter(is_worth_it).or(Some(id))
         }
-        Some(id) if fed && is_avoided(c, id) => another(c, primary, site)
-            .filter(|other| !is_avoided(c, *other) && !is_cut_off(c, primary, *other, site))
+        Some(id) if fed && is_doubtful(id) => another(c, primary, site)
+            .filter(|other| !is_doubtful(*other) && !is_cut_off(c, primary, *other, site))
             .or(Some(id)),
         // The gates close, because no node could acknowledge the stream.
         Some(_) if idle && refuses => None,
@@ -113,7 +114,13 @@ fn another(c: &Context<'_>, primary: &Primary, site: &SiteName) -> Option<NodeId
         .filter(|(id, _)| may_keep_copy(c, primary, **id, site) && Some(**id) != primary.copy_node);
     let others = others.filter(|(id, _)| heard(c, **id) && !c.view.leaving.contains(id));
     let rank = |id: &NodeId, at| {
-        (is_cut_off(c, primary, *id, site), c.view.avoids(at), Reverse(best == Some(at)), *id)
+        (
+            is_cut_off(c, primary, *id, site),
+            is_isolated(c, *id, site),
+            c.view.avoids(at),
+            Reverse(best == Some(at)),
+            *id,
+        )
     };
     others.min_by_key(|(id, at)| rank(id, *at)).map(|(id, _)| *id)
 }
@@ -126,6 +133,12 @@ fn is_cut_off(c: &Context<'_>, primary: &Primary, node: NodeId, site: &SiteName)
     c.view.without_log.contains(&node)
         || primary.witness.is_some_and(|witness| c.view.cut_lines.contains(&(node, witness)))
         || candidates.iter().map(|it| it.member).filter(|member| member.site != *site).all(misses)
+}
+
+/// Whether no other node could fetch the copy of `node` after the loss of the primary's `site`.
+fn is_isolated(c: &Context<'_>, node: NodeId, site: &SiteName) -> bool {
+    let mut others = c.view.nodes.iter().filter(|(other, at)| **other != node && *at != site);
+    !c.view.cut_lines.is_empty() && others.all(|(other, _)| c.view.cut_lines.contains(&(*other, node)))
 }
 
 /// The site of the best candidate that is not at the primary's site.
