@@ -64,6 +64,10 @@ pub enum Incident {
     EvacuationBehindLine,
     /// The primary dies while the two other sites cannot reach each other.
     DeathBehindLine,
+    /// The leader does not reach a standby that keeps a frozen primary open.
+    FreezeBesideClosedPort,
+    /// An operator removes a node that is cut off, and the primary still lists the connections of its gate.
+    CutOffNodeRemoved,
 }
 
 impl Incident {
@@ -192,6 +196,17 @@ impl Incident {
             }
             Incident::DeathBehindLine => {
                 (vec![line(first, second)], Trial::Forecast(Target::Primary, Kind::ServerKill))
+            }
+            Incident::FreezeBesideClosedPort => {
+                let removal = fault(0, Lasts::Us(0), Target::Primary, Kind::Routine(Routine::RemoveNode));
+                let port = fault(3_000, Lasts::UntilRepaired, Target::Leader, Kind::ServerPort);
+                let restart = fault(4_000, Lasts::Us(3_000_000), first, Kind::PowerCut);
+                (vec![removal, port, restart], Trial::Forecast(Target::Primary, Kind::ServerFreeze))
+            }
+            Incident::CutOffNodeRemoved => {
+                layout.gate_line = "relay = \"bytes\"";
+                let cut = lasting(first, Kind::Node(crate::fault::Kind::Isolate { with_next: false }));
+                (vec![cut, fault(3_000, Lasts::Us(0), first, Kind::Routine(Routine::MoveNode))], Trial::None)
             }
             Incident::BackupBehindLine => {
                 (layout.has_backup, layout.durability) = (true, Durability::Local);

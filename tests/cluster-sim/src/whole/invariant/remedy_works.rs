@@ -2,12 +2,13 @@
 //!
 //! The operator types commands as printed, and makes the named change in groups.toml. For any other remedy it goes to each
 //! host that the text names, and repairs whatever is broken there. So a remedy that names no host leads nowhere.
+//! `cluster refound` works on a node's files, which a run does not have. Where only that helps, `status` must name it.
 
 use super::{next_write, serves};
 use crate::net::ip_of;
 use crate::whole::Scene;
 use crate::whole::api::{Failure, Report};
-use crate::whole::fault::{Active, Lasts};
+use crate::whole::fault::{Active, Kind, Lasts};
 use crate::whole::files::member_name;
 use primacy_core::{GroupKind, OnNoSite};
 use primacy_wire::v1;
@@ -30,7 +31,9 @@ pub(in crate::whole) async fn check(scene: &Scene) {
         }
         next_write(scene, WAITS).await;
     }
-    if !serves(scene) {
+    if lacks_majority_for_good(scene) && last.contains("primacy cluster refound") {
+        scene.count("refoundings_named");
+    } else if !serves(scene) {
         scene.violate(
             NAME,
             format!("the group does not serve, and {:?} is left\n   {last}", scene.faults.all()),
@@ -40,9 +43,20 @@ pub(in crate::whole) async fn check(scene: &Scene) {
 
 /// Whether a site with a gate is left that can be repaired.
 fn has_gate(scene: &Scene) -> bool {
-    let is_gone =
-        |site| scene.faults.all().iter().any(|it| it.fault.lasts == Lasts::Beyond && it.sites == [site]);
-    scene.cluster.known().into_iter().any(|site| site <= scene.layout.members && !is_gone(site))
+    scene.cluster.known().into_iter().any(|site| site <= scene.layout.members && loss(scene, site).is_none())
+}
+
+/// Whether one of only two voters is beyond repair.
+fn lacks_majority_for_good(scene: &Scene) -> bool {
+    let founders = scene.cluster.known().into_iter().filter(|node| *node <= scene.cluster.setup().nodes);
+    founders.clone().count() <= 2
+        && founders.into_iter().any(|node| loss(scene, node) == Some(Kind::SiteLoss))
+}
+
+/// The fault at a site that no operator can repair.
+fn loss(scene: &Scene, site: u64) -> Option<Kind> {
+    let is_final = |it: &Active| it.fault.lasts == Lasts::Beyond && it.sites == [site];
+    scene.faults.all().into_iter().find(is_final).map(|it| it.fault.kind)
 }
 
 /// Reads `status`, and follows a remedy of the first finding that has one which the operator can follow. Returns what
