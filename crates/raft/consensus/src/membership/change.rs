@@ -6,9 +6,9 @@
 use crate::config::CAUGHT_UP_ENTRIES;
 use crate::context::Core;
 use crate::{ChangeError, HaltReason, Peer, ProposeError};
-use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, RaftError};
+use openraft::{ChangeMembers, ServerState};
 use primacy_core::{Execution, Moment, NodeId};
 use primacy_storage::{NodeInfo, TypeConfig};
 use std::collections::{BTreeMap, BTreeSet};
@@ -120,7 +120,15 @@ pub(crate) async fn promote(
 pub(crate) async fn remove(core: Arc<Core>, node: NodeId, within: Duration) -> Result<(), ChangeError> {
     let deadline = primacy_runtime::now().after(within);
     let removal = removal(&core, node)?;
-    change(core, removal, deadline).await
+    change(core.clone(), removal, deadline).await?;
+    // A leader that has removed itself hands over a heartbeat later. If it were switched off before, an election would follow.
+    let mut metrics = core.raft.metrics();
+    let leads = || core.metrics(|metrics| metrics.state == ServerState::Leader);
+    while node == core.node()
+        && leads()
+        && matches!(primacy_runtime::timeout_at(deadline, metrics.changed()).await, Ok(Ok(())))
+    {}
+    Ok(())
 }
 
 fn removal(core: &Core, node: NodeId) -> Result<Change, ChangeError> {
