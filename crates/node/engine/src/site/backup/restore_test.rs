@@ -12,6 +12,8 @@ use tracing::{info, warn};
 
 /// The pause when a restore has the scratch server.
 const BUSY_PAUSE: Duration = Duration::from_secs(10);
+/// A test compares two bases. After a gap both must be new.
+const OWN_BASES_MAX: u32 = 2;
 
 pub(super) struct Tests {
     me: NodeId,
@@ -19,8 +21,8 @@ pub(super) struct Tests {
     pub(super) last: Option<RestoreTest>,
     loaded_at: WallTime,
     stage: Stage,
-    /// Whether a base was requested for the present test.
-    has_own_base: bool,
+    /// How many bases were requested for the present test.
+    own_bases: u32,
     running: Option<Task<Result<Option<Proof>, Error>>>,
 }
 
@@ -35,7 +37,7 @@ enum Stage {
 
 impl Tests {
     pub(super) fn new(me: NodeId) -> Tests {
-        Tests { me, last: None, loaded_at: wall(), stage: Stage::Idle, has_own_base: false, running: None }
+        Tests { me, last: None, loaded_at: wall(), stage: Stage::Idle, own_bases: 0, running: None }
     }
 
     pub(super) fn note_reload(&mut self) {
@@ -43,7 +45,7 @@ impl Tests {
     }
 
     pub(super) fn cancel(&mut self) {
-        (self.stage, self.has_own_base, self.running) = (Stage::Idle, false, None);
+        (self.stage, self.own_bases, self.running) = (Stage::Idle, 0, None);
     }
 
     pub(super) fn is_running(&self) -> bool {
@@ -98,7 +100,7 @@ impl Tests {
             Ok(Ok(Some(Proof { at, keys, took, .. }))) if Some(at) >= begin => {
                 TestOutcome::Passed { keys, took }
             }
-            Ok(Ok(_)) if !self.has_own_base => return self.request_base(recorder),
+            Ok(Ok(_)) if self.own_bases < OWN_BASES_MAX => return self.request_base(recorder),
             Ok(Ok(_)) => TestOutcome::Unproven("the stream does not join the last two bases".to_owned()),
             Ok(Err(Error::Refused { check: Check::Busy, .. })) => {
                 self.stage = Stage::Turn(now().after(BUSY_PAUSE));
@@ -119,7 +121,8 @@ impl Tests {
     }
 
     fn request_base(&mut self, recorder: &Recorder) {
-        (self.stage, self.has_own_base) = (Stage::Base(recorder.status().last_base), true);
+        self.stage = Stage::Base(recorder.status().last_base);
+        self.own_bases += 1;
         recorder.take_base();
     }
 }
