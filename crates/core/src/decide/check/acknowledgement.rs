@@ -31,16 +31,16 @@ pub fn would_stop(
     };
     let serving: Vec<NodeId> = gates.iter().filter(serves).copied().collect();
     // A remote copy that has begun goes on for a while without a standby that follows.
-    let takes_the_copy =
-        view.copy_node(group).is_some_and(|(node, copy)| copy.covers && leaving == Some(node));
-    if serving.is_empty() || !(takes_the_copy || has_second_site(facts, group, &group.spec, None)) {
+    let copy_node = view.copy_node(group).filter(|(_, copy)| copy.covers).map(|(node, _)| node);
+    let has_standby = has_second_site(facts, group, &group.spec, None);
+    if serving.is_empty() || (!has_standby && copy_node.is_none()) {
         return None;
     }
     if leaving.is_some_and(|node| serving == [node]) {
         let reason = format!("it has the last gate that serves {name}");
         return Some(WouldStop { reason, remedy: "let another node's gate serve first".to_owned() });
     }
-    if has_second_site(facts, group, next, leaving) {
+    if has_second_site(facts, group, next, leaving) || (!has_standby && leaving != copy_node) {
         return None;
     }
     let stays = |member: &MemberSpec| next.members.contains(member);

@@ -106,6 +106,9 @@ fn server(group: &Group, member: &MemberSpec, view: &View, now: Moment) -> Optio
             }
         };
     };
+    if let Some(closed) = behind_firewall(group, member, view, now) {
+        return Some(closed);
+    }
     let (primary, source) = group.primary.as_ref().zip(group.primary_member())?;
     let can_follow = group.spec.is_redis() && source.name != *name && health(source) == Health::Up;
     let why = standby_confirmation::offset(primary, source, status.into()).err().filter(|_| can_follow)?;
@@ -118,6 +121,21 @@ fn server(group: &Group, member: &MemberSpec, view: &View, now: Moment) -> Optio
         )
     } else {
         (format!("{name} {why}"), catch_up(group, source, member))
+    })
+}
+
+/// What is wrong with a member that answers one node, while a quorum of sites misses it.
+pub(crate) fn behind_firewall(
+    group: &Group,
+    member: &MemberSpec,
+    view: &View,
+    now: Moment,
+) -> Option<Absence> {
+    let MemberSpec { name, address, .. } = member;
+    view.answer(&group.spec.name, name, now)?;
+    (detect::verdict(group, name, view, now).health == Health::Silent).then(|| {
+        let cause = format!("{name} at {address} runs, but most sites do not reach it");
+        (cause, format!("open {address} to the other sites or mend the network to it"))
     })
 }
 

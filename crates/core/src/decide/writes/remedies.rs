@@ -144,8 +144,10 @@ fn loss_flag(facts: &Facts<'_>, group: &Group, to: Option<&MemberName>) -> Optio
             allow_differences: false,
             cause: Cause::Operator,
         };
-        check::failover(facts.state, facts.view, &request, facts.now, facts.wall)
-            .is_ok_and(|found| found.start.is_ok())
+        // A member that most sites miss would count as a silent primary at once.
+        let stays = |to| detect::verdict(group, to, facts.view, facts.now).health != Health::Silent;
+        let found = check::failover(facts.state, facts.view, &request, facts.now, facts.wall);
+        found.as_ref().is_ok_and(|found| found.start.as_ref().is_ok_and(|start| stays(&start.to)))
     })
 }
 

@@ -61,7 +61,10 @@ pub(super) fn all(
         let all_confirm = standby_confirmation::standbys(group).is_some_and(|all| all.len() == left.len());
         let lacks_lease = ends_majority && group.spec.gates_need_lease() && !all_confirm;
         let holds_copy = |standby: &&MemberSpec| {
-            let has_node = view.nodes.iter().any(|(node, at)| *at == standby.site && stays(node));
+            let mut keepers =
+                view.nodes.iter().filter(|(node, at)| **at != home.site && primary.witness != Some(**node));
+            let has_node = keepers
+                .any(|(node, _)| stays(node) && !view.misses(*node, &group.spec.name, &standby.name, now));
             standby.site != home.site && standby.priority > 0 && (has_node || !group.spec.is_redis())
         };
         // A remote copy that has begun goes on for a while without a standby that follows.

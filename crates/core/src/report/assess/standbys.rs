@@ -3,6 +3,7 @@
 use super::{Source, Surroundings, alone, kafka};
 use crate::decide::detect::{self, Health};
 use crate::decide::standby_confirmation;
+use crate::decide::writes::absent;
 use crate::state::findings::{Finding, FindingKind, Remedy};
 use crate::view::Facts;
 use crate::{Group, GroupKind, MemberSpec};
@@ -66,13 +67,13 @@ pub(super) fn findings(
             )
             .remedy(alone::replacement(facts, group, standby).unwrap_or(Remedy::Repair(remedy)))
         };
+        if let Some((cause, work)) = absent::behind_firewall(group, standby, facts.view, facts.now) {
+            return Some(
+                Finding::new(FindingKind::StandbyDown, cause).remedy(Remedy::Repair(work)).about(name),
+            );
+        }
         let finding = match health(facts, group, standby) {
             Health::Dead => down("is dead", start().to_string()),
-            Health::Silent if facts.view.answer(&group.spec.name, name, facts.now).is_some() => Finding::new(
-                FindingKind::StandbyDown,
-                format!("{name} at {address} runs, but most sites do not reach it"),
-            )
-            .remedy(Remedy::repair(format!("open {address} to the other sites, or mend the network to it"))),
             Health::Silent | Health::Suspected => down(
                 "does not answer",
                 format!("{}, restart it if it hangs, or mend the network to it", start()),

@@ -150,6 +150,8 @@ impl Recorder {
         let outages = state.admin.journal.progress.outages();
         let inherited_at =
             self.gap.as_ref().map_or(wall.before(now.since(view.leading_since)), |(gap, _)| gap.start);
+        let fresh_gap = self.gap.as_ref().filter(|(gap, _)| wall.since(gap.end) <= 2 * Self::EVERY);
+        let unwatched_from = fresh_gap.map(|(gap, _)| gap.start);
         for (name, group) in &state.groups {
             let memory = self.groups.entry(name.clone()).or_default();
             memory.copy_transitions(state, group, self.decode, draft);
@@ -160,7 +162,7 @@ impl Recorder {
                 add(period(PeriodKind::Managed, (wall, String::new())));
             }
             let is_open = open.contains(&(name.clone(), PeriodKind::Outage));
-            if let Some(outage) = memory.outage(facts, group, is_open, inherited_at) {
+            if let Some(outage) = memory.outage(facts, group, is_open, inherited_at, unwatched_from) {
                 add(outage);
             }
             if now < memory.rests_until && memory.failing.is_none() && view.is_idle(group, now) {
@@ -244,13 +246,14 @@ impl GroupMemory {
     }
 
     /// The outage that holds now. `is_open` says whether the record has it already. The previous leader watched until
-    /// `inherited_at`.
+    /// `inherited_at`. `unwatched_from` is the begin of a time without a leader that has just ended.
     fn outage(
         &mut self,
         facts: &Facts<'_>,
         group: &Group,
         is_open: bool,
         inherited_at: WallTime,
+        unwatched_from: Option<WallTime>,
     ) -> Option<Period> {
         let Facts { now, wall, .. } = *facts;
         let period = |from, detail, gates_only| Period {
@@ -276,8 +279,10 @@ impl GroupMemory {
                 return None;
             }
             Writes::Pass => {
+                // Gates to Redis can recover without a leader. What the nodes have found meanwhile is recorded by itself.
+                let last_known = unwatched_from.filter(|_| self.failing.is_none() && group.spec.is_redis());
                 let failed_at = self.failing.take().map_or(inherited_at.before(CLOSED_WITHIN), |(_, at)| at);
-                self.reopened_at = opened_at.filter(|at| *at >= failed_at);
+                self.reopened_at = opened_at.filter(|at| *at >= failed_at).or(last_known);
                 return None;
             }
         };
