@@ -6,6 +6,8 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use primacy_testbed::{Alertmanager, Deployment, Haproxy, Tool, Workdir};
 use serde_json::Value;
 use std::path::Path;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -184,14 +186,14 @@ async fn a_failover_counts_as_a_loss_only_if_clients_wrote() {
         let members = status["groups"][0]["members"].as_array().context("no members")?.iter();
         members.filter_map(|member| member["offset_bytes"].as_u64()).max().context(status.to_string())
     };
-    let mut written_until = offset().await.unwrap();
+    let written_until = AtomicU64::new(offset().await.unwrap());
     eventually("five pings without a write between them", async || {
         let end = offset().await?;
         // Each ping adds 14 bytes. Any other growth is the mark in the data, which the leader may write a second time.
-        if !end.abs_diff(written_until).is_multiple_of(14) {
-            written_until = end;
+        if !end.abs_diff(written_until.load(Relaxed)).is_multiple_of(14) {
+            written_until.store(end, Relaxed);
         }
-        ensure!(end >= written_until + 5 * 14);
+        ensure!(end >= written_until.load(Relaxed) + 5 * 14);
         Ok(())
     })
     .await;
