@@ -68,6 +68,10 @@ pub enum Incident {
     FreezeBesideClosedPort,
     /// An operator removes a node that is cut off, and the primary still lists the connections of its gate.
     CutOffNodeRemoved,
+    /// An operator replaces the leader while a site is lost.
+    LeaderReplaced,
+    /// An operator replaces the only node that reaches the primary.
+    LastGateReplaced,
 }
 
 impl Incident {
@@ -207,6 +211,17 @@ impl Incident {
                 layout.gate_line = "relay = \"bytes\"";
                 let cut = lasting(first, Kind::Node(crate::fault::Kind::Isolate { with_next: false }));
                 (vec![cut, fault(3_000, Lasts::Us(0), first, Kind::Routine(Routine::MoveNode))], Trial::None)
+            }
+            Incident::LeaderReplaced => (
+                vec![lasting(Target::Primary, Kind::SiteLoss)],
+                Trial::Routine(Target::Leader, Routine::MoveNode, None),
+            ),
+            Incident::LastGateReplaced => {
+                let restart = fault(100, Lasts::Us(200_000), first, Kind::AllNodes);
+                (
+                    vec![lasting(Target::Primary, Kind::ServerPort), restart],
+                    Trial::Routine(Target::Primary, Routine::MoveNode, None),
+                )
             }
             Incident::BackupBehindLine => {
                 (layout.has_backup, layout.durability) = (true, Durability::Local);

@@ -42,9 +42,8 @@ pub(in crate::whole) async fn check(
         .filter(|gap| gap.end > began_us)
         .map(|gap| gap.end - gap.start)
         .max();
-    // A gap beside a refused change comes from the fault. `forecast_holds` bounds that.
-    let is_refused = matches!(result, Err(Failure::Refused(_)));
-    let gaps = gaps.filter(|_| !(is_refused && fault.is_some()));
+    // A gap beside a change that was not made comes from the fault. `forecast_holds` bounds that.
+    let gaps = gaps.filter(|_| result.is_ok() || fault.is_none());
     if resumed.is_none() || gaps > Some(SERVES_WITHIN.as_micros() as u64) {
         let report = scene.status().await.map(|report| report.to_string()).unwrap_or_default();
         let text = format!(
@@ -52,5 +51,5 @@ pub(in crate::whole) async fn check(
         );
         scene.violate("routine_is_harmless", text);
     }
-    fault.is_some() || !is_refused
+    fault.is_some() || !matches!(result, Err(Failure::Refused(_)))
 }

@@ -103,8 +103,13 @@ fn untruth_about_gate(scene: &Scene, report: &Report, site: u64, span: &Range<u6
 
 fn without_cause(scene: &Scene, report: &Report) -> Option<String> {
     let is_calm = scene.faults.all().is_empty() && scene.cluster.checker().truth.removed.is_empty();
+    // The gate of a removed node is a direct client. The operator leaves that node on if the removal gave no answer.
+    let known = scene.cluster.known();
+    let is_removed = |node: &u64| report.cluster.nodes.iter().all(|member| member.id != *node);
+    let may_have_stray_gate =
+        scene.cluster.checker().truth.removed.iter().any(|node| known.contains(node) && is_removed(node));
     let lacks_cause = |code: &str, severity: &str| {
-        code == "direct_client"
+        (code == "direct_client" && !may_have_stray_gate)
             || (is_calm && severity != "note" && !LASTING.split_whitespace().any(|known| known == code))
     };
     // A group that waits for an operator has further findings.
