@@ -136,6 +136,13 @@ async fn lag_is_named(d: &Deployment) {
 /// Returns when the group is blocked, with the node that has died beside the primary.
 async fn lose_primary_with_standby_behind(d: &mut Deployment) -> u64 {
     let load = harness::load(d);
+    // The nodes know the time only of offsets after their first probe of the primary.
+    eventually("north-a to follow the load", async || {
+        let status: Value = serde_json::from_str(&ok(d, &format!("status {GROUP} -o json")).await)?;
+        ensure!(status["groups"][0]["members"][1]["offset_bytes"].as_u64() > Some(100_000), "{status}");
+        Ok(())
+    })
+    .await;
     d.group.member("north-a").unwrap().freeze().unwrap();
     outlook_is(d, "a warning", |outlook| outlook["would_block"].is_string()).await;
     // The primary refuses a standby that has been away for ten seconds, and then needs no replica.
