@@ -55,10 +55,11 @@ const PERMITTED: &[(&str, &str)] = &[
     ("client", "core wire tls"),
     ("testbed", ""),
     ("wan", "testbed"),
-    ("sim", "core resp"),
+    ("redis-model", ""),
+    ("sim", "core resp redis-model"),
     (
         "cluster-sim",
-        "core runtime wire storage consensus resp redis config node node-api backup-store backup-restore sim",
+        "core runtime wire storage consensus resp redis config node node-api backup-store backup-restore redis-model sim",
     ),
     (
         "cli",
@@ -122,7 +123,7 @@ fn unmatched(names: &[&str]) -> Vec<String> {
 /// Says so if a crate must not have this dependency. `dev` is a dependency of its tests.
 fn refusal(package: &str, dependency: &str, dev: bool) -> Option<String> {
     let permitted = match dependency.strip_prefix(PREFIX) {
-        Some("testbed" | "wan") if dev => true,
+        Some("testbed" | "wan" | "redis-model") if dev => true,
         Some(ours) => PERMITTED
             .iter()
             .any(|(row, below)| *row == package && below.split_whitespace().any(|name| name == ours)),

@@ -163,7 +163,7 @@ impl Servers {
         let process = machines.get(&site).and_then(|machine| machine.process.as_ref());
         process.map_or((Vec::new(), false), |server| {
             let mut server = server.lock();
-            (server.take_accepted(), server.writes_because_of_freeze())
+            (server.take_accepted(), server.model.writes_because_of_freeze())
         })
     }
 

@@ -120,7 +120,8 @@ impl Checker {
         }
         let mut open = Vec::new();
         servers.each_running(|site, server| {
-            if server.is_primary() && server.is_open(now_us) && !server.writes_because_of_freeze() {
+            if server.model.is_primary() && server.is_open(now_us) && !server.model.writes_because_of_freeze()
+            {
                 open.push((site, server.describe()));
             }
         });

@@ -73,8 +73,8 @@ impl Servers for Model {
             Order::Follow(Some(whom)) => world.replicate_from(m, Source::Member(whom)),
             Order::Follow(None) => world.replicate_from(m, Source::Nowhere),
             Order::MinReplicas(min) => world.set_min(m, min),
-            Order::Patience(seconds) => world.servers[m].patience_s = seconds.cast_signed(),
-            Order::Pause => world.servers[m].paused_until = HOUR_US,
+            Order::Patience(seconds) => world.servers[m].model.timeout_s = seconds.cast_signed(),
+            Order::Pause => world.servers[m].model.writes.paused_until_us = HOUR_US,
             Order::Unpause => world.unpause(m),
             Order::Admit(whom, true) => world.switch_users(m, &[whom], &[]),
             Order::Admit(whom, false) => world.switch_users(m, &[], &[whom]),
@@ -120,7 +120,7 @@ impl Servers for Model {
         let said = status(server, m, self.world.now);
         Some(Look {
             primary: matches!(said.role, MemberRole::Primary { .. }),
-            follows: match server.source {
+            follows: match server.model.source {
                 Some(Source::Member(whom)) => Some(whom),
                 Some(Source::Nowhere | Source::Tail(_) | Source::Foreign) | None => None,
             },
@@ -128,7 +128,7 @@ impl Servers for Model {
             history: said.replid,
             before: said.replid2,
             offset: said.offset_bytes,
-            replicas: server.replicas.values().filter(|r| r.online).count() as u64,
+            replicas: server.model.replicas.values().filter(|r| r.online).count() as u64,
         })
     }
 

@@ -55,7 +55,7 @@ pub(crate) fn confirmed(world: &mut World, id: u32) {
         *m != by
             && server.up
             && write.joined.contains(&(*m, server.run))
-            && server.replid == crate::redis::id_of(&primary.lineage.start.replid)
+            && server.model.replid == crate::redis::id_of(&primary.lineage.start.replid)
             && server.place.offset < place.offset
     };
     if let Some(m) = established.map(|m| crate::setup::member_number(&m.name)).find(lacks) {

@@ -146,15 +146,18 @@ fn unsettled(world: &World) -> Option<String> {
     if !server.is_primary() || !server.accepts_writes() {
         return Some(format!(
             "m{m} is the primary and is not open ({} of {})",
-            server.good, server.min_replicas
+            server.model.writes.good, server.model.writes.min_replicas
         ));
     }
     let stray = (0..world.servers.len()).find(|o| {
         let s = &world.servers[*o];
         // A member that a node killed just now has not restarted yet.
-        *o != m && s.runs() && !(s.link_up() && s.source == Some(crate::redis::Source::Member(m)))
+        *o != m && s.runs() && !(s.link_up() && s.model.source == Some(crate::redis::Source::Member(m)))
     });
     stray.map(|o| {
-        format!("m{o} does not follow m{m}: {:?} {:?}", world.servers[o].source, world.servers[o].stage)
+        format!(
+            "m{o} does not follow m{m}: {:?} {:?}",
+            world.servers[o].model.source, world.servers[o].model.stage
+        )
     })
 }

@@ -92,10 +92,10 @@ fn may_confirm(world: &World, n: usize) -> bool {
     };
     let server = &world.servers[member_number(&primary.member)];
     let follows = |m: usize| {
-        server.replicas.iter().any(|(conn, r)| r.online && world.member_behind(*conn, r) == Some(m))
+        server.model.replicas.iter().any(|(conn, r)| r.online && world.member_behind(*conn, r) == Some(m))
     };
     group.spec.holds_replies()
-        && crate::redis::id_of(&primary.lineage.start.replid) == server.replid
+        && crate::redis::id_of(&primary.lineage.start.replid) == server.model.replid
         && world.clients.iter().any(|client| client.setup.gate == Some(n))
         && standbys.iter().all(|standby| follows(member_number(&standby.name)))
 }
@@ -106,12 +106,12 @@ fn settled(world: &World) -> bool {
     let Some(primary) = &group.primary else { return false };
     let over = group.transition.as_ref().is_none_or(|t| t.phase == Phase::Settle);
     let m = member_number(&primary.member);
-    let replicas = world.servers[m].replicas.iter().filter(|(_, r)| r.online);
+    let replicas = world.servers[m].model.replicas.iter().filter(|(_, r)| r.online);
     let members = replicas.filter_map(|(conn, r)| world.member_behind(*conn, r));
     over && group.spec.fence() == FencePolicy::Witness
         && world.is_redis()
         && world.servers[m].accepts_writes()
         // The number in force is higher than the committed one until the fence quorum no
         // longer needs a removed member.
-        && members.count() as u64 >= primary.fence.min_replicas.max(world.servers[m].min_replicas)
+        && members.count() as u64 >= primary.fence.min_replicas.max(world.servers[m].model.writes.min_replicas)
 }

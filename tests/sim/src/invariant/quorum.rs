@@ -19,8 +19,8 @@ pub(crate) fn check(world: &mut World) {
     if !server.up || !server.is_primary() || server.promoted != primary.epoch.0 {
         return;
     }
-    if server.min_replicas < primary.fence.min_replicas {
-        let (set, committed) = (server.min_replicas, primary.fence.min_replicas);
+    if server.model.writes.min_replicas < primary.fence.min_replicas {
+        let (set, committed) = (server.model.writes.min_replicas, primary.fence.min_replicas);
         world.violate(
             "committed_is_in_force",
             format!("m{m} has min-replicas {set}, committed is {committed}"),
@@ -30,8 +30,9 @@ pub(crate) fn check(world: &mut World) {
     let admitted = |o: usize| primary.fence.replicas.iter().any(|name| member_number(name) == o);
     let epoch = primary.epoch;
     let is_member = |o: usize| !world.truth.taken_out.contains(&o);
-    let attached = server.replicas.iter().filter(|(conn, _)| !world.truth.attached_before.contains(conn));
-    let strange = attached.map(|(_, replica)| replica).find_map(|r| match r.who {
+    let attached =
+        server.model.replicas.iter().filter(|(conn, _)| !world.truth.attached_before.contains(conn));
+    let strange = attached.map(|(_, replica)| replica).find_map(|r| match r.peer.who {
         Who::Member(o) if r.online && !admitted(o) && is_member(o) => Some(o),
         Who::Member(_) | Who::Witness(_) | Who::Unmanaged => None,
     });

@@ -35,19 +35,12 @@ use std::collections::BTreeSet;
 /// With a correct clock a replica no longer counts after this time of silence.
 const SILENCE_MAX_US: u64 = 3_000_000;
 
-/// Whether a server accepts writes only because it was frozen: it is in its first turn, or it counts
-/// acknowledgements that arrived while it was frozen.
-pub(crate) fn frozen_turn(world: &World, m: usize) -> bool {
-    let server = &world.servers[m];
-    let late = server.replicas.values().filter(|r| r.online && r.heard_late).count() as u64;
-    server.first_turn || (late > 0 && server.good < server.min_replicas + late)
-}
-
 /// The number of replicas that are not members and that a server needs to accept writes.
 pub(crate) fn unmanaged_replicas(world: &World, m: usize) -> u64 {
     let server = &world.servers[m];
-    let strange = server.replicas.values().filter(|r| r.online && is_strange(world, r.who)).count() as u64;
-    strange.saturating_sub(server.good.saturating_sub(server.min_replicas))
+    let strange =
+        server.model.replicas.values().filter(|r| r.online && is_strange(world, r.peer.who)).count() as u64;
+    strange.saturating_sub(server.model.writes.good.saturating_sub(server.model.writes.min_replicas))
 }
 
 fn is_strange(world: &World, who: Who) -> bool {
@@ -61,7 +54,7 @@ fn is_strange(world: &World, who: Who) -> bool {
 /// Whether one of these exemptions lets a server accept writes.
 pub(crate) fn may_be_open(world: &World, m: usize) -> bool {
     unmanaged(world, m)
-        || frozen_turn(world, m)
+        || world.servers[m].model.writes_because_of_freeze()
         || never_ours(world, m)
         || miscounts(world, m)
         || behind_gates(world, m)
@@ -76,17 +69,17 @@ pub(crate) fn behind_gates(world: &World, m: usize) -> bool {
 /// no node corrects the effect.
 pub(crate) fn miscounts(world: &World, m: usize) -> bool {
     let server = &world.servers[m];
-    let listed = || server.replicas.iter().filter(|(_, r)| r.online);
+    let listed = || server.model.replicas.iter().filter(|(_, r)| r.online);
     let thawed = world.now - server.unwatched_at <= SILENCE_MAX_US;
     let unwatched = thawed || !is_watched(world, m);
-    let silent = |r: &Replica| unwatched && world.now - r.heard_at > SILENCE_MAX_US;
+    let silent = |r: &Replica| unwatched && world.now - r.peer.heard_at > SILENCE_MAX_US;
     let ended = |conn: ConnId, r: &Replica| {
-        thawed && matches!(r.who, Who::Member(_)) && world.member_behind(conn, r).is_none()
+        thawed && matches!(r.peer.who, Who::Member(_)) && world.member_behind(conn, r).is_none()
     };
     let counts = |(conn, r): &(&ConnId, &Replica)| !silent(r) && !ended(**conn, r);
-    let right: BTreeSet<Who> = listed().filter(counts).map(|(_, r)| r.who).collect();
+    let right: BTreeSet<Who> = listed().filter(counts).map(|(_, r)| r.peer.who).collect();
     let wrong = (listed().count() - right.len()) as u64;
-    wrong > 0 && server.good.saturating_sub(wrong) < server.min_replicas
+    wrong > 0 && server.model.writes.good.saturating_sub(wrong) < server.model.writes.min_replicas
 }
 
 /// Whether a node at the site of a server reaches it.
@@ -104,7 +97,7 @@ fn watches(world: &World, n: usize, m: usize) -> bool {
 
 /// Whether a server was taken out of the group before any node changed it.
 pub(crate) fn never_ours(world: &World, m: usize) -> bool {
-    world.truth.never_ours.contains(&m) && world.servers[m].min_replicas == 0
+    world.truth.never_ours.contains(&m) && world.servers[m].model.writes.min_replicas == 0
 }
 
 /// Whether a server accepts writes because of a replica that is not a member and that the

@@ -15,7 +15,7 @@ impl World {
         let now = self.now;
         let server = &mut self.servers[m];
         server.clients.insert(conn);
-        if !server.loading && server.accepts_writes() && now < server.paused_until {
+        if !server.loading && server.accepts_writes() && server.model.writes.is_paused(now) {
             server.paused.push((conn, id, bytes));
             return;
         }
@@ -23,7 +23,7 @@ impl World {
     }
 
     pub(crate) fn unpause(&mut self, m: usize) {
-        self.servers[m].paused_until = 0;
+        self.servers[m].model.writes.paused_until_us = 0;
         for (conn, id, bytes) in std::mem::take(&mut self.servers[m].paused) {
             if self.net.holds(conn, End::Server(m)) {
                 self.run_write(m, conn, id, bytes);
@@ -34,7 +34,7 @@ impl World {
     /// Runs the writes that waited for a pause, once the pause has expired.
     pub(crate) fn end_pauses(&mut self, m: usize) {
         let server = &self.servers[m];
-        if !server.paused.is_empty() && self.now >= server.paused_until {
+        if !server.paused.is_empty() && !server.model.writes.is_paused(self.now) {
             self.unpause(m);
         }
     }
@@ -69,7 +69,7 @@ impl World {
 
     pub(crate) fn turn_ends_soon(&mut self, m: usize) {
         let server = &mut self.servers[m];
-        if server.flushing || server.replicas.is_empty() {
+        if server.flushing || server.model.replicas.is_empty() {
             return;
         }
         server.flushing = true;
@@ -91,7 +91,7 @@ impl World {
             return;
         }
         let mut to = self.servers[m].place;
-        let sent = self.servers[m].replicas.values().map(|r| r.sent).min().unwrap_or(to.offset);
+        let sent = self.servers[m].model.replicas.values().map(|r| r.peer.sent).min().unwrap_or(to.offset);
         to.offset = self.dice.range(sent.min(to.offset), to.offset);
         let to = if to.offset == self.servers[m].place.offset { self.servers[m].place } else { to };
         if self.dice.chance(50) {

@@ -41,7 +41,7 @@ impl World {
             Control::Detach { promoted } => {
                 self.close_other_controls(m, conn);
                 self.shut(m);
-                self.servers[m].read_only = true;
+                self.servers[m].model.writes.replica_writes = false;
                 if !promoted {
                     self.point_at(m, Source::Nowhere);
                 } else if !self.servers[m].is_primary() {
@@ -64,11 +64,11 @@ impl World {
             Control::Look => {
                 self.close_other_controls(m, conn);
                 self.shut(m);
-                self.servers[m].read_only = true;
+                self.servers[m].model.writes.replica_writes = false;
                 self.reach(m)
             }
             Control::Promote { pause_us, expected, admit, refuse } => {
-                self.servers[m].paused_until = self.servers[m].paused_until.max(now + pause_us);
+                self.servers[m].model.writes.pause_until(now + pause_us);
                 self.close_other_controls(m, conn);
                 self.run_promote(m, expected.as_deref(), &admit, &refuse)
             }
@@ -80,7 +80,7 @@ impl World {
             }
             Control::Follow { primary, evict } => {
                 self.shut(m);
-                self.servers[m].read_only = true;
+                self.servers[m].model.writes.replica_writes = false;
                 if !self.point_at(m, Source::Member(primary)) {
                     return Answer::Refused("gossip names another primary".to_owned(), false);
                 }
@@ -105,12 +105,12 @@ impl World {
     }
 
     fn shut(&mut self, m: usize) {
-        self.servers[m].min_replicas = FENCED_MIN_REPLICAS;
+        self.servers[m].model.writes.min_replicas = FENCED_MIN_REPLICAS;
     }
 
     pub(crate) fn set_min(&mut self, m: usize, min_replicas: u64) {
         let now = self.now;
-        self.servers[m].min_replicas = min_replicas;
+        self.servers[m].model.writes.min_replicas = min_replicas;
         self.servers[m].count_good(now);
     }
 
@@ -118,12 +118,12 @@ impl World {
         let server = &self.servers[m];
         Answer::Reach {
             run_id: server.run_id(m),
-            replid: replid(server.replid),
+            replid: replid(server.model.replid),
             read: server.reach(),
             applied: server.place.offset,
             primary: server.is_primary(),
-            second: server.replid2.map(|(id, second)| (replid(id), second.saturating_sub(1))),
-            syncing: server.stage == super::Stage::Copying,
+            second: server.model.replid2.map(|(id, second)| (replid(id), second.saturating_sub(1))),
+            syncing: server.model.stage == super::Stage::Copying,
         }
     }
 
@@ -132,13 +132,13 @@ impl World {
         self.shut(m);
         let now = self.now;
         let server = &mut self.servers[m];
-        server.read_only = true;
+        server.model.writes.replica_writes = false;
         server.count_good(now);
-        server.paused_until = now + pause_us;
+        server.model.writes.paused_until_us = now + pause_us;
         server.pings = false;
         let code = if server.is_primary() { "NOREPLICAS" } else { "READONLY" };
         let end = server.reach();
-        Answer::Fenced { code, run_id: server.run_id(m), replid: replid(server.replid), end }
+        Answer::Fenced { code, run_id: server.run_id(m), replid: replid(server.model.replid), end }
     }
 
     /// Checks that the server is a primary, so that it accepts writes as soon as its fence quorum is
@@ -154,10 +154,10 @@ impl World {
     fn run_promote(&mut self, m: usize, expected: Option<&str>, admit: &[usize], refuse: &[usize]) -> Answer {
         self.shut(m);
         let server = &self.servers[m];
-        let before = [server.replid2.map(|(second, _)| second), server.promoted_from];
+        let before = [server.model.replid2.map(|(second, _)| second), server.promoted_from];
         let promoted =
             |id: &str| server.is_primary() && before.into_iter().flatten().any(|b| replid(b) == id);
-        if let Some(id) = expected.filter(|id| replid(server.replid) != **id && !promoted(id)) {
+        if let Some(id) = expected.filter(|id| replid(server.model.replid) != **id && !promoted(id)) {
             return Answer::Refused(format!("it holds another history than {id}"), true);
         }
         self.stop_replicating(m);
@@ -169,13 +169,13 @@ impl World {
             self.take_over(m);
         }
         let server = &self.servers[m];
-        let (previous, start) = match server.replid2 {
+        let (previous, start) = match server.model.replid2 {
             Some((id, second)) => (Some(replid(id)), second.saturating_sub(1)),
             None => (None, server.place.offset),
         };
         Answer::Promoted {
             run_id: server.run_id(m),
-            replid: replid(server.replid),
+            replid: replid(server.model.replid),
             start,
             previous: previous.or(expected.map(str::to_owned)),
             refused: refuse.to_vec(),

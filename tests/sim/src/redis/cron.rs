@@ -2,7 +2,7 @@
 
 use crate::invariant::residue;
 use crate::message::Payload;
-use crate::net::{ConnId, End};
+use crate::net::End;
 use crate::world::{Event, World};
 
 const SECOND_US: u64 = 1_000_000;
@@ -14,7 +14,7 @@ impl World {
         let now = self.now;
         let run = self.servers[m].run;
         self.schedule(now + SECOND_US, Event::Cron { server: m, run });
-        self.servers[m].first_turn = false;
+        self.servers[m].model.first_turn = false;
         if !residue::is_watched(self, m) {
             self.servers[m].unwatched_at = now;
         }
@@ -26,7 +26,7 @@ impl World {
         self.servers[m].count_good(now);
         self.end_pauses(m);
         let server = &self.servers[m];
-        if server.is_primary() && server.pings && !server.replicas.is_empty() {
+        if server.is_primary() && server.pings && !server.model.replicas.is_empty() {
             self.append(m, PING_BYTES);
         }
         if self.saves_now() && !self.servers[m].loading {
@@ -37,16 +37,13 @@ impl World {
     /// Writes a dump, which a later start of the server may load.
     pub(crate) fn save(&mut self, m: usize) {
         let server = &mut self.servers[m];
-        server.saved = Some((server.place, server.replid));
+        server.saved = Some((server.place, server.model.replid));
     }
 
     fn close_silent(&mut self, m: usize) {
         let server = &self.servers[m];
-        let since = server.wall_s(self.now) - server.patience_s;
-        let silent: Vec<ConnId> =
-            server.replicas.iter().filter(|(_, r)| r.online && r.heard_s < since).map(|(c, _)| *c).collect();
-        for conn in silent {
-            self.servers[m].replicas.remove(&conn);
+        for conn in server.model.silent_replicas(server.wall_s(self.now)) {
+            self.servers[m].model.replicas.remove(&conn);
             self.close(conn, End::Server(m), Payload::Fin);
         }
     }

@@ -82,10 +82,12 @@ impl World {
             self.servers[m].refused = (0..self.servers.len()).collect();
         }
         if let Some(claim) = before.claim.filter(|claim| claim.owner != m) {
-            self.servers[m].source = Some(Source::Member(claim.owner));
+            self.servers[m].model.source = Some(Source::Member(claim.owner));
         } else {
             self.coverage.count("gossip", "boots_as_primary");
-            self.servers[m].backlog = disk == Disk::Dump && self.servers[m].saved.is_some();
+            let server = &mut self.servers[m];
+            server.model.backlog_from =
+                (disk == Disk::Dump && server.saved.is_some()).then_some(server.place.offset);
             self.stop_replicating(m);
         }
     }
@@ -237,7 +239,8 @@ impl World {
                 // Only an empty primary can become a replica.
                 let (place, replid) = (self.histories.plant(0), self.fresh_replid());
                 let server = &mut self.servers[m];
-                (server.place, server.replid, server.replid2, server.keys) = (place, replid, None, 0);
+                (server.place, server.model.replid, server.model.replid2, server.keys) =
+                    (place, replid, None, 0);
                 self.disconnect_replicas(m, |_| true);
             }
             self.hear_gossip(m, primary);
@@ -287,7 +290,7 @@ impl World {
     fn login(&self, m: usize) -> ReplicationLogin {
         match self.servers[m].cluster.login {
             Login::None => ReplicationLogin::None,
-            Login::At(source) if self.servers[m].source == Some(source) => ReplicationLogin::ForSource,
+            Login::At(source) if self.servers[m].model.source == Some(source) => ReplicationLogin::ForSource,
             Login::At(_) => ReplicationLogin::ForOther,
             Login::Anywhere => ReplicationLogin::Foreign,
         }

@@ -1,10 +1,9 @@
 //! Starts, deaths and freezes of servers.
 
-use super::{Server, Source, Stage};
+use super::{Server, Stage};
 use crate::message::Payload;
 use crate::net::{End, Kind};
 use crate::world::{Event, World};
-use primacy_core::view::FENCED_MIN_REPLICAS;
 
 /// How long a child process that saves keeps the sockets open after its parent was killed.
 const CHILD_US: u64 = 860_000;
@@ -62,13 +61,13 @@ impl World {
 
     fn forget_connections(&mut self, m: usize) {
         let server = &mut self.servers[m];
-        server.replicas.clear();
+        server.model.replicas.clear();
         server.clients.clear();
         server.controls.clear();
         server.paused.clear();
         server.link = None;
-        server.stage = Stage::Down;
-        server.good = 0;
+        server.model.stage = Stage::Down;
+        server.model.writes.good = 0;
     }
 
     /// The server starts from its configuration file: fenced, and detached from every source.
@@ -96,10 +95,8 @@ impl World {
             wall_offset: before.wall_offset,
             keys,
             saved: before.saved,
-            ..Server::new(before.site, place, replid)
+            ..Server::new(before.site, place, replid, self.setup.backlog_bytes)
         };
-        server.source = Some(Source::Nowhere);
-        server.min_replicas = FENCED_MIN_REPLICAS;
         let run = server.run;
         if self.is_shard() {
             self.boot_in_cluster(m, before.cluster, disk);
@@ -122,7 +119,7 @@ impl World {
         }
         let now = self.now;
         let server = &mut self.servers[m];
-        (server.frozen, server.first_turn, server.unwatched_at) = (false, true, now);
+        (server.frozen, server.model.first_turn, server.unwatched_at) = (false, true, now);
         let (timers, mut arrived): (Vec<Event>, Vec<Event>) =
             std::mem::take(&mut server.inbox).into_iter().partition(|e| {
                 matches!(

@@ -1,11 +1,9 @@
-//! A model of a Redis server: offsets, replication ids, the backlog, lag checks in whole seconds, and a
-//! configuration file that fences it.
+//! A Redis server for the simulator of the rules: the shared [`Model`], with messages instead of bytes and places in a
+//! history instead of keys.
 //!
-//! The model covers what safety rests on, as measured on real servers. A server sends replies before it
-//! sends the stream, within one turn of its event loop. It counts lag in whole seconds of the wall clock,
-//! once a second. After a freeze a process first runs the commands that its kernel has received. A
-//! restarted process has the configuration of its file and is not a primary. This module must not know
-//! groups, epochs or leases.
+//! A server sends replies before it sends the stream, within one turn of its event loop. After a freeze a process first
+//! runs the commands that its kernel has received. A restarted process has the configuration of its file and is not a
+//! primary. This module must not know groups, epochs or leases.
 
 mod client;
 mod control;
@@ -20,6 +18,7 @@ pub(crate) use disk::Contents;
 pub(crate) use gossip::ShardFault;
 #[cfg(test)]
 pub(crate) use life::Disk;
+pub(crate) use primacy_redis_model::Stage;
 pub(crate) use replica::id_of;
 
 use crate::history::Place;
@@ -28,7 +27,8 @@ use crate::net::ConnId;
 use primacy_core::view::{
     AttachedReplica, BootFence, Condition, FENCED_MIN_REPLICAS, MemberRole, MemberStatus,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use primacy_redis_model::{Model, WriteCheck};
+use std::collections::BTreeSet;
 
 /// The source from which a server replicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,29 +42,15 @@ pub(crate) enum Source {
     Foreign,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stage {
-    Down,
-    Dialing,
-    Asking,
-    Copying,
-    Up,
-}
-
 /// A replica or a witness, as a primary lists it.
+pub(crate) type Replica = primacy_redis_model::Replica<Peer>;
+
+/// What the simulator knows of a replica besides the model.
 #[derive(Clone, Debug)]
-pub(crate) struct Replica {
+pub(crate) struct Peer {
     pub(crate) who: Who,
-    pub(crate) online: bool,
-    /// Whether the server sends the stream to it: it has acknowledged something, or needed no copy.
-    pub(crate) fed: bool,
-    /// The second, by the server's wall clock, in which it last sent something.
-    pub(crate) heard_s: i64,
     /// When the replica last sent something, in true time.
     pub(crate) heard_at: u64,
-    /// Whether the replica's last message arrived while the server was frozen.
-    pub(crate) heard_late: bool,
-    pub(crate) acked: u64,
     /// The offset up to which the stream was sent to it.
     pub(crate) sent: u64,
 }
@@ -76,8 +62,6 @@ pub(crate) struct Server {
     pub(crate) up: bool,
     pub(crate) host_up: bool,
     pub(crate) frozen: bool,
-    /// The server was thawed and has not run its timers yet.
-    pub(crate) first_turn: bool,
     /// The last time at which the server was frozen, or no node at its site reached it.
     pub(crate) unwatched_at: u64,
     /// The server dies in the turn that answers the next write.
@@ -90,39 +74,23 @@ pub(crate) struct Server {
     /// The difference of the wall clock to true time, in microseconds.
     pub(crate) wall_offset: i64,
 
-    /// None for a primary.
-    pub(crate) source: Option<Source>,
-    pub(crate) stage: Stage,
+    pub(crate) model: Model<u32, Source, ConnId, Peer>,
     pub(crate) link: Option<ConnId>,
-    link_heard_s: i64,
-    pub(crate) replid: u32,
-    pub(crate) replid2: Option<(u32, u64)>,
     /// The place up to which it has whole commands.
     pub(crate) place: Place,
     /// The offset up to which it has read the stream of its source, including an incomplete command.
     pub(crate) read: u64,
-    /// Whether the server has a backlog. A server has none before it had a source or a replica.
-    backlog: bool,
-    backlog_from: u64,
     /// The replication id before its promotion, which the promotion stores in a setting.
     promoted_from: Option<u32>,
 
-    pub(crate) min_replicas: u64,
-    pub(crate) read_only: bool,
-    pub(crate) paused_until: u64,
     paused: Vec<(ConnId, u32, u64)>,
     pub(crate) pings: bool,
-    /// The number of attached replicas with a small lag, at the last count.
-    pub(crate) good: u64,
-    pub(crate) replicas: BTreeMap<ConnId, Replica>,
     /// Members whose replication user is disabled.
     pub(crate) refused: BTreeSet<usize>,
     pub(crate) loading: bool,
     pub(crate) keys: u64,
     pub(crate) clients: BTreeSet<ConnId>,
     pub(crate) controls: BTreeSet<ConnId>,
-    /// `repl-timeout`: after this many seconds of silence it closes the link to its source or a replica.
-    pub(crate) patience_s: i64,
     flushing: bool,
     /// What a restart would find on disk.
     pub(crate) saved: Option<(Place, u32)>,
@@ -139,43 +107,36 @@ const FIRST_UPTIME_S: u64 = 1_000;
 pub(crate) const UNMANAGED: &str = "10.8.8.8";
 
 impl Server {
-    pub(crate) fn new(site: usize, place: Place, replid: u32) -> Server {
+    pub(crate) fn new(site: usize, place: Place, replid: u32, backlog_bytes: u64) -> Server {
         Server {
             site,
             up: true,
             host_up: true,
             frozen: false,
-            first_turn: false,
             unwatched_at: 0,
             doomed: false,
             run: 1,
             restarted_s: None,
             was_linked: false,
             wall_offset: 0,
-            source: Some(Source::Nowhere),
-            stage: Stage::Down,
+            model: Model {
+                backlog_bytes,
+                timeout_s: 2,
+                lag_max_s: 1,
+                writes: WriteCheck { min_replicas: FENCED_MIN_REPLICAS, ..WriteCheck::default() },
+                ..Model::new(Some(Source::Nowhere), replid)
+            },
             link: None,
-            link_heard_s: 0,
-            replid,
-            replid2: None,
             place,
             read: place.offset,
-            backlog: false,
-            backlog_from: place.offset,
             promoted_from: None,
-            min_replicas: FENCED_MIN_REPLICAS,
-            read_only: true,
-            paused_until: 0,
             paused: vec![],
             pings: true,
-            good: 0,
-            replicas: BTreeMap::new(),
             refused: BTreeSet::new(),
             loading: false,
             keys: 0,
             clients: BTreeSet::new(),
             controls: BTreeSet::new(),
-            patience_s: 2,
             flushing: false,
             saved: None,
             promoted: 0,
@@ -189,26 +150,28 @@ impl Server {
     }
 
     pub(crate) fn is_primary(&self) -> bool {
-        self.source.is_none()
+        self.model.is_primary()
     }
 
     /// Whether the server would accept a client's write now.
     pub(crate) fn is_open(&self, now: u64) -> bool {
-        self.runs() && !self.loading && now >= self.paused_until && self.accepts_writes()
+        self.runs() && !self.loading && !self.model.writes.is_paused(now) && self.accepts_writes()
     }
 
     /// Like `is_open`, but without regard to pauses, freezes and loading.
     pub(crate) fn accepts_writes(&self) -> bool {
-        match self.source {
-            None => self.min_replicas <= self.good,
-            Some(_) => !self.read_only,
-        }
+        self.model.refusal().is_none()
     }
 
     /// The reason why it accepts writes, for the text of a violation.
     pub(crate) fn kept_open_by(&self) -> String {
-        let replicas: Vec<_> = self.replicas.values().map(|r| format!("{:?}", r.who)).collect();
-        format!("(m {}, {} good of [{}])", self.min_replicas, self.good, replicas.join(", "))
+        let replicas: Vec<_> = self.model.replicas.values().map(|r| format!("{:?}", r.peer.who)).collect();
+        format!(
+            "(m {}, {} good of [{}])",
+            self.model.writes.min_replicas,
+            self.model.writes.good,
+            replicas.join(", ")
+        )
     }
 
     /// Whether a write waits for a pause to end.
@@ -231,7 +194,7 @@ impl Server {
     }
 
     pub(crate) fn link_up(&self) -> bool {
-        self.stage == Stage::Up
+        self.model.link_up()
     }
 
     /// The offset up to which it has data, including an incomplete command.
@@ -241,9 +204,7 @@ impl Server {
 
     /// Counts the replicas that are attached and were not silent for long.
     pub(crate) fn count_good(&mut self, now: u64) {
-        let at = self.wall_s(now);
-        // `min-replicas-max-lag` is 1.
-        self.good = self.replicas.values().filter(|r| r.online && at - r.heard_s <= 1).count() as u64;
+        self.model.count_good(self.wall_s(now));
     }
 }
 
@@ -290,10 +251,8 @@ fn source_address(source: Source) -> (String, u16) {
 
 /// The state that the server reports.
 pub(crate) fn status(server: &Server, member: usize, now: u64) -> MemberStatus {
-    let role = match server.source {
-        None => MemberRole::Primary {
-            replicas: server.replicas.values().map(|r| attached(server, r, now)).collect(),
-        },
+    let role = match server.model.source {
+        None => MemberRole::Primary { replicas: server.model.replicas.values().map(attached).collect() },
         Some(source) => {
             let (host, port) = source_address(source);
             MemberRole::Replica {
@@ -301,7 +260,7 @@ pub(crate) fn status(server: &Server, member: usize, now: u64) -> MemberStatus {
                 port,
                 link_up: server.link_up(),
                 read_offset_bytes: server.read,
-                read_only: server.read_only,
+                read_only: !server.model.writes.replica_writes,
             }
         }
     };
@@ -313,11 +272,11 @@ pub(crate) fn status(server: &Server, member: usize, now: u64) -> MemberStatus {
             .map_or(FIRST_UPTIME_S, |began| (server.wall_s(now) - began).max(0) as u64),
         version: String::new(),
         role,
-        replid: replid(server.replid),
-        replid2: server.replid2.map(|(id, _)| replid(id)),
-        second_offset_bytes: server.replid2.map_or(0, |(_, offset)| offset),
+        replid: replid(server.model.replid),
+        replid2: server.model.replid2.map(|(id, _)| replid(id)),
+        second_offset_bytes: server.model.replid2.map_or(0, |(_, offset)| offset),
         offset_bytes: server.place.offset,
-        min_replicas: server.min_replicas,
+        min_replicas: server.model.writes.min_replicas,
         notices_silence: true,
         loading: server.loading,
         keys: server.keys,
@@ -337,8 +296,8 @@ pub(crate) fn pid(server: &Server) -> u32 {
     1_000 + server.run
 }
 
-fn attached(_: &Server, replica: &Replica, _: u64) -> AttachedReplica {
-    let (host, port) = match replica.who {
+fn attached(replica: &Replica) -> AttachedReplica {
+    let (host, port) = match replica.peer.who {
         Who::Member(m) => member_address(m),
         Who::Witness(n) => node_address(n),
         Who::Unmanaged => (UNMANAGED.to_owned(), 6379),

@@ -17,7 +17,7 @@ impl World {
     fn link_is_down(&mut self, m: usize) {
         let server = &mut self.servers[m];
         server.link = None;
-        server.stage = Stage::Down;
+        server.model.stage = Stage::Down;
         // A command that was read only in part is lost with the connection.
         server.read = server.place.offset;
         server.loading = false;
@@ -25,20 +25,20 @@ impl World {
 
     pub(crate) fn connect_link(&mut self, m: usize) {
         let server = &self.servers[m];
-        let to = match server.source {
+        let to = match server.model.source {
             Some(Source::Member(p)) => End::Server(p),
             Some(Source::Tail(n)) => End::Node(n),
             Some(Source::Nowhere | Source::Foreign) | None => return,
         };
-        if server.stage != Stage::Down || to == End::Server(m) || !self.may_log_in(m) {
+        if server.model.stage != Stage::Down || to == End::Server(m) || !self.may_log_in(m) {
             return;
         }
         let at = server.wall_s(self.now);
         let conn = self.dial(End::Server(m), to, Kind::Replication);
         let server = &mut self.servers[m];
         server.link = Some(conn);
-        server.stage = Stage::Dialing;
-        server.link_heard_s = at;
+        server.model.stage = Stage::Dialing;
+        server.model.link_heard_s = at;
     }
 
     pub(crate) fn link_accepted(&mut self, m: usize, conn: ConnId) {
@@ -46,14 +46,17 @@ impl World {
         if server.link != Some(conn) {
             return;
         }
-        server.stage = Stage::Asking;
+        server.model.stage = Stage::Asking;
         self.send(conn, End::Server(m), Payload::Greet);
     }
 
     fn ask_to_go_on(&mut self, m: usize, conn: ConnId) {
         let server = &self.servers[m];
-        let psync =
-            Payload::Psync { who: Who::Member(m), replid: replid(server.replid), from: server.place.offset };
+        let psync = Payload::Psync {
+            who: Who::Member(m),
+            replid: replid(server.model.replid),
+            from: server.place.offset,
+        };
         self.send(conn, End::Server(m), psync);
     }
 
@@ -64,12 +67,12 @@ impl World {
         }
         let now = self.now;
         let heard = self.servers[m].wall_s(now);
-        self.servers[m].link_heard_s = heard;
+        self.servers[m].model.link_heard_s = heard;
         match payload {
             Payload::Greeted => self.ask_to_go_on(m, conn),
             Payload::Continue { replid: theirs, from } => self.go_on(m, &theirs, from),
             Payload::Copy { replid: theirs, at } => {
-                self.servers[m].stage = Stage::Copying;
+                self.servers[m].model.stage = Stage::Copying;
                 // A large copy takes longer to load than the time after which a primary closes silent
                 // replicas.
                 let most = if self.dice.chance(10) { 6_000_000 } else { 400_000 };
@@ -87,13 +90,8 @@ impl World {
 
     fn go_on(&mut self, m: usize, theirs: &str, from: u64) {
         let server = &mut self.servers[m];
-        let id = id_of(theirs);
-        (server.stage, server.was_linked) = (Stage::Up, true);
-        server.backlog = true;
-        server.read = from;
-        if id != server.replid {
-            server.replid2 = Some((server.replid, server.place.offset + 1));
-            server.replid = id;
+        (server.was_linked, server.read) = (true, from);
+        if server.model.continue_under(id_of(theirs), server.place.offset) {
             self.disconnect_replicas(m, |_| true);
         }
         self.acknowledge(m);
@@ -102,17 +100,13 @@ impl World {
     /// A full copy has arrived and is loaded.
     pub(crate) fn copied(&mut self, m: usize, conn: ConnId, id: u32, at: Place) {
         let server = &mut self.servers[m];
-        if server.link != Some(conn) || server.stage != Stage::Copying {
+        if server.link != Some(conn) || server.model.stage != Stage::Copying {
             return;
         }
         server.place = at;
         server.read = at.offset;
-        server.backlog = true;
-        server.backlog_from = at.offset;
-        server.replid = id;
-        server.replid2 = None;
-        server.keys = 1;
-        (server.stage, server.was_linked) = (Stage::Up, true);
+        server.model.load_copy(id, at.offset);
+        (server.keys, server.was_linked) = (1, true);
         // A full copy arrives as a file, whatever the persistence is.
         if self.persistence().is_some() {
             self.save(m);
@@ -123,7 +117,7 @@ impl World {
 
     fn read_stream(&mut self, m: usize, from: u64, to: Place) {
         let server = &self.servers[m];
-        if server.stage != Stage::Up || from != server.read {
+        if server.model.stage != Stage::Up || from != server.read {
             return;
         }
         let before = server.place;
@@ -143,7 +137,7 @@ impl World {
 
     pub(crate) fn acknowledge(&mut self, m: usize) {
         let server = &self.servers[m];
-        if let (Some(conn), Stage::Up) = (server.link, server.stage) {
+        if let (Some(conn), Stage::Up) = (server.link, server.model.stage) {
             let offset = server.place.offset;
             self.send(conn, End::Server(m), Payload::Ack { offset });
         }
@@ -152,9 +146,9 @@ impl World {
     /// Runs once a second, by the server's own timer.
     pub(crate) fn tend_link(&mut self, m: usize) {
         let server = &self.servers[m];
-        let silent = server.wall_s(self.now) - server.link_heard_s;
-        match server.stage {
-            Stage::Up | Stage::Asking | Stage::Dialing if silent > server.patience_s => self.drop_link(m),
+        let is_silent = server.model.link_is_silent(server.wall_s(self.now));
+        match server.model.stage {
+            Stage::Up | Stage::Asking | Stage::Dialing if is_silent => self.drop_link(m),
             Stage::Up => self.acknowledge(m),
             Stage::Copying => {
                 if let Some(conn) = server.link {

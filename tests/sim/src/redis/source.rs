@@ -1,111 +1,83 @@
 //! A server as the source of a stream.
 
-use super::{Replica, Source, Stage, replid};
+use super::{Peer, Source, Stage, id_of, replid};
 use crate::coverage::Mark;
 use crate::history::Place;
 use crate::message::{Payload, Who};
 use crate::net::{ConnId, End};
 use crate::world::{Event, World};
+use primacy_redis_model::Resync;
 
 impl World {
     /// A replica or a witness asks for the stream after `from` of a replication id.
     pub(crate) fn psync_arrives(&mut self, m: usize, conn: ConnId, who: Who, history: &str, from: u64) {
         let now = self.now;
-        let server = &self.servers[m];
+        let server = &mut self.servers[m];
+        let (place, now_s, mine) = (server.place, server.wall_s(now), replid(server.model.replid));
         let unwanted = matches!(who, Who::Member(other) if server.refused.contains(&other));
-        let nothing_to_give = server.loading || (server.source.is_some() && server.stage != Stage::Up);
-        if unwanted || nothing_to_give {
+        let resync = server.model.resync(Some((id_of(history), from)), place.offset);
+        let Some(resync) = resync.filter(|_| !unwanted && !server.loading) else {
             self.send(conn, End::Server(m), Payload::Declined);
             return;
-        }
-        let heard_s = server.wall_s(now);
-        let place = server.place;
-        let kept = server.backlog_from.max(place.offset.saturating_sub(self.setup.backlog_bytes));
-        let same = history == replid(server.replid)
-            || server.replid2.is_some_and(|(id, until)| history == replid(id) && from < until);
-        let partial = same && kept <= from && from <= place.offset;
-        let mine = replid(server.replid);
-        let replica = Replica {
-            who,
-            online: partial,
-            fed: partial,
-            heard_late: false,
-            heard_s,
-            heard_at: now,
-            acked: 0,
-            sent: if partial { from } else { place.offset },
         };
+        let sent = if resync == Resync::Partial { from } else { place.offset };
+        server.model.attach(conn, Peer { who, heard_at: now, sent }, resync, now_s);
+        let replica = server.model.replicas[&conn].clone();
         crate::invariant::shard::feeds(self, m, conn, &replica);
-        self.servers[m].replicas.insert(conn, replica);
-        if partial {
-            self.coverage.mark(Mark::PartialResync);
-            self.send(conn, End::Server(m), Payload::Continue { replid: mine, from });
-            self.servers[m].count_good(now);
-            self.turn_ends_soon(m);
-            self.unpause_if_over(m);
-        } else {
-            self.coverage.mark(Mark::FullResync);
-            self.send(conn, End::Server(m), Payload::Copy { replid: mine, at: place });
-            let (run, took) = (self.servers[m].run, self.dice.range(2_000, 200_000));
-            self.schedule(now + took, Event::CopySent { server: m, run, conn });
+        match resync {
+            Resync::Partial => {
+                self.coverage.mark(Mark::PartialResync);
+                self.send(conn, End::Server(m), Payload::Continue { replid: mine, from });
+                self.turn_ends_soon(m);
+                self.end_pauses(m);
+            }
+            Resync::Full => {
+                self.coverage.mark(Mark::FullResync);
+                self.send(conn, End::Server(m), Payload::Copy { replid: mine, at: place });
+                let (run, took) = (self.servers[m].run, self.dice.range(2_000, 200_000));
+                self.schedule(now + took, Event::CopySent { server: m, run, conn });
+            }
         }
-    }
-
-    fn unpause_if_over(&mut self, m: usize) {
-        self.end_pauses(m);
     }
 
     pub(crate) fn ack_arrives(&mut self, m: usize, conn: ConnId, offset: u64) {
         self.hear_replica(m, conn);
-        let now = self.now;
-        let server = &mut self.servers[m];
-        let Some(replica) = server.replicas.get_mut(&conn) else { return };
-        replica.acked = replica.acked.max(offset);
-        if !replica.fed {
-            (replica.online, replica.fed) = (true, true);
-            server.count_good(now);
+        let now_s = self.servers[m].wall_s(self.now);
+        if self.servers[m].model.acknowledge(conn, offset, now_s) {
             self.turn_ends_soon(m);
         }
     }
 
-    /// The copy for a replica has left. The replica counts from now on, before it has acknowledged anything.
     pub(crate) fn copy_sent(&mut self, m: usize, conn: ConnId) {
-        let now = self.now;
         let server = &mut self.servers[m];
-        let at = server.wall_s(now);
-        let Some(replica) = server.replicas.get_mut(&conn).filter(|r| !r.online) else { return };
-        (replica.online, replica.heard_s, replica.heard_at) = (true, at, now);
-        server.count_good(now);
+        if server.model.copy_sent(conn, server.wall_s(self.now)) {
+            server.model.replicas.entry(conn).and_modify(|replica| replica.peer.heard_at = self.now);
+        }
     }
 
-    /// A replica has sent something. A replica that loads a copy sends only newlines.
     pub(crate) fn hear_replica(&mut self, m: usize, conn: ConnId) {
-        let now = self.now;
         let server = &mut self.servers[m];
-        let (at, late) = (server.wall_s(now), server.first_turn);
-        if let Some(replica) = server.replicas.get_mut(&conn) {
-            (replica.heard_s, replica.heard_at, replica.heard_late) = (at, now, late);
+        if let Some(replica) = server.model.hear(conn, server.wall_s(self.now)) {
+            replica.peer.heard_at = self.now;
         }
     }
 
-    /// The connection of a replica has ended. The replica no longer counts.
     pub(crate) fn replica_gone(&mut self, m: usize, conn: ConnId) {
-        if self.servers[m].replicas.remove(&conn).is_some() {
-            let now = self.now;
-            self.servers[m].count_good(now);
-        }
+        let server = &mut self.servers[m];
+        server.model.detach(conn, server.wall_s(self.now));
     }
 
     pub(crate) fn stream_to_replicas(&mut self, m: usize, to: Place) {
         let due: Vec<(ConnId, u64)> = self.servers[m]
+            .model
             .replicas
             .iter()
-            .filter(|(_, r)| r.sent < to.offset && r.fed)
-            .map(|(c, r)| (*c, r.sent))
+            .filter(|(_, r)| r.peer.sent < to.offset && r.fed)
+            .map(|(c, r)| (*c, r.peer.sent))
             .collect();
         for (conn, from) in due {
-            if let Some(r) = self.servers[m].replicas.get_mut(&conn) {
-                r.sent = to.offset;
+            if let Some(r) = self.servers[m].model.replicas.get_mut(&conn) {
+                r.peer.sent = to.offset;
             }
             self.send(conn, End::Server(m), Payload::Stream { from, to });
         }
@@ -114,10 +86,15 @@ impl World {
     /// Closes the connections of some of its replicas. They must connect again and ask
     /// for its current history.
     pub(crate) fn disconnect_replicas(&mut self, m: usize, which: impl Fn(Who) -> bool) {
-        let all: Vec<ConnId> =
-            self.servers[m].replicas.iter().filter(|(_, r)| which(r.who)).map(|(c, _)| *c).collect();
+        let all: Vec<ConnId> = self.servers[m]
+            .model
+            .replicas
+            .iter()
+            .filter(|(_, r)| which(r.peer.who))
+            .map(|(c, _)| *c)
+            .collect();
         for conn in all {
-            self.servers[m].replicas.remove(&conn);
+            self.servers[m].model.replicas.remove(&conn);
             self.close(conn, End::Server(m), Payload::Fin);
         }
         let now = self.now;
@@ -126,34 +103,31 @@ impl World {
 
     /// The server replicates from another source from now on and keeps its data.
     pub(crate) fn replicate_from(&mut self, m: usize, source: Source) {
-        if self.servers[m].source == Some(source) {
+        if self.servers[m].model.source == Some(source) {
             return;
         }
         // The server's own replicas stay attached until its replication id changes.
         self.drop_link(m);
         let server = &mut self.servers[m];
-        server.source = Some(source);
-        server.stage = Stage::Down;
+        server.model.source = Some(source);
+        server.model.stage = Stage::Down;
         server.read = server.place.offset;
         self.connect_link(m);
     }
 
     /// The server becomes a primary with a new replication id that continues its history.
     pub(crate) fn stop_replicating(&mut self, m: usize) {
-        if self.servers[m].source.is_none() {
+        if self.servers[m].model.source.is_none() {
             return;
         }
         self.drop_link(m);
         self.disconnect_replicas(m, |_| true);
         let fresh = self.fresh_replid();
         let server = &mut self.servers[m];
-        (server.source, server.was_linked) = (None, false);
-        server.read = server.place.offset;
-        // A promotion makes a server without a backlog begin one. Such a server does not remember
-        // its earlier replication id.
-        server.replid2 = server.backlog.then_some((server.replid, server.place.offset + 1));
-        server.backlog = true;
-        server.replid = fresh;
+        (server.was_linked, server.read) = (false, server.place.offset);
+        server.model.promote(fresh, server.place.offset);
+        // The action that promotes a server also makes it begin a backlog.
+        server.model.begin_backlog(|| fresh, server.place.offset);
         let at = server.place;
         self.truth.begun.insert(fresh, at);
     }

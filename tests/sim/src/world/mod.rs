@@ -135,7 +135,7 @@ impl World {
     fn populate(&mut self) {
         for (m, at) in self.setup.members.clone().into_iter().enumerate() {
             let (place, replid) = (self.histories.plant(0), self.fresh_replid());
-            self.servers.push(Server::new(at, place, replid));
+            self.servers.push(Server::new(at, place, replid, self.setup.backlog_bytes));
             self.servers[m].keys = u64::from(m < self.setup.with_data);
             let phase = self.dice.below(1_000_000);
             self.schedule(self.now + phase, Event::Cron { server: m, run: 1 });

@@ -233,11 +233,12 @@ impl World {
         let Some(group) = group else { return };
         let member = |m: &usize| group.spec.member(&crate::setup::member(*m)).is_some();
         let taken_out: BTreeSet<usize> = (0..self.servers.len()).filter(|m| !member(m)).collect();
-        let is_as_before = |m: &&usize| **m < self.setup.running && self.servers[**m].min_replicas == 0;
+        let is_as_before =
+            |m: &&usize| **m < self.setup.running && self.servers[**m].model.writes.min_replicas == 0;
         self.truth.never_ours.extend(taken_out.iter().filter(is_as_before));
         let returned: Vec<usize> = self.truth.taken_out.difference(&taken_out).copied().collect();
-        for (conn, replica) in self.servers.iter().flat_map(|s| &s.replicas) {
-            if matches!(replica.who, Who::Member(m) if returned.contains(&m)) {
+        for (conn, replica) in self.servers.iter().flat_map(|s| &s.model.replicas) {
+            if matches!(replica.peer.who, Who::Member(m) if returned.contains(&m)) {
                 self.truth.attached_before.insert(*conn);
             }
         }
@@ -313,7 +314,7 @@ impl World {
     /// A server has accepted a write and is about to answer it.
     pub(crate) fn accepted(&mut self, m: usize, id: u32, _: u64) {
         let (promoted, place) = (self.servers[m].promoted, self.servers[m].place);
-        let residue = invariant::residue::frozen_turn(self, m);
+        let residue = self.servers[m].model.writes_because_of_freeze();
         let wrongly = invariant::residue::miscounts(self, m);
         let unmanaged_replicas =
             if wrongly { u64::MAX } else { invariant::residue::unmanaged_replicas(self, m) };
@@ -340,11 +341,12 @@ impl World {
         let by = self.truth.writes[id as usize].accepted.map_or(0, |(m, ..)| m);
         // A standby that still loads a copy has no data that a tail could join. The same holds for one that
         // has not been told to continue.
-        let follow = self.servers[by].replicas.iter().filter(|(_, r)| r.fed);
+        let follow = self.servers[by].model.replicas.iter().filter(|(_, r)| r.fed);
         let members = follow.filter_map(|(conn, r)| self.member_behind(*conn, r));
         let begins = relied_on.and_then(|(n, _)| self.kept_from(n, promise)).unwrap_or(0);
         let joins = |o: &usize| {
-            self.servers[*o].replid == self.servers[by].replid && self.servers[*o].place.offset >= begins
+            self.servers[*o].model.replid == self.servers[by].model.replid
+                && self.servers[*o].place.offset >= begins
         };
         let members = members.filter(joins).map(|o| (o, self.servers[o].run));
         let joined = members.collect();
@@ -364,7 +366,7 @@ impl World {
     /// The member that still has its end of a replica's connection open. A server may not notice for a while
     /// that a host has lost power, and another process may run there by then.
     pub(crate) fn member_behind(&self, conn: ConnId, replica: &Replica) -> Option<usize> {
-        match replica.who {
+        match replica.peer.who {
             Who::Member(o) => self.net.holds(conn, End::Server(o)).then_some(o),
             Who::Witness(_) | Who::Unmanaged => None,
         }

@@ -7,11 +7,10 @@ use super::member::{Member, Peer, PeerState, Role};
 use crate::commands::Commands;
 use primacy_core::Moment;
 use primacy_redis::CommandInfo;
+use primacy_redis_model::Refusal;
 use primacy_resp::Value;
 use std::time::Duration;
 
-const READONLY: &str = "READONLY You can't write against a read only replica.";
-const NOREPLICAS: &str = "NOREPLICAS Not enough good replicas to write.";
 const MOVED: &str = "MOVED 1 127.0.0.1:1";
 
 #[derive(Clone)]
@@ -99,7 +98,7 @@ impl Member {
             state.is_aborted = true;
             return Some(Value::error(error));
         }
-        if has(Action::is_paused) && !has_come(self.paused_until) {
+        if has(Action::is_paused) && !has_come(Moment(self.writes.paused_until_us)) {
             return None;
         }
         match (name, &mut state.queued) {
@@ -117,7 +116,9 @@ impl Member {
     }
 
     fn refusal(&self) -> Option<&'static str> {
-        if self.role == Role::Primary { self.is_fenced.then_some(NOREPLICAS) } else { Some(READONLY) }
+        let is_primary = self.role == Role::Primary;
+        if is_primary { self.writes.primary_refusal() } else { self.writes.replica_refusal() }
+            .map(Refusal::text)
     }
 
     fn execute(&mut self, peer: &mut Peer, sent_at: Moment, history: &mut History) -> Value {
@@ -216,7 +217,7 @@ impl Member {
     fn record(&mut self, command: &Command, history: &mut History) -> usize {
         let ((operation, action), run) = (command.operation.unwrap(), history.runs.len());
         let epoch = (self.role == Role::Primary).then_some(self.epoch);
-        let has_written = epoch.is_some() && action.has_effect() && !(action.is_script() && self.is_fenced);
+        let has_written = epoch.is_some() && action.has_effect() && !(action.is_script() && self.is_fenced());
         let position = self.log.len() + usize::from(has_written);
         let last_entry = if has_written { Some(run) } else { self.log.last().copied() };
         let sent_at = command.sent_at;

@@ -103,13 +103,13 @@ impl Leader<'_> {
             Fault::StalledCopy => group.copies_resume_at[site].set(end),
             Fault::KilledClients => group.member(site).peers.retain(|_, _| one_in(2)),
             Fault::Refusals => {
-                group.member(primary).is_fenced = true;
+                group.member(primary).writes.min_replicas = 1;
                 sleep(time).await;
                 self.step("ends the refusals").await;
                 group.member(primary).lift_fence();
             }
             Fault::PausedWrites => {
-                group.member(primary).paused_until = end.after(PAUSE);
+                group.member(primary).writes.paused_until_us = end.after(PAUSE).0;
                 sleep(time).await;
                 // No order is promised in which the connections go on.
                 group.member(primary).peers.values().rev().for_each(|peer| peer.wake());
@@ -177,7 +177,7 @@ impl Leader<'_> {
         let come_back = async {
             until(|| has_come(back_at)).await;
             let mut old = group.member(term.site);
-            if old.role == Role::Dead { old.restart() } else { old.is_fenced = one_in(2) }
+            if old.role == Role::Dead { old.restart() } else { old.writes.min_replicas = one_in(2).into() }
         };
         futures::join!(replace, come_back);
         self.demote(term.site).await;
@@ -185,7 +185,7 @@ impl Leader<'_> {
 
     fn fence(&self, site: usize) {
         let mut member = self.group.member(site);
-        (member.is_fenced, member.paused_until) = (true, now().after(PAUSE));
+        (member.writes.min_replicas, member.writes.paused_until_us) = (1, now().after(PAUSE).0);
     }
 
     async fn promote(&self, site: usize) {

@@ -1,4 +1,5 @@
-//! The model of a server: its role, its log and its connections. Its data is the log of the runs that have written.
+//! A server with its role, its log and its connections. Its data is the log of the runs that have written. The shared
+//! model decides whether it accepts a write.
 
 use super::commands::Command;
 use super::executor::{Task, below, has_come, now, one_in, until};
@@ -8,6 +9,7 @@ use super::invariants::ensure;
 use super::network::Socket;
 use crate::buffer::Buffer;
 use primacy_core::Moment;
+use primacy_redis_model::WriteCheck;
 use primacy_resp::{Decoder, Limits, Protocol, Value};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -23,9 +25,7 @@ pub(super) struct Member {
     /// The epoch of the history that it holds; 0 after a restart.
     pub(super) epoch: usize,
     pub(super) log: Vec<usize>,
-    /// Whether `min-replicas-to-write` fences the member.
-    pub(super) is_fenced: bool,
-    pub(super) paused_until: Moment,
+    pub(super) writes: WriteCheck,
     /// Until then it closes some shared links instead of sending their replies.
     pub(super) evicts_until: Moment,
     pub(super) frozen_until: Moment,
@@ -120,8 +120,13 @@ impl Member {
         self.log.len() as u64 * ENTRY_BYTES
     }
 
+    /// Whether `min-replicas-to-write` fences the member.
+    pub(super) fn is_fenced(&self) -> bool {
+        self.writes.primary_refusal().is_some()
+    }
+
     pub(super) fn lift_fence(&mut self) {
-        (self.is_fenced, self.paused_until) = (false, now());
+        self.writes = WriteCheck::default();
         self.peers.values().for_each(|peer| peer.wake());
     }
 

@@ -52,7 +52,7 @@ impl Node {
 
     async fn make_ready(self: Rc<Node>, upstream: Rc<Upstream>) {
         let ready = async {
-            while self.ask(upstream.term.site, |member| member.is_fenced).await != Some(false) {
+            while self.ask(upstream.term.site, Member::is_fenced).await != Some(false) {
                 timeout(RETRY_PAUSE, self.group.decided.next()).await;
             }
         };

@@ -67,7 +67,7 @@ fn unsettled(group: &Group, scene: &Scene) -> Option<String> {
         return Some(format!("transition {} is in {}", t.epoch, t.phase));
     }
     let Some(site) = scene.primary_site() else { return Some("there is no primary".to_owned()) };
-    if servers.with(site, |server| server.is_primary() && server.is_open(u64::MAX)) != Some(true) {
+    if servers.with(site, |server| server.model.is_primary() && server.is_open(u64::MAX)) != Some(true) {
         return Some(format!("the primary m{site} is not open: {:?}", servers.with(site, Server::describe)));
     }
     let address = server_address(site);

@@ -48,9 +48,12 @@ fn has_gate(scene: &Scene) -> bool {
 
 /// Whether one of only two voters is beyond repair.
 fn lacks_majority_for_good(scene: &Scene) -> bool {
-    let founders = scene.cluster.known().into_iter().filter(|node| *node <= scene.cluster.setup().nodes);
-    founders.clone().count() <= 2
-        && founders.into_iter().any(|node| loss(scene, node) == Some(Kind::SiteLoss))
+    let running = scene.cluster.running_node();
+    running.iter().any(|node| {
+        let voters: Vec<_> =
+            node.consensus.membership().nodes.into_iter().filter(|(_, it)| it.voter).collect();
+        voters.len() <= 2 && voters.iter().any(|(id, _)| loss(scene, id.0) == Some(Kind::SiteLoss))
+    })
 }
 
 /// The fault at a site that no operator can repair.

@@ -1,7 +1,9 @@
 //! The connections of a server, and the command `CLIENT`.
 
-use super::{Client, SECOND_US, Server};
+use super::{Client, Peer, SECOND_US, Server};
+use primacy_redis_model::Replica;
 use primacy_resp::Value;
+use std::collections::BTreeMap;
 
 impl Server {
     /// A client has connected from `address`.
@@ -22,9 +24,8 @@ impl Server {
 
     /// A client's connection has ended.
     pub(super) fn hung_up(&mut self, id: u64) {
-        if self.clients.remove(&id).is_some_and(|client| client.replica.is_some()) {
-            self.count_good();
-        }
+        self.clients.remove(&id);
+        self.model.detach(id, self.unix_s());
     }
 
     /// None for a subcommand that the model lacks.
@@ -37,8 +38,7 @@ impl Server {
             ("SETNAME", [name]) => (*name).clone_into(&mut self.clients.get_mut(&id)?.name),
             ("PAUSE", _) if self.claims_fenced => {}
             ("PAUSE", [ms, "WRITE"]) => {
-                let until_us = self.now_us + ms.parse::<u64>().unwrap_or(0) * 1_000;
-                self.paused_until_us = self.paused_until_us.max(until_us);
+                self.model.writes.pause_until(self.now_us + ms.parse::<u64>().unwrap_or(0) * 1_000);
             }
             ("UNPAUSE", []) => self.end_pause(),
             _ => return None,
@@ -47,14 +47,15 @@ impl Server {
     }
 
     fn list_clients(&mut self, kind: Option<&str>) -> Value {
+        let replicas = &self.model.replicas;
         let listed =
-            self.clients.iter_mut().filter(|(_, client)| kind.is_none_or(|kind| client.kind() == kind));
+            self.clients.iter_mut().filter(|(id, _)| kind.is_none_or(|kind| kind_of(replicas, **id) == kind));
         let lines = listed.map(|(id, client)| {
             client.is_listed = true;
             let Client { name, user, opened_us, last_command: (command, at_us), .. } = &*client;
             let address = if client.address.is_empty() { "?:0" } else { &client.address };
             let [age, idle] = [opened_us, at_us].map(|at_us| self.now_us / SECOND_US - at_us / SECOND_US);
-            let flags = if client.replica.is_some() { 'S' } else { 'N' };
+            let flags = if replicas.contains_key(id) { 'S' } else { 'N' };
             format!(
                 "id={id} addr={address} name={name} age={age} idle={idle} flags={flags} db=0 cmd={command} user={user}\n"
             )
@@ -67,7 +68,7 @@ impl Server {
             filters.chunks_exact(2).all(|filter| match filter {
                 ["ID", wanted] => wanted.parse() == Ok(id),
                 ["USER", user] => client.user == *user,
-                ["TYPE", kind] => client.kind() == *kind,
+                ["TYPE", kind] => kind_of(&self.model.replicas, id) == *kind,
                 _ => true,
             })
         };
@@ -80,8 +81,6 @@ impl Server {
     }
 }
 
-impl Client {
-    fn kind(&self) -> &'static str {
-        if self.replica.is_some() { "replica" } else { "normal" }
-    }
+fn kind_of(replicas: &BTreeMap<u64, Replica<Peer>>, id: u64) -> &'static str {
+    if replicas.contains_key(&id) { "replica" } else { "normal" }
 }

@@ -4,6 +4,7 @@ use super::resp::take_command;
 use super::{Accepted, Data, MIN_REPLICAS, Server};
 use crate::defect::Defect;
 use bytes::Bytes;
+use primacy_redis_model::Refusal;
 use primacy_resp::{Protocol, Value};
 
 /// No server ever has this number of replicas, so the value fences it.
@@ -76,7 +77,7 @@ impl Server {
 
     /// Resumes the clients that waited for the end of a pause.
     pub(super) fn end_pause(&mut self) {
-        self.paused_until_us = 0;
+        self.model.writes.paused_until_us = 0;
         let waiting: Vec<u64> =
             self.clients.iter().filter(|(_, client)| client.waits).map(|(id, _)| *id).collect();
         for id in waiting {
@@ -143,7 +144,7 @@ impl Server {
             }
             ("PUBSUB", [_, channel]) => Value::Array(vec![Value::text(*channel), Value::Number(0)]),
             ("SPUBLISH", [channel, message]) => {
-                if self.is_primary() {
+                if self.model.is_primary() {
                     self.feed(&primacy_resp::command(&[name, channel, message]).into());
                 }
                 Value::Number(0)
@@ -165,7 +166,7 @@ impl Server {
 
     fn write(&mut self, words: &[Bytes], whole: &Bytes) -> CommandResult {
         if self.claims_fenced && words.get(1).is_some_and(|key| key.starts_with(b"primacy:")) {
-            return CommandResult::Answer(Value::error("NOREPLICAS Not enough good replicas to write."));
+            return CommandResult::Answer(Value::error(Refusal::NoReplicas.text()));
         }
         if let Some(refusal) = self.refusal() {
             return CommandResult::Answer(Value::error(refusal));
@@ -179,7 +180,7 @@ impl Server {
         }
         let reply = self.data.write(words).inspect(|_| self.feed(whole));
         if name == "set" {
-            let (replid, end) = (self.replid.clone(), self.offset);
+            let (replid, end) = (self.model.replid.clone(), self.offset);
             self.accepted.push(Accepted { key: words[1].clone(), replid, end, bytes: whole.len() as u64 });
         }
         *self.calls.entry(name).or_default() += 1;
@@ -208,13 +209,13 @@ impl Server {
 
     fn set(&mut self, name: &str, value: &str) {
         if name == MIN_REPLICAS && self.defect == Some(Defect::FenceMadeUp) {
-            self.claims_fenced = value == FENCED && self.is_primary();
+            self.claims_fenced = value == FENCED && self.model.is_primary();
             if self.claims_fenced {
                 return;
             }
         }
         self.conf.settings.insert(name.to_owned(), value.to_owned());
-        self.count_good();
+        self.apply_settings();
     }
 
     fn replconf(&mut self, id: u64, options: &[&str]) -> CommandResult {
@@ -234,7 +235,7 @@ impl Server {
 
     fn psync(&mut self, id: u64, replid: &str, offset: &str) -> CommandResult {
         match self.begin_stream(id, replid, offset.parse().ok()) {
-            Some(refusal) => CommandResult::Answer(Value::error(&refusal)),
+            Some(refusal) => CommandResult::Answer(Value::error(refusal)),
             None => CommandResult::Silent,
         }
     }

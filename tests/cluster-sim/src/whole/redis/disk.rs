@@ -40,7 +40,7 @@ impl Server {
 
     /// What the server's disk has after its end. Without an append-only file that is a dump, or nothing.
     pub(crate) fn kept(&mut self, crash: Crash) -> DiskData {
-        let place = Some((self.replid.clone(), self.offset));
+        let place = Some((self.model.replid.clone(), self.offset));
         let (data, place) = match (self.logs(), crash) {
             (true, Crash::Process) => {
                 (self.files.unwritten_from.take().unwrap_or_else(|| self.data.clone()), None)
@@ -54,7 +54,7 @@ impl Server {
 
     pub(super) fn save(&mut self) {
         self.files.dump =
-            DiskData { data: self.data.clone(), place: Some((self.replid.clone(), self.offset)) };
+            DiskData { data: self.data.clone(), place: Some((self.model.replid.clone(), self.offset)) };
     }
 
     pub(super) fn logs(&self) -> bool {

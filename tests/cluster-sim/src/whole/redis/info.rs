@@ -1,8 +1,9 @@
 //! The output of `INFO` and `ROLE`, in the format of Redis 7.0.
 
+use super::Server;
 use super::boot::Conf;
-use super::{Phase, Server};
 use crate::defect::Defect;
+use primacy_redis_model::Stage;
 use primacy_resp::Value;
 use std::fmt::Write;
 
@@ -47,19 +48,19 @@ impl Server {
 
     /// The offset that a primary reports.
     fn reported_offset(&self) -> u64 {
-        let is_stale = self.defect == Some(Defect::StaleOffset) && self.is_primary();
+        let is_stale = self.defect == Some(Defect::StaleOffset) && self.model.is_primary();
         if is_stale { self.stale_offset } else { self.offset }
     }
 
     /// The reply to `ROLE`. A replica gives only the first word, because nodes read no more.
     pub(super) fn role(&self) -> Value {
-        if !self.is_primary() {
+        if !self.model.is_primary() {
             return Value::Array(vec![Value::text("slave")]);
         }
-        let online = self.clients.values().filter_map(|client| client.replica.as_ref()).filter(|r| r.online);
+        let online = self.model.replicas.values().filter(|r| r.online);
         let replicas = online.map(|r| {
             Value::Array(
-                [r.host.clone(), r.port.to_string(), r.acknowledged.to_string()].map(Value::text).into(),
+                [r.peer.host.clone(), r.peer.port.to_string(), r.acked.to_string()].map(Value::text).into(),
             )
         });
         Value::Array(vec![
@@ -86,40 +87,40 @@ impl Server {
             // Writing to a string cannot fail.
             let _ = write!(text, "{name}:{value}\r\n");
         };
-        match &self.source {
+        match &self.model.source {
             None => say("role", &"master"),
             Some((host, port)) => {
-                let up = self.link.phase == Phase::Up;
+                let up = self.model.stage == Stage::Up;
                 say("role", &"slave");
                 say("master_host", host);
                 say("master_port", port);
                 say("master_link_status", &if up { "up" } else { "down" });
-                say("master_last_io_seconds_ago", &self.unix_s().saturating_sub(self.link.heard_s));
-                say("master_sync_in_progress", &u8::from(self.link.phase == Phase::Copying));
+                say("master_last_io_seconds_ago", &self.unix_s().saturating_sub(self.model.link_heard_s));
+                say("master_sync_in_progress", &u8::from(self.model.stage == Stage::Copying));
                 say("slave_read_repl_offset", &self.read_offset());
                 say("slave_repl_offset", &self.offset);
                 say("slave_read_only", &u8::from(self.conf.text("replica-read-only") != "no"));
             }
         }
-        let replicas = self.clients.values().filter_map(|client| client.replica.as_ref());
+        let replicas = self.model.replicas.values();
         say("connected_slaves", &replicas.clone().count());
         for (number, replica) in replicas.enumerate() {
             let state = if replica.online { "online" } else { "send_bulk" };
             let lag = self.unix_s().saturating_sub(replica.heard_s);
-            let (ip, port, offset) = (&replica.host, replica.port, replica.acknowledged);
+            let (ip, port, offset) = (&replica.peer.host, replica.peer.port, replica.acked);
             let line = format!("ip={ip},port={port},state={state},offset={offset},lag={lag}");
             say(&format!("slave{number}"), &line);
         }
-        let (replid2, second) = match &self.replid2 {
+        let (replid2, second) = match &self.model.replid2 {
             Some((id, offset)) => (id.as_str(), offset.to_string()),
             None => (NO_ID, "-1".to_owned()),
         };
-        say("master_replid", &self.replid);
+        say("master_replid", &self.model.replid);
         say("master_replid2", &replid2);
         say("master_repl_offset", &self.reported_offset());
         say("second_repl_offset", &second);
-        say("repl_backlog_active", &u8::from(self.backlog.is_some()));
-        say("repl_backlog_first_byte_offset", &self.backlog.as_ref().map_or(0, |backlog| backlog.first));
+        say("repl_backlog_active", &u8::from(self.model.backlog_from.is_some()));
+        say("repl_backlog_first_byte_offset", &self.model.backlog_from.map_or(0, |from| from + 1));
         text
     }
 }

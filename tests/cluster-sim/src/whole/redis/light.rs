@@ -1,12 +1,12 @@
 //! The event loop of a [`Server`] on real sockets and in real time. One process can run thousands of these light
 //! servers, where as many processes of Redis would use all the CPU of a small machine.
 
-use super::link::Phase;
 use super::{DiskData, Server};
 use bytes::{Buf, BytesMut};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use primacy_core::Moment;
+use primacy_redis_model::Stage;
 use primacy_runtime::{now, random_u64, sleep_until};
 use primacy_sim::Dice;
 use std::collections::BTreeMap;
@@ -67,7 +67,7 @@ impl Light {
         if let Some((number, dialing)) = &mut self.dialing
             && let Poll::Ready(dialed) = dialing.poll_unpin(cx)
         {
-            if *number == server.link.number && server.link.phase == Phase::Dialing {
+            if *number == server.link.number && server.model.stage == Stage::Dialing {
                 self.link = dialed.ok().map(|socket| (*number, socket));
                 if self.link.is_some() { server.link_opened() } else { server.drop_link() }
             }
@@ -85,8 +85,8 @@ impl Light {
     /// Opens or closes the connection to the source, as the server requires.
     fn tend_link(&mut self) {
         let to = self.server.dial();
-        let link = &self.server.link;
-        self.link.take_if(|(number, _)| link.phase == Phase::Down || *number != link.number);
+        let (link, stage) = (&self.server.link, self.server.model.stage);
+        self.link.take_if(|(number, _)| stage == Stage::Down || *number != link.number);
         if let Some(to) = to {
             let dial =
                 async move { TcpStream::connect(to).await.and_then(|s| s.set_nodelay(true).map(|()| s)) };
@@ -99,10 +99,10 @@ impl Light {
         for id in std::mem::take(&mut self.server.closed) {
             self.sockets.remove(&id);
         }
+        for (id, bytes) in self.server.take_streams() {
+            self.server.clients.entry(id).and_modify(|client| client.output.extend_from_slice(&bytes));
+        }
         for (id, client) in &mut self.server.clients {
-            if let Some(replica) = client.replica.as_mut().filter(|r| r.online && !r.stream.is_empty()) {
-                client.output.extend_from_slice(&replica.stream.split());
-            }
             if let Some(socket) = self.sockets.get_mut(id) {
                 write(socket, cx, &mut client.output);
             }

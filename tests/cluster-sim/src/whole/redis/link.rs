@@ -4,31 +4,15 @@
 use super::resp::{command, take_command, take_line};
 use super::{Data, DiskFault, Server};
 use bytes::{Buf, BytesMut};
-
-/// The progress of the connection to its source.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Phase {
-    /// The server has to connect.
-    #[default]
-    Down,
-    Dialing,
-    /// The replica has sent `PING`.
-    Greeting,
-    /// The replica has sent its password, address and capabilities, and waits for this number of answers.
-    Introducing(u8),
-    /// The replica has sent `PSYNC`.
-    Asking,
-    Copying,
-    Up,
-}
+use primacy_redis_model::Stage;
 
 /// The connection to its source.
 #[derive(Debug, Default)]
 pub(super) struct Link {
-    pub(super) phase: Phase,
+    /// The number of answers that the source has given on this connection before the stream.
+    pub(super) answers: u8,
     pub(super) input: BytesMut,
     pub(super) output: BytesMut,
-    pub(super) heard_s: u64,
     /// Whether a source could continue the history of its data.
     pub(super) can_go_on: bool,
     /// The replication id and the offset of the copy under way.
@@ -42,18 +26,18 @@ pub(super) struct Link {
 impl Server {
     /// The offset up to which it has read the stream, including an incomplete command.
     pub(super) fn read_offset(&self) -> u64 {
-        let begun = if self.link.phase == Phase::Up { self.link.input.len() as u64 } else { 0 };
+        let begun = if self.model.stage == Stage::Up { self.link.input.len() as u64 } else { 0 };
         self.offset + begun
     }
 
     /// The source to connect to now, if there is one.
     pub(super) fn dial(&mut self) -> Option<(String, u16)> {
-        if self.link.phase != Phase::Down || self.now_us < self.link.retry_at_us {
+        if self.model.stage != Stage::Down || self.now_us < self.link.retry_at_us {
             return None;
         }
-        let source = self.source.clone()?;
-        self.link.phase = Phase::Dialing;
-        self.link.heard_s = self.unix_s();
+        let source = self.model.source.clone()?;
+        self.model.stage = Stage::Dialing;
+        self.model.link_heard_s = self.unix_s();
         self.link.number += 1;
         Some(source)
     }
@@ -62,21 +46,20 @@ impl Server {
     /// announces a different history.
     pub(super) fn replicate_from(&mut self, host: &str, port: &str) {
         if host.eq_ignore_ascii_case("no") {
-            if self.source.take().is_some() {
+            if !self.model.is_primary() {
                 self.drop_link();
                 self.link.can_go_on = false;
-                let before = std::mem::replace(&mut self.replid, super::hex_id(&mut self.dice));
-                self.replid2 = Some((before, self.offset + 1));
+                self.model.promote(super::hex_id(&mut self.dice), self.offset);
                 self.disconnect_replicas();
             }
             return;
         }
         let source = (host.to_owned(), port.parse().unwrap_or(0));
-        if self.source.as_ref() == Some(&source) {
+        if self.model.source.as_ref() == Some(&source) {
             return;
         }
-        self.link.can_go_on |= self.source.is_none();
-        self.source = Some(source);
+        self.link.can_go_on |= self.model.source.is_none();
+        self.model.source = Some(source);
         self.drop_link();
         self.link.retry_at_us = 0;
     }
@@ -84,40 +67,40 @@ impl Server {
     /// The connection has ended. The server connects again at once if it was receiving the stream,
     /// otherwise with the next timer.
     pub(super) fn drop_link(&mut self) {
-        if self.link.phase != Phase::Up {
+        if self.model.stage != Stage::Up {
             self.link.retry_at_us = self.cron_at_us;
         }
-        self.link.phase = Phase::Down;
+        self.model.stage = Stage::Down;
         // A command that was read only in part is lost with the connection.
         self.link.input.clear();
         self.link.output.clear();
     }
 
     pub(super) fn link_opened(&mut self) {
-        self.link.phase = Phase::Greeting;
-        self.link.heard_s = self.unix_s();
+        (self.model.stage, self.link.answers) = (Stage::Asking, 0);
+        self.model.link_heard_s = self.unix_s();
         self.link.output.extend_from_slice(&command(&[b"PING"]));
     }
 
     /// The source has sent these bytes.
     pub(super) fn link_received(&mut self, bytes: &[u8]) {
-        self.link.heard_s = self.unix_s();
+        self.model.link_heard_s = self.unix_s();
         self.link.input.extend_from_slice(bytes);
         while self.link_steps() {}
     }
 
     /// Processes the next complete part of the input. Returns false if there is none.
     fn link_steps(&mut self) -> bool {
-        match self.link.phase {
-            Phase::Down | Phase::Dialing => false,
-            Phase::Greeting | Phase::Introducing(_) | Phase::Asking => {
+        match self.model.stage {
+            Stage::Down | Stage::Dialing => false,
+            Stage::Asking => {
                 let Some(line) = take_line(&mut self.link.input) else { return false };
                 self.link_answers(&line);
                 true
             }
-            Phase::Copying => self.take_copy(),
-            Phase::Up if super::transaction::is_unfinished(&self.link.input) => false,
-            Phase::Up => {
+            Stage::Copying => self.take_copy(),
+            Stage::Up if super::transaction::is_unfinished(&self.link.input) => false,
+            Stage::Up => {
                 let Some((words, whole)) = take_command(&mut self.link.input) else { return false };
                 if words.first().is_some_and(|name| name != "PING") {
                     let ignores = self.conf.text("replica-ignore-disk-write-errors") == "yes";
@@ -135,23 +118,24 @@ impl Server {
     }
 
     fn link_answers(&mut self, line: &str) {
-        match self.link.phase {
-            Phase::Greeting => self.introduce(),
-            // The first answer is the one to AUTH.
-            Phase::Introducing(INTRODUCTION) if line.starts_with('-') => self.drop_link(),
-            Phase::Introducing(1) => self.ask(),
-            Phase::Introducing(left) => self.link.phase = Phase::Introducing(left - 1),
-            Phase::Asking | Phase::Down | Phase::Dialing | Phase::Copying | Phase::Up => {
-                let words: Vec<&str> = line.split_whitespace().collect();
-                match words.as_slice() {
-                    ["+CONTINUE", rest @ ..] => self.go_on(rest.first().copied()),
-                    ["+FULLRESYNC", id, offset] => {
-                        self.link.copied = ((*id).to_owned(), offset.parse().unwrap_or(0));
-                        self.link.phase = Phase::Copying;
+        self.link.answers += 1;
+        match self.link.answers {
+            PING_ANSWER => self.introduce(),
+            AUTH_ANSWER if line.starts_with('-') => self.drop_link(),
+            ..CAPABILITIES_ANSWER => {}
+            CAPABILITIES_ANSWER => self.ask(),
+            _ => match line.split_whitespace().collect::<Vec<_>>()[..] {
+                ["+CONTINUE", theirs] => {
+                    if self.model.continue_under(theirs.to_owned(), self.offset) {
+                        self.disconnect_replicas();
                     }
-                    _ => self.drop_link(),
                 }
-            }
+                ["+FULLRESYNC", id, offset] => {
+                    self.link.copied = (id.to_owned(), offset.parse().unwrap_or(0));
+                    self.model.stage = Stage::Copying;
+                }
+                _ => self.drop_link(),
+            },
         }
     }
 
@@ -168,26 +152,12 @@ impl Server {
         for command in say {
             self.link.output.extend_from_slice(&command);
         }
-        self.link.phase = Phase::Introducing(INTRODUCTION);
     }
 
     fn ask(&mut self) {
-        let (id, first) = (self.replid.clone(), (self.offset + 1).to_string());
+        let (id, first) = (self.model.replid.clone(), (self.offset + 1).to_string());
         let (id, first) = if self.link.can_go_on { (id.as_str(), first.as_str()) } else { ("?", "-1") };
         self.link.output.extend_from_slice(&command(&[b"PSYNC", id.as_bytes(), first.as_bytes()]));
-        self.link.phase = Phase::Asking;
-    }
-
-    fn go_on(&mut self, theirs: Option<&str>) {
-        self.link.phase = Phase::Up;
-        if let Some(theirs) = theirs.filter(|theirs| *theirs != self.replid) {
-            let before = std::mem::replace(&mut self.replid, theirs.to_owned());
-            self.replid2 = Some((before, self.offset + 1));
-            self.disconnect_replicas();
-        }
-        if self.backlog.is_none() {
-            self.open_backlog();
-        }
     }
 
     fn take_copy(&mut self) -> bool {
@@ -200,27 +170,28 @@ impl Server {
         self.data = Data::load(file);
         self.link.input.advance(length);
         self.sync_log();
-        (self.replid, self.offset) = self.link.copied.clone();
-        self.replid2 = None;
-        self.open_backlog();
+        self.offset = self.link.copied.1;
+        self.model.load_copy(self.link.copied.0.clone(), self.offset);
+        self.backlog.clear();
         self.disconnect_replicas();
         self.link.can_go_on = true;
-        self.link.phase = Phase::Up;
         self.acknowledge();
         true
     }
 
     /// Sends its offset to the source.
     pub(super) fn acknowledge(&mut self) {
-        if self.link.phase == Phase::Up {
+        if self.model.stage == Stage::Up {
             let offset = self.offset.to_string();
             self.link.output.extend_from_slice(&command(&[b"REPLCONF", b"ACK", offset.as_bytes()]));
         }
     }
 }
 
-/// The number of answers that a replica waits for before `PSYNC`.
-const INTRODUCTION: u8 = 4;
+/// The places of the source's answers before the one to `PSYNC`.
+const PING_ANSWER: u8 = 1;
+const AUTH_ANSWER: u8 = 2;
+const CAPABILITIES_ANSWER: u8 = 5;
 
 /// The file of a copy that has arrived whole, and the length of the copy. Its first line has a size or an end mark.
 fn whole_copy(input: &[u8]) -> Option<(&[u8], usize)> {

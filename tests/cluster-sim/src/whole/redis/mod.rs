@@ -1,12 +1,9 @@
-//! A simulated Redis that speaks the Redis protocol. It follows the behaviour of Redis
-//! 7.0 on which safety rests.
+//! A simulated Redis that speaks the protocol of Redis 7.0: the shared [`Model`], with bytes and keys.
 //!
 //! The problem: the simulation runs the actions, the prober and the witness as they ship only if a server
-//! answers them with the real protocol, backlog, replication ids and whole-second timers. A simplified
-//! model would not test them. The idea: [`Server`] is one process as a value, without IO and without a
+//! answers them with the real protocol. The idea: [`Server`] is one process as a value, without IO and without a
 //! clock of its own. [`process`] moves bytes between the server and its connections, one turn of the event
-//! loop after the other. `tests/sim` models the same rules with messages instead of bytes, because it
-//! needs a thousand runs a second. The scripts of `tests/conformance` hold both models to real servers.
+//! loop after the other.
 //!
 //! This module must not know groups, epochs or leases.
 
@@ -32,10 +29,11 @@ pub(crate) use disk::{DiskData, DiskFault};
 use crate::defect::Defect;
 use boot::Conf;
 use bytes::{Bytes, BytesMut};
-use link::{Link, Phase};
+use link::Link;
+use primacy_redis_model::{Model, Refusal};
 use primacy_sim::Dice;
-use source::{Backlog, Replica};
-use std::collections::BTreeMap;
+use source::Peer;
+use std::collections::{BTreeMap, VecDeque};
 
 const SECOND_US: u64 = 1_000_000;
 
@@ -58,10 +56,6 @@ struct Client {
     name: String,
     /// The host and port under which a replica wants to be listed.
     announced: (String, u16),
-    /// Set once the client has asked for the stream.
-    replica: Option<Replica>,
-    /// The full copy to send once it is ready.
-    copy: Option<Bytes>,
     /// Whether the client's next command waits for the end of a pause.
     waits: bool,
     transaction: transaction::Transaction,
@@ -87,14 +81,11 @@ pub(crate) struct Server {
     /// The microseconds by which its wall clock is past a full second when the run begins.
     skew_us: u64,
     run_id: String,
-    /// The source that it replicates from. None for a primary.
-    source: Option<(String, u16)>,
+    pub(crate) model: Model<String, (String, u16), u64, Peer>,
     link: Link,
-    replid: String,
-    /// The previous replication id, and the first offset that is not part of that history.
-    replid2: Option<(String, u64)>,
     offset: u64,
-    backlog: Option<Backlog>,
+    /// The last part of the stream, kept for replicas that reconnect.
+    backlog: VecDeque<u8>,
     data: Data,
     files: disk::Files,
     /// The number of calls of each command.
@@ -108,13 +99,8 @@ pub(crate) struct Server {
     clients: BTreeMap<u64, Client>,
     /// Connections that the server has closed.
     closed: Vec<u64>,
-    /// The number of replicas with a small lag at the last count.
-    good: u64,
-    paused_until_us: u64,
     cron_at_us: u64,
     cron_loops: u64,
-    /// The server was thawed and has not run its timers yet.
-    first_turn: bool,
     /// The deliberate defect of this server, if there is one.
     defect: Option<Defect>,
     /// The server reports that it is fenced, but accepts writes.
@@ -146,7 +132,7 @@ impl Server {
         let (replid, offset) = kept.place.unwrap_or_else(|| (hex_id(&mut dice), 0));
         let (cron_at_us, skew_us) = (now_us + dice.below(SECOND_US), dice.below(SECOND_US));
         let mut server = Server {
-            source: conf.source.clone(),
+            model: Model::new(conf.source.clone(), replid),
             conf,
             dice,
             now_us,
@@ -154,10 +140,8 @@ impl Server {
             skew_us,
             run_id,
             link: Link { can_go_on: known, ..Link::default() },
-            replid,
-            replid2: None,
             offset,
-            backlog: None,
+            backlog: VecDeque::new(),
             data: kept.data,
             files,
             calls: BTreeMap::new(),
@@ -166,18 +150,28 @@ impl Server {
             has_panicked: false,
             clients: BTreeMap::new(),
             closed: Vec::new(),
-            good: 0,
-            paused_until_us: 0,
             cron_at_us,
             cron_loops: 0,
-            first_turn: false,
             defect,
             claims_fenced: false,
             stale_offset: 0,
             accepted: Vec::new(),
         };
+        server.apply_settings();
         server.sync_log();
         server
+    }
+
+    /// Gives the model the settings that it needs.
+    fn apply_settings(&mut self) {
+        let (conf, now_s, model) = (&self.conf, self.unix_s(), &mut self.model);
+        let lag_max_s = conf.number("min-replicas-max-lag").cast_signed();
+        model.lag_max_s = if self.defect == Some(Defect::SilenceCounts) { i64::MAX } else { lag_max_s };
+        model.writes.min_replicas = if lag_max_s > 0 { conf.number(MIN_REPLICAS) } else { 0 };
+        model.writes.replica_writes = conf.text("replica-read-only") == "no";
+        model.timeout_s = conf.number("repl-timeout").cast_signed();
+        model.backlog_bytes = conf.number("repl-backlog-size");
+        model.count_good(now_s);
     }
 
     /// Sets the time.
@@ -185,50 +179,27 @@ impl Server {
         self.now_us = now_us;
     }
 
-    fn unix_s(&self) -> u64 {
-        (self.now_us + self.skew_us) / SECOND_US
+    fn unix_s(&self) -> i64 {
+        ((self.now_us + self.skew_us) / SECOND_US).cast_signed()
     }
 
     fn is_paused(&self) -> bool {
-        self.now_us < self.paused_until_us
-    }
-
-    /// Whether the server has no source.
-    pub(crate) fn is_primary(&self) -> bool {
-        self.source.is_none()
+        self.model.writes.is_paused(self.now_us)
     }
 
     /// Whether the server would accept a client's write at `now_us`.
     pub(crate) fn is_open(&self, now_us: u64) -> bool {
-        now_us >= self.paused_until_us && self.refusal().is_none()
+        !self.model.writes.is_paused(now_us) && self.refusal().is_none()
     }
 
     /// Why the server would refuse a write. None if it would accept one.
     fn refusal(&self) -> Option<&'static str> {
-        if let Some(error) = self.disk_error() {
-            return Some(error);
-        }
-        let wanted = self.conf.number(MIN_REPLICAS);
-        let counts = wanted > 0 && self.conf.number("min-replicas-max-lag") > 0;
-        if self.is_primary() && counts && self.good < wanted {
-            return Some("NOREPLICAS Not enough good replicas to write.");
-        }
-        let read_only = !self.is_primary() && self.conf.text("replica-read-only") != "no";
-        read_only.then_some("READONLY You can't write against a read only replica.")
-    }
-
-    /// Whether the server accepts writes only because it was frozen: it is in its first turn, or it counts
-    /// acknowledgements that arrived while it was frozen. `deploy/manual/safety.md` names these writes as an
-    /// exception.
-    pub(crate) fn writes_because_of_freeze(&self) -> bool {
-        let replicas = self.clients.values().filter_map(|client| client.replica.as_ref());
-        let late = replicas.filter(|replica| replica.online && replica.heard_late).count() as u64;
-        self.first_turn || (late > 0 && self.good < self.conf.number(MIN_REPLICAS) + late)
+        self.disk_error().or(self.model.refusal().map(Refusal::text))
     }
 
     /// The source that it follows over an established link.
     pub(crate) fn follows(&self) -> Option<&(String, u16)> {
-        self.source.as_ref().filter(|_| self.link.phase == Phase::Up)
+        self.model.source.as_ref().filter(|_| self.model.link_up())
     }
 
     /// The server's data.
@@ -238,13 +209,18 @@ impl Server {
 
     /// The state of the server on one line, for a transcript.
     pub(crate) fn describe(&self) -> String {
-        let role = match &self.source {
+        let role = match &self.model.source {
             None => "primary".to_owned(),
-            Some((host, port)) => format!("of {host}:{port} ({:?})", self.link.phase),
+            Some((host, port)) => format!("of {host}:{port} ({:?})", self.model.stage),
         };
         let m = self.conf.text(MIN_REPLICAS);
-        let id = self.replid.get(..6).unwrap_or_default();
-        format!("{role}, {id}:{}, good {} of {m}, {} keys", self.offset, self.good, self.data.keys.len())
+        let id = self.model.replid.get(..6).unwrap_or_default();
+        format!(
+            "{role}, {id}:{}, good {} of {m}, {} keys",
+            self.offset,
+            self.model.writes.good,
+            self.data.keys.len()
+        )
     }
 
     /// Takes the writes that the server has accepted since the last call.
@@ -254,16 +230,14 @@ impl Server {
 
     /// The server was frozen and resumes.
     pub(crate) fn thawed(&mut self) {
-        self.first_turn = true;
+        self.model.first_turn = true;
     }
 
     /// Closes a connection.
     fn close(&mut self, id: u64) {
-        if let Some(client) = self.clients.remove(&id) {
+        if self.clients.contains_key(&id) {
             self.closed.push(id);
-            if client.replica.is_some() {
-                self.count_good();
-            }
+            self.hung_up(id);
         }
     }
 }

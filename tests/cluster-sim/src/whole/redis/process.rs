@@ -5,13 +5,12 @@
 //! that no replica receives.
 
 use super::Server;
-use super::link::Phase;
 use crate::executor::Executor;
 use crate::net::{Accepted, Net, Socket};
-use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
+use primacy_redis_model::Stage;
 use primacy_sim::Dice;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -117,7 +116,7 @@ impl Process {
             && let Poll::Ready(dialed) = dialing.poll_unpin(cx)
         {
             any = true;
-            let wanted = *number == server.link.number && server.link.phase == Phase::Dialing;
+            let wanted = *number == server.link.number && server.model.stage == Stage::Dialing;
             match dialed {
                 Ok(socket) if wanted => {
                     self.link = Some((*number, socket));
@@ -145,11 +144,11 @@ impl Process {
 
     /// Opens or closes the connection to the source, as the server requires.
     fn tend_link(&mut self, to_dial: Option<String>) {
-        let (number, phase) = {
+        let (number, stage) = {
             let server = self.server();
-            (server.link.number, server.link.phase)
+            (server.link.number, server.model.stage)
         };
-        if phase == Phase::Down || self.link.as_ref().is_some_and(|(held, _)| *held != number) {
+        if stage == Stage::Down || self.link.as_ref().is_some_and(|(held, _)| *held != number) {
             self.link = None;
         }
         if let Some(address) = to_dial {
@@ -177,14 +176,7 @@ impl Process {
 
     /// Sends the new part of the stream to the replicas.
     async fn stream(&mut self) {
-        let due: Vec<(u64, Bytes)> = {
-            let mut server = self.server();
-            let replicas = server.clients.iter_mut().filter_map(|(id, client)| {
-                let replica = client.replica.as_mut().filter(|replica| replica.online)?;
-                (!replica.stream.is_empty()).then(|| (*id, replica.stream.split().freeze()))
-            });
-            replicas.collect()
-        };
+        let due = self.server().take_streams();
         for (id, bytes) in due {
             if self.dice.chance(LONG_TURNS_PERCENT) {
                 let until_us = self.executor.now_us() + self.dice.below(TURN_MAX_US);
