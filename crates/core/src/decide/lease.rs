@@ -8,8 +8,8 @@
 use crate::decide::{short_leases, sync_standby};
 use crate::view::{View, WitnessGrant, WitnessReport, group_entries};
 use crate::{
-    CollectOrdered, Epoch, FencePolicy, Group, GroupSpec, MemberName, Moment, NodeId, Phase, Revision, State,
-    Transition,
+    CollectOrdered, Epoch, FencePolicy, Group, GroupSpec, MemberName, Moment, NodeId, Phase, RepliesOn,
+    Revision, State, Transition,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -99,6 +99,16 @@ pub fn terms(group: &Group) -> Revision {
 /// Whether a node that has `named` these terms may get a lease.
 pub fn knows_terms(group: &Group, named: Revision) -> bool {
     [Revision::default(), named].contains(&terms(group))
+}
+
+/// Whether a node's gates wait for no less than the group needs. A node that asks through another one gets no log. So it may
+/// not know that replies must wait for another site, or that its `copy_node` was replaced.
+pub fn knows_replies_on(group: &Group, on_witness: bool, copy_node: Option<NodeId>) -> bool {
+    match group.replies_on() {
+        RepliesOn::Witness => true,
+        RepliesOn::RemoteCopy(present) => !on_witness && copy_node.is_none_or(|known| known == present),
+        RepliesOn::NoNode => !on_witness && copy_node.is_none(),
+    }
 }
 
 /// Whether a transition is running that makes the primary of `epoch`, unless it is rolled back. Then a lease

@@ -272,6 +272,7 @@ impl Site for SiteService {
                 epoch,
                 witness,
                 on_witness,
+                copy_node: ask.copy_node_id.map(NodeId),
                 sync_since,
                 closed_before,
                 mirrors,

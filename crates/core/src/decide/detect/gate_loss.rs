@@ -67,8 +67,8 @@ pub(crate) fn gates_lose_nothing(
         && has_all_of(&|node| view.remote_copies.contains_key(&(name.clone(), node)))
 }
 
-/// Whether a former copy node may not know of its successor `present`. Behind a cut line it gets leases through a third
-/// node, and its copy goes on releasing replies. Its last report then says nothing about their end.
+/// Whether a former copy node of version 0.5.0 may not know of its successor `present`. Behind a cut line it gets leases through a
+/// third node, and its copy goes on releasing replies. Its last report then says nothing about their end.
 fn may_rely_on_former_copy(group: &Group, view: &View, present: NodeId) -> bool {
     let epoch = group.primary.as_ref().map(|primary| primary.epoch);
     group_entries(&view.remote_copies, &group.spec.name).any(|(key, copy)| {

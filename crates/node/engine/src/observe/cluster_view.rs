@@ -19,8 +19,7 @@ use primacy_core::view::{
     Observation, RemoteCopyReport, SafetyTimes, View, WitnessGrant, WitnessReport,
 };
 use primacy_core::{
-    ActionKey, CollectOrdered, Epoch, GroupName, MemberName, Moment, NodeId, RepliesOn, SiteName, State,
-    Term, WallTime,
+    ActionKey, CollectOrdered, Epoch, GroupName, MemberName, Moment, NodeId, SiteName, State, Term, WallTime,
 };
 use reports::Reports;
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,6 +39,8 @@ pub struct LeaseAsk {
     pub witness: bool,
     /// Whether the node's gates rely on the witness alone, by the state that the node knows.
     pub on_witness: bool,
+    /// The node whose remote copy the gates rely on, by the state that the node knows.
+    pub copy_node: Option<NodeId>,
     /// The [terms](lease::terms) that the node knows.
     pub sync_since: primacy_core::Revision,
     /// When the node last closed its witness, by its own clock.
@@ -239,9 +240,7 @@ impl ClusterView {
             granted.ttl = lease::ttl(state, &leader_state.view);
             for ask in asks {
                 let Some(group) = state.groups.get(&ask.group) else { continue };
-                // A node that asks through another one may not know yet that replies must wait for another
-                // site.
-                let promises_less = (ask.on_witness && group.replies_on() != RepliesOn::Witness)
+                let promises_less = !lease::knows_replies_on(group, ask.on_witness, ask.copy_node)
                     || !lease::knows_terms(group, ask.sync_since);
                 if promises_less || lease::may_grant(group, ask.epoch).is_err() {
                     let view = &mut leader_state.view;

@@ -72,6 +72,8 @@ pub(super) struct LeaseNeed {
     pub(super) witness: bool,
     /// Whether the node's gates release replies once the witness at the primary's site has their writes.
     pub(super) on_witness: bool,
+    /// The node whose remote copy releases them otherwise.
+    pub(super) copy_node: Option<NodeId>,
     /// The [terms](primacy_core::decide::lease::terms) that this node knows.
     pub(super) sync_since: Revision,
     pub(super) length: LeaseLength,
@@ -88,6 +90,7 @@ impl LeaseNeed {
             epoch: self.epoch,
             witness: self.witness,
             on_witness: self.on_witness,
+            copy_node: self.copy_node,
             sync_since: self.sync_since,
             closed_before: leases.stamp(leases.closed_before(group)),
             mirrors: self.mirrors.clone(),
@@ -357,6 +360,7 @@ pub(super) fn request(me: NodeId, asks: &[LeaseAsk], wait: Duration) -> v1::Rene
         epoch: ask.epoch.0,
         witness: ask.witness,
         on_witness: ask.on_witness,
+        copy_node_id: ask.copy_node.map(|node| node.0),
         sync_since_revision: ask.sync_since.0,
         closed_before_us: ask.closed_before.0,
         mirrors: ask.mirrors.iter().map(ToString::to_string).collect(),
@@ -472,6 +476,7 @@ pub(super) fn read(response: v1::RenewResponse, asks: &[LeaseAsk]) -> LeaseGrant
             epoch,
             witness,
             on_witness,
+            copy_node: None,
             sync_since: Revision::default(),
             closed_before,
             mirrors,

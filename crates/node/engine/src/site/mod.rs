@@ -287,7 +287,11 @@ impl SiteServices {
     fn wanted(&self, group: &Group) -> Option<LeaseNeed> {
         let (primary, has_gate) = (group.primary.as_ref()?, self.gates.has(&group.spec.name));
         let witness = primary.witness == Some(self.me) && group.spec.is_redis();
-        let on_witness = has_gate && group.replies_on() == RepliesOn::Witness;
+        let (on_witness, copy_node) = match group.replies_on() {
+            RepliesOn::Witness => (has_gate, None),
+            RepliesOn::RemoteCopy(node) => (false, has_gate.then_some(node)),
+            RepliesOn::NoNode => (false, None),
+        };
         let mirrors = mirrors::mirrored_to(group);
         (witness || !mirrors.is_empty() || has_gate).then_some(LeaseNeed {
             epoch: primary.epoch,
@@ -295,6 +299,7 @@ impl SiteServices {
             length: if group.short_leases().is_some() { LeaseLength::Short } else { LeaseLength::Long },
             witness,
             on_witness,
+            copy_node,
             mirrors,
             switchover: lease::kafka_switchover(group).map(|t| t.epoch),
         })
@@ -316,6 +321,7 @@ impl SiteServices {
             length: LeaseLength::Long,
             witness,
             on_witness,
+            copy_node: None,
             mirrors,
             switchover: None,
         })

@@ -246,13 +246,14 @@ fn a_node_that_knows_a_weaker_durability_than_committed_gets_no_lease() {
         was_async: false,
     });
     cluster_view.begin_leading(Term(3), Moment(1), &state);
-    let granted = |state: &State, on_witness| {
+    let granted_with = |state: &State, on_witness, copy_node| {
         let (closed_before, mirrors) = (Moment(0), vec![]);
         let ask = LeaseAsk {
             group: group(),
             epoch: Epoch(7),
             witness: false,
             on_witness,
+            copy_node,
             sync_since: primacy_core::Revision(0),
             closed_before,
             mirrors,
@@ -260,9 +261,16 @@ fn a_node_that_knows_a_weaker_durability_than_committed_gets_no_lease() {
         };
         cluster_view.grant(NodeId(2), &[ask], Moment(2), state).unwrap().leases.len()
     };
+    let granted = |state: &State, on_witness| granted_with(state, on_witness, None);
     assert_eq!((granted(&state, true), granted(&state, false)), (1, 1));
     state.groups.get_mut(&group()).unwrap().spec.redis_mut().unwrap().durability = Durability::Site;
     assert_eq!((granted(&state, true), granted(&state, false)), (0, 1));
+    state.groups.get_mut(&group()).unwrap().primary.as_mut().unwrap().copy_node = Some(NodeId(3));
+    assert_eq!(
+        [2, 3].map(|known| granted_with(&state, false, Some(NodeId(known)))),
+        [0, 1],
+        "a replaced copy node"
+    );
     state.groups.get_mut(&group()).unwrap().primary.as_mut().unwrap().degraded = true;
     assert_eq!(granted(&state, true), 1);
 }
