@@ -224,7 +224,7 @@ fn kind(rust: &str) -> String {
         word if read("crates/ui/show/src/vocabulary.rs").contains(&format!("\n    {word} {{")) => {
             "string".to_owned()
         }
-        "u64" | "u32" | "i32" | "usize" => "integer".to_owned(),
+        "u64" | "i64" | "u32" | "i32" | "usize" => "integer".to_owned(),
         "f64" => "number".to_owned(),
         "bool" => "boolean".to_owned(),
         "Stamp" => "time".to_owned(),

@@ -12,6 +12,8 @@ unary! {
     BackupsClient:
     /// What lies directly in a folder of a group's backup.
     list_backup(BackupObjectRequest) -> BackupListing, Read, "backup read";
+    /// Asks the node that records a group's backup for a base, or to try objects.
+    ask_recorder(RecorderRequest) -> RecorderState, Repeatable, "backup base";
 }
 
 impl Admin {

@@ -5,7 +5,7 @@ use crate::v1::backup_report::Access;
 use crate::v1::restore_test::Outcome;
 use crate::{WireError, v1};
 use primacy_core::upkeep::backup::BackupStatus;
-use primacy_core::view::{BackupReport, Recording, StoreAccess, StoreView, Trouble};
+use primacy_core::view::{AbandonedBranch, BackupReport, Recording, StoreAccess, StoreView, Trouble};
 use primacy_core::{BackupNotes, BackupSpec, GroupName, NodeId, RestoreTest, TestOutcome, WallTime};
 use std::ops::Range;
 use std::time::Duration;
@@ -102,7 +102,7 @@ impl From<BackupStatus> for v1::BackupStatus {
 
 impl From<Recording> for v1::BackupRecording {
     fn from(
-        Recording { age, source, lag, stored, windows, stored_bytes, has_rival, mut troubles }: Recording,
+        Recording { age, source, lag, stored, windows, stored_bytes, has_rival, mut troubles, abandoned }: Recording,
     ) -> Self {
         Self {
             age_us: us(age),
@@ -116,6 +116,15 @@ impl From<Recording> for v1::BackupRecording {
             standby_trouble: troubles.remove(&Trouble::Standby),
             base_trouble: troubles.remove(&Trouble::Base),
             prune_trouble: troubles.remove(&Trouble::Prune),
+            damage_trouble: troubles.remove(&Trouble::Damage),
+            abandoned: abandoned
+                .into_iter()
+                .map(|AbandonedBranch { replid, until, bytes }| v1::AbandonedBranch {
+                    replid,
+                    until_us: until.0,
+                    bytes,
+                })
+                .collect(),
         }
     }
 }
@@ -129,7 +138,13 @@ impl TryFrom<v1::BackupRecording> for Recording {
             (Trouble::Standby, sent.standby_trouble),
             (Trouble::Base, sent.base_trouble),
             (Trouble::Prune, sent.prune_trouble),
+            (Trouble::Damage, sent.damage_trouble),
         ];
+        let branch = |v1::AbandonedBranch { replid, until_us, bytes }| AbandonedBranch {
+            replid,
+            until: WallTime(until_us),
+            bytes,
+        };
         Ok(Self {
             age: Duration::from_micros(sent.age_us),
             source: optional_parsed(sent.source.as_deref(), "source")?,
@@ -138,6 +153,7 @@ impl TryFrom<v1::BackupRecording> for Recording {
             windows: sent.windows.into_iter().map(time).collect(),
             stored_bytes: sent.stored_bytes,
             has_rival: sent.has_rival,
+            abandoned: sent.abandoned.into_iter().map(branch).collect(),
             troubles: troubles.into_iter().filter_map(|(trouble, why)| Some((trouble, why?))).collect(),
         })
     }

@@ -65,7 +65,7 @@ const PERMITTED: &[(&str, &str)] = &[
         "cli",
         "core client config node node-api wire tls redis sentinel show testbed backup-store backup-restore",
     ),
-    ("bench", "testbed wan client core wire kafka kafka-mirror cluster-sim web"),
+    ("bench", "testbed wan client core wire kafka kafka-mirror backup-store cluster-sim web"),
     ("chaos", "testbed wan client core wire tls"),
     ("fuzz", "core runtime wire storage resp redis sentinel kafka kafka-gate redis-gate config backup-store"),
     ("features", ""),

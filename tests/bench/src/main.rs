@@ -136,6 +136,10 @@ enum Subject {
     BackupRestore,
     /// The pause for clients in a restore in place.
     BackupInPlace,
+    /// The bytes that undoing a command of a minute ago reads, with an hour and with a week in the store.
+    BackupSearch,
+    /// The gaps of a backup whose store refuses or ignores some requests.
+    BackupFlaky,
     /// What the backup adds to a build.
     BackupBuild,
     /// Replies that wait for another site.
@@ -254,6 +258,8 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::BackupGaps => Box::pin(backup::gaps(binary, plan)).await,
         Subject::BackupRestore => Box::pin(backup::restore::large(binary, plan)).await,
         Subject::BackupInPlace => Box::pin(backup::restore::pause(binary, plan)).await,
+        Subject::BackupSearch => Box::pin(backup::bad_day::search(binary, plan)).await,
+        Subject::BackupFlaky => Box::pin(backup::bad_day::flaky(binary, plan)).await,
         Subject::BackupBuild => backup::build::figures(),
         Subject::Site => site::figures(binary, plan),
         Subject::Kafka => kafka::figures(plan).await,

@@ -41,6 +41,10 @@ pub(crate) struct BackupPlan {
     pub(crate) changes: usize,
     /// The restored data. Four servers hold it at once.
     pub(crate) megabytes: u64,
+    /// The age of a store that is searched.
+    pub(crate) days: u64,
+    /// How long a store fails now and then.
+    pub(crate) flaky_for: Duration,
 }
 
 /// The amount of mirrored data.
@@ -108,7 +112,12 @@ impl Plan {
             },
             benchmark: BenchmarkPlan { rounds: 4, pipelined: 400_000, single: 20_000, far: 40 },
             kafka: KafkaPlan { rounds: 3, records: 1_000_000, lag_seconds: 8, site_losses: 20 },
-            backup: BackupPlan { changes: 100, megabytes: 1_000 },
+            backup: BackupPlan {
+                changes: 100,
+                megabytes: 1_000,
+                days: 7,
+                flaky_for: Duration::from_mins(10),
+            },
         }
     }
 
@@ -139,7 +148,7 @@ impl Plan {
             },
             benchmark: BenchmarkPlan { rounds: 1, pipelined: 100_000, single: 5_000, far: 20 },
             kafka: KafkaPlan { rounds: 1, records: 200_000, lag_seconds: 3, site_losses: 2 },
-            backup: BackupPlan { changes: 4, megabytes: 20 },
+            backup: BackupPlan { changes: 4, megabytes: 20, days: 1, flaky_for: Duration::from_secs(10) },
         }
     }
 }

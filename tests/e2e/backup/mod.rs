@@ -1,5 +1,6 @@
 //! The backup in whole deployments: through faults, beside the fence, and in the displays.
 
+mod bad_day;
 mod bucket;
 mod fence;
 mod moments;

@@ -16,7 +16,7 @@ async fn apply(d: &Deployment, lines: &str) {
     harness::ok(d, &format!("apply -f {}", file.display())).await;
 }
 
-fn files(directory: &Path) -> Vec<PathBuf> {
+pub(super) fn files(directory: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
     entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }

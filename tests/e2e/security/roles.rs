@@ -23,10 +23,11 @@ enum Who {
 }
 
 /// The least caller of each route.
-const ROUTES: [(Who, &str); 9] = [
+const ROUTES: [(Who, &str); 10] = [
     (Who::Viewer, "Series/ReadSeries Admin/Clients Restores/GetRestore"),
     (Who::Admin, "Restores/PlanRestore Restores/StartRestore Restores/CancelRestore"),
-    (Who::Node, "Restores/PlanRestoreHere Restores/ReportRestore"),
+    (Who::Node, "Restores/PlanRestoreHere Restores/ReportRestore Backups/AskRecorderHere"),
+    (Who::Operator, "Backups/AskRecorder"),
     (Who::Node, "Series/CopySeries Site/ReportBackups Site/RecordRead"),
     (Who::Plain, "/primary/{group} /standby/{group} /ready/{group} /healthz /readyz"),
     (

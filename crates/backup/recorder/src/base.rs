@@ -1,18 +1,25 @@
 //! Takes a base over a connection of its own, while the stream goes on. It holds one part in memory.
+//!
+//! A standby that sends without a file drops a reader that stalls for its `repl-timeout`. So the base asks for a file where the
+//! standby has a disk. Otherwise it goes on reading slowly while the store keeps a part waiting.
 
 use crate::Standby;
 use crate::session::{BUFFER_BYTES_MAX, Info, Session};
 use crate::shared::Shared;
 use anyhow::{Context, Result};
-use primacy_backup_store::{Base, BaseInfo, BaseWriter, PAYLOAD_BYTES_MAX, buffer_capacity};
+use primacy_backup_store::{Base, BaseInfo, BaseWriter, PAYLOAD_BYTES_MAX, ServerVersion, buffer_capacity};
 use primacy_base::Position;
 use primacy_runtime::{timeout, wall};
+use std::collections::VecDeque;
+use std::pin::pin;
 use std::time::Duration;
 
 /// A server is silent while it forks.
 const PATIENCE: Duration = Duration::from_mins(1);
 /// How long a base waits for the stream that leads to it.
 const STREAM_WAIT: Duration = Duration::from_secs(10);
+/// With the `repl-timeout` that the nodes set, so many further parts last for two minutes.
+const WAITING_PARTS_MAX: usize = 12;
 /// The fields about replication lie within the first bytes of an RDB file.
 const HEAD_BYTES: usize = 512;
 
@@ -26,20 +33,36 @@ enum End {
 pub(crate) async fn take(shared: &Shared, standby: &Standby) -> Result<Base> {
     let (backup, source) = (&shared.backup, shared.source.lock().clone());
     let mut session = Session::open(standby).await?;
-    let databases = session.setting("databases").await?.unwrap_or_default();
-    let mut info = BaseInfo { databases, ..describe(&session.info("default").await?) };
+    let mut info = describe(&session.info("default").await?);
+    // In cluster mode, Valkey takes the number of its databases from the second setting.
+    for name in ["databases", "cluster-databases"] {
+        info.databases = info.databases.max(session.setting(name).await?.unwrap_or_default());
+    }
+    info.clock_ahead_ms = shared.state.lock().clock_ahead_ms;
+    let dropped_after = Duration::from_secs(session.setting("repl-timeout").await?.unwrap_or(60).into());
     let offset_bytes = request(&mut session, &source.replid).await?;
     let time = wall();
     shared.state.lock().flush_through = Some(offset_bytes);
     let mut writer = BaseWriter::new(source.epoch, Position { replid: source.replid, offset_bytes }, time);
+    shared.state.lock().base_folder = Some(writer.folder());
     let line = session.line().await?;
     let mut end = End::parse(&line).with_context(|| format!("it sends {line:?} instead of its data"))?;
     let mut part = end.next_part(&mut session).await?;
     (info.rdb_version, info.database) =
         read_head(&part).context("its data does not begin like an RDB file of a standby")?;
+    let mut waiting = VecDeque::new();
     while !part.is_empty() {
-        backup.put(&writer.seal(backup, part.into()).await?).await?;
-        part = end.next_part(&mut session).await?;
+        let sealed = writer.seal(backup, part.into()).await?;
+        let mut upload = pin!(backup.put(&sealed));
+        while timeout(dropped_after / 2, &mut upload).await.ok().transpose()?.is_none() {
+            if matches!(end, End::Marker(_)) && waiting.len() < WAITING_PARTS_MAX {
+                waiting.push_back(end.next_part(&mut session).await?);
+            }
+        }
+        part = match waiting.pop_front() {
+            Some(part) => part,
+            None => end.next_part(&mut session).await?,
+        };
     }
     drop(session);
     let has_arrived = || {
@@ -63,6 +86,11 @@ pub(crate) async fn take(shared: &Shared, standby: &Standby) -> Result<Base> {
 /// Makes the standby fork, and returns the offset of its snapshot.
 async fn request(session: &mut Session, replid: &str) -> Result<u64> {
     session.demand(&["REPLCONF", "rdb-only", "1"]).await?;
+    let has_disk = session.setting_text("appendonly").await?.is_some_and(|text| text == "yes")
+        || session.setting_text("save").await?.is_some_and(|times| !times.is_empty());
+    if !has_disk {
+        session.demand(&["REPLCONF", "capa", "eof"]).await?;
+    }
     let ping_period = session.ping_period().await?;
     session.current_standby_of(replid, ping_period).await?;
     session.send(&["PSYNC", "?", "-1"]).await?;
@@ -109,7 +137,7 @@ impl End {
 }
 
 fn describe(info: &Info) -> BaseInfo {
-    let server = if info.text("valkey_version").is_some() { "valkey" } else { "redis" };
+    let ServerVersion { server, version } = info.server_version();
     let first = |text: &str, name: &str| Some(text.split(',').next()?.strip_prefix(name)?.to_owned());
     let databases = info.fields().filter_map(|(field, text)| {
         Some((field.strip_prefix("db")?.parse::<u32>().ok()?, first(text, "keys=")?.parse::<u64>().ok()?))
@@ -117,8 +145,8 @@ fn describe(info: &Info) -> BaseInfo {
     let (used_databases, keys): (Vec<u32>, Vec<u64>) = databases.unzip();
     let number = |name| info.number(name).unwrap_or_default();
     BaseInfo {
-        server: server.to_owned(),
-        version: info.text(&format!("{server}_version")).unwrap_or_default().to_owned(),
+        server,
+        version,
         used_databases,
         keys: keys.into_iter().fold(0, u64::saturating_add),
         memory_bytes: number("used_memory").saturating_sub(number("mem_total_replication_buffers")),

@@ -1,11 +1,12 @@
 //! Keeps the catalogue current, and takes a base when one is due.
 //!
-//! One is due daily, after a gap, and when the stream has outgrown both the last base and 64 MiB, at most every ten
+//! One is due daily, after a gap or damage, and when the stream has outgrown both the last base and 64 MiB, at most every ten
 //! minutes.
 
+use crate::leftovers::Unfinished;
 use crate::shared::{Job, Shared};
 use crate::{Options, Standby, Trouble, base};
-use primacy_backup_store::{Base, Result};
+use primacy_backup_store::{Base, Damage, Result};
 use primacy_base::{Moment, WallTime};
 use primacy_runtime::{now, timeout, wall};
 use std::sync::Arc;
@@ -26,14 +27,16 @@ const OUTGROWN_AGE_MIN: Duration = Duration::from_mins(10);
 struct Keeper {
     shared: Arc<Shared>,
     options: Options,
-    /// The bases that did not open.
-    unusable: Vec<String>,
+    damage: Damage,
+    unfinished: Unfinished,
     checked_at: Option<Moment>,
     started_at: WallTime,
     rivals_due_at: Moment,
     /// The name of a base that another owner has stored. Readers without this cluster would not use it for its stream.
     foreign_base: Option<String>,
     served_requests: u64,
+    /// A new request does not wait for the pause after a failure.
+    attempted_requests: u64,
     attempted_at: Moment,
     pause: Duration,
 }
@@ -43,12 +46,14 @@ pub(crate) async fn run(shared: Arc<Shared>, options: Options) {
     let mut keeper = Keeper {
         shared,
         options,
-        unusable: vec![],
+        damage: Damage::default(),
+        unfinished: Unfinished::default(),
         checked_at: None,
         started_at: wall(),
         rivals_due_at: now(),
         foreign_base: None,
         served_requests: 0,
+        attempted_requests: 0,
         attempted_at,
         pause,
     };
@@ -71,7 +76,10 @@ impl Keeper {
         if self.needs_listing() {
             self.list().await?;
         }
-        while self.checked_at.is_none_or(|at| now().since(at) > CHECK_EVERY)
+        if self.unfinished.is_due() {
+            self.look_for_leftovers().await?;
+        }
+        if self.checked_at.is_none_or(|at| now().since(at) > CHECK_EVERY)
             && let Some(base) = self.present_base()
         {
             match self.shared.backup.base_info(&base).await {
@@ -80,8 +88,7 @@ impl Keeper {
                     (self.foreign_base, self.checked_at) = ((!is_own).then(|| base.name()), Some(now()));
                 }
                 Err(error) if error.object().is_some() => {
-                    tracing::warn!(group = %self.shared.backup.group(), %error, "the backup cannot use a base");
-                    self.unusable.push(base.name());
+                    self.shared.state.lock().suspects.insert(base.name());
                     self.list().await?;
                 }
                 Err(error) => return Err(error),
@@ -112,19 +119,47 @@ impl Keeper {
             .is_none_or(|at| now().since(at) > LIST_EVERY || (!has_base && at < state.chain_began_at))
     }
 
-    async fn list(&self) -> Result<()> {
-        {
+    async fn list(&mut self) -> Result<()> {
+        let suspects = {
             let mut state = self.shared.state.lock();
             (state.listed_at, state.unlisted) = (Some(now()), Some(Vec::new()));
-        }
-        let listed = self.shared.with_present_branches().catalogue_without(&self.unusable).await;
+            std::mem::take(&mut state.suspects)
+        };
+        let backup = self.shared.with_present_branches();
+        let listed = async {
+            self.look_for_leftovers().await?;
+            backup.survey(&mut self.damage, &suspects).await
+        };
+        let listed = listed.await;
         let mut state = self.shared.state.lock();
         let unlisted = state.unlisted.take().unwrap_or_default();
-        let mut catalogue = listed.inspect_err(|_| state.listed_at = None)?;
+        let mut catalogue = listed.inspect_err(|_| {
+            state.listed_at = None;
+            state.suspects.extend(suspects);
+        })?;
         for segment in unlisted {
             catalogue.add_segment(segment);
         }
-        state.catalogue = Some(catalogue);
+        let faults = self.damage.faults(&catalogue);
+        (state.catalogue, state.unusable) = (Some(catalogue), self.damage.unusable());
+        drop(state);
+        match &faults[..] {
+            [] => self.shared.works(Job::Survey),
+            [only] => self.shared.fails(Job::Survey, Trouble::Damage, &only.to_string()),
+            [first, rest @ ..] => self.shared.fails(
+                Job::Survey,
+                Trouble::Damage,
+                &format!("{first}, and {} more cannot be used", rest.len()),
+            ),
+        }
+        Ok(())
+    }
+
+    async fn look_for_leftovers(&mut self) -> Result<()> {
+        let own = self.shared.state.lock().base_folder.clone();
+        self.unfinished.look(&self.shared.backup, own).await?;
+        let mut state = self.shared.state.lock();
+        (state.unfinished_bytes, state.leftovers) = (self.unfinished.bytes(), self.unfinished.failed());
         Ok(())
     }
 
@@ -161,8 +196,10 @@ impl Keeper {
                     || self.foreign_base == Some(base.name())
                     || (age >= OUTGROWN_AGE_MIN && stream_bytes > base.rdb_bytes.max(OUTGROWN_BYTES_MIN))
             });
-        let is_ready =
-            is_listed && !state.is_failing(Job::Upload) && now().since(self.attempted_at) >= self.pause;
+        let store_works = !state.is_failing(Job::Upload) && self.shared.backup.trouble().is_none();
+        let may_try =
+            state.base_requests > self.attempted_requests || now().since(self.attempted_at) >= self.pause;
+        let is_ready = is_listed && store_works && may_try;
         let standby = state.reading.clone().filter(|_| is_due && is_ready);
         drop(state);
         if !is_due {
@@ -172,7 +209,7 @@ impl Keeper {
     }
 
     async fn take_base(&mut self, standby: &Standby) {
-        let requests = {
+        self.attempted_requests = {
             let mut state = self.shared.state.lock();
             state.is_taking_base = true;
             state.base_requests
@@ -185,13 +222,16 @@ impl Keeper {
                 if let Some(catalogue) = &mut self.shared.state.lock().catalogue {
                     catalogue.add_base(base);
                 }
-                (self.served_requests, self.pause) = (requests, Duration::ZERO);
+                (self.served_requests, self.pause) = (self.attempted_requests, Duration::ZERO);
             }
             Err(why) => {
                 let trouble =
                     if why.is::<primacy_backup_store::Error>() { Trouble::Store } else { Trouble::Base };
                 self.shared.fails(Job::TakeBase, trouble, &format!("no base from {}: {why}", standby.name));
                 self.pause = (2 * self.pause).clamp(TICK / 2, PAUSE_MAX);
+                if self.look_for_leftovers().await.is_err() {
+                    self.shared.state.lock().listed_at = None;
+                }
             }
         }
         self.attempted_at = now();

@@ -10,6 +10,7 @@
 mod base;
 mod cutter;
 mod keeper;
+mod leftovers;
 mod reader;
 mod session;
 mod shared;
@@ -23,7 +24,7 @@ pub use source::{Connection, Dial, Source, Standby};
 use futures::future::BoxFuture;
 use primacy_backup_store::Backup;
 use primacy_runtime::{Task, spawn};
-use shared::Shared;
+use shared::{Job, Shared};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -75,16 +76,29 @@ impl Recorder {
         self.shared.status()
     }
 
+    /// The failed bases whose parts are still in the store. The recorder deletes nothing.
+    pub fn leftovers(&self) -> Vec<String> {
+        self.shared.state.lock().leftovers.clone()
+    }
+
     /// Asks for a base that begins after this call.
     pub fn take_base(&self) {
         self.shared.state.lock().base_requests += 1;
+        self.shared.works(Job::TakeBase);
         self.shared.wake_keeper.notify_one();
     }
 
-    /// Lists the store again, as is needed after pruning.
-    pub fn relist(&self) {
-        self.shared.state.lock().listed_at = None;
+    /// Lists the store again, and tries these objects and all that were unusable. That is also needed after pruning.
+    pub fn survey(&self, suspects: Vec<String>) {
+        let mut state = self.shared.state.lock();
+        state.suspects.extend(suspects);
+        state.listed_at = None;
         self.shared.wake_keeper.notify_one();
+    }
+
+    /// Says how far this clock is ahead of those of the other nodes. The next objects keep that.
+    pub fn note_clock(&self, ahead_ms: Option<i64>) {
+        self.shared.state.lock().clock_ahead_ms = ahead_ms;
     }
 
     /// Stores what was read. That takes as long as the store refuses.

@@ -7,6 +7,7 @@ use crate::source::CONNECT_LIMIT;
 use crate::{Connection, Standby};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::{Buf, BufMut, BytesMut};
+use primacy_backup_store::ServerVersion;
 use primacy_base::Position;
 use primacy_resp::{Decoder, Limits, Value, command, info};
 use primacy_runtime::{Stream, timeout};
@@ -38,10 +39,10 @@ pub(crate) struct Session {
 pub(crate) struct Info(String);
 
 impl Session {
-    /// Logs in, and says what kind of replica this is.
-    pub(crate) async fn open(standby: &Standby) -> Result<Session> {
+    /// A connection for questions.
+    pub(crate) async fn log_in(member: &Standby) -> Result<Session> {
         let Connection { stream, login } =
-            timeout(2 * CONNECT_LIMIT, (standby.dial)()).await.context("no connection")??;
+            timeout(2 * CONNECT_LIMIT, (member.dial)()).await.context("no connection")??;
         let mut session = Session { stream, buffer: BytesMut::new(), patience: CONNECT_LIMIT };
         if !login.is_empty() {
             let words: Vec<&str> = std::iter::once("AUTH").chain(login.iter().map(String::as_str)).collect();
@@ -49,9 +50,15 @@ impl Session {
             ensure!(!matches!(session.ask(&words).await?, Value::Error(_)), "it refuses the login");
         }
         session.ask(&["CLIENT", "SETNAME", CLIENT_NAME]).await?;
+        Ok(session)
+    }
+
+    /// Logs in, and says what kind of replica this is.
+    pub(crate) async fn open(standby: &Standby) -> Result<Session> {
+        let mut session = Session::log_in(standby).await?;
         // A standby that exits would wait for this reader, which acknowledges nothing during a base.
         session.ask(&["CONFIG", "SET", "shutdown-timeout", "0"]).await?;
-        session.demand(&["REPLCONF", "ip-address", CLIENT_NAME, "capa", "eof", "capa", "psync2"]).await?;
+        session.demand(&["REPLCONF", "ip-address", CLIENT_NAME, "capa", "psync2"]).await?;
         // Without the reader's version, Valkey writes an old format and fails on a hash field that expires.
         if let Some(version) = session.info("server").await?.text("valkey_version") {
             session.ask(&["REPLCONF", "version", version]).await?;
@@ -89,9 +96,13 @@ impl Session {
 
     /// A number of the configuration, if the server tells it.
     pub(crate) async fn setting(&mut self, name: &str) -> Result<Option<u32>> {
+        Ok(self.setting_text(name).await?.and_then(|number| number.parse().ok()))
+    }
+
+    pub(crate) async fn setting_text(&mut self, name: &str) -> Result<Option<String>> {
         let Value::Array(pair) = self.ask(&["CONFIG", "GET", name]).await? else { return Ok(None) };
-        let [_, Value::Bulk(number)] = &pair[..] else { return Ok(None) };
-        Ok(String::from_utf8_lossy(number).parse().ok())
+        let [_, Value::Bulk(text)] = &pair[..] else { return Ok(None) };
+        Ok(Some(String::from_utf8_lossy(text).into_owned()))
     }
 
     pub(crate) async fn demand(&mut self, words: &[&str]) -> Result<Value> {
@@ -165,6 +176,12 @@ impl Info {
 
     pub(crate) fn number(&self, name: &str) -> Option<u64> {
         info::offset(self.text(name)?)
+    }
+
+    pub(crate) fn server_version(&self) -> ServerVersion {
+        let server = if self.text("valkey_version").is_some() { "valkey" } else { "redis" };
+        let version = self.text(&format!("{server}_version")).unwrap_or_default().to_owned();
+        ServerVersion { server: server.to_owned(), version }
     }
 
     /// The last byte that the server had of its previous history.

@@ -2,9 +2,9 @@
 
 use crate::{Source, Standby};
 use parking_lot::Mutex;
-use primacy_backup_store::{Backup, Catalogue, Segment, Window};
+use primacy_backup_store::{Backup, Branch, Catalogue, Segment, Window};
 use primacy_base::{MemberName, Moment, Position, WallTime};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::Notify;
 
 /// The state of a recording.
@@ -24,8 +24,12 @@ pub struct Status {
     pub last_base: Option<WallTime>,
     /// Whether a base is under way.
     pub is_taking_base: bool,
-    /// The size of the backup.
+    /// The size of the backup, with what failed bases have left.
     pub stored_bytes: u64,
+    /// The objects and chains that cannot be used.
+    pub unusable: Vec<String>,
+    /// The earlier branches whose end can be restored, and is not known to be a part of the next one.
+    pub abandoned: Vec<Branch>,
     /// Whether another history of the group is written into the store beside this one.
     pub has_rival: bool,
     /// What fails at present, and why.
@@ -43,6 +47,8 @@ pub enum Trouble {
     Store,
     /// A base failed.
     Base,
+    /// Objects are damaged or missing, or their key is.
+    Damage,
 }
 
 /// Each has at most one trouble. The words of a later one are more exact.
@@ -52,6 +58,7 @@ pub(crate) enum Job {
     List,
     TakeBase,
     Upload,
+    Survey,
 }
 
 pub(crate) struct Shared {
@@ -81,6 +88,14 @@ pub(crate) struct State {
     pub(crate) unlisted: Option<Vec<Segment>>,
     pub(crate) base_requests: u64,
     pub(crate) is_taking_base: bool,
+    /// The folder of the last base that this recorder has begun.
+    pub(crate) base_folder: Option<String>,
+    /// The objects that the next listing tries.
+    pub(crate) suspects: BTreeSet<String>,
+    pub(crate) unusable: Vec<String>,
+    pub(crate) unfinished_bytes: u64,
+    pub(crate) leftovers: Vec<String>,
+    pub(crate) clock_ahead_ms: Option<i64>,
     pub(crate) has_rival: bool,
     /// The stream is to be stored up to a new base, even if it has only pings.
     pub(crate) flush_through: Option<u64>,
@@ -138,8 +153,23 @@ impl Shared {
             last_base: catalogue.and_then(|catalogue| catalogue.bases().last()).map(|base| base.time),
             is_taking_base: state.is_taking_base,
             has_rival: state.has_rival,
-            stored_bytes: catalogue.map_or(0, Catalogue::stored_bytes),
-            troubles: state.troubles.values().cloned().collect(),
+            stored_bytes: catalogue.map_or(0, Catalogue::stored_bytes) + state.unfinished_bytes,
+            unusable: state.unusable.clone(),
+            abandoned: catalogue.map(abandoned).unwrap_or_default(),
+            troubles: state
+                .troubles
+                .values()
+                .cloned()
+                .chain(self.backup.trouble().map(|why| (Trouble::Store, why)))
+                .collect(),
         }
     }
+}
+
+fn abandoned(catalogue: &Catalogue) -> Vec<Branch> {
+    let mut branches = catalogue.branches();
+    branches.pop();
+    branches
+        .retain(|it| (it.abandoned_bytes > 0 || !it.is_continued) && catalogue.base_for(&it.end).is_some());
+    branches
 }

@@ -18,11 +18,13 @@ pub struct Source {
     pub replid: String,
     /// The lineages that promotions began, in any order.
     pub lineages: Vec<Lineage>,
+    /// The primary. The recorder asks it only for its version.
+    pub primary: Option<Standby>,
     /// The best first. All are tried before a gap is accepted.
     pub standbys: Vec<Standby>,
 }
 
-/// A member that is not the primary.
+/// A member of the group.
 #[derive(Clone)]
 pub struct Standby {
     /// The name of the member.

@@ -1,10 +1,11 @@
 //! Stores the cuts in their order, and repeats each until the store takes it. So a chain has no holes.
 
-use crate::Trouble;
 use crate::cutter::Cutter;
+use crate::session::Session;
 use crate::shared::{Job, Shared};
-use primacy_backup_store::{ChainWriter, Cut, Error, Mark, Segment, Timing};
-use primacy_runtime::{now, sleep};
+use crate::{Standby, Trouble};
+use primacy_backup_store::{ChainWriter, Cut, Error, Mark, Segment, ServerVersion, Timing};
+use primacy_runtime::{now, sleep, timeout};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -14,6 +15,7 @@ const QUEUE_BYTES: usize = 9 << 20;
 /// What a cut counts for at least.
 const CUT_BYTES_MIN: usize = 4 << 10;
 const RETRY_AFTER: Duration = Duration::from_millis(500);
+const VERSION_WITHIN: Duration = Duration::from_secs(1);
 
 pub(crate) struct Queue {
     room: Arc<Semaphore>,
@@ -21,7 +23,8 @@ pub(crate) struct Queue {
 }
 
 enum Upload {
-    Chain(Box<ChainWriter>),
+    /// With the primary that writes its stream.
+    Chain(Box<ChainWriter>, Option<Standby>),
     Cut(Cut, OwnedSemaphorePermit),
 }
 
@@ -32,9 +35,9 @@ pub(crate) fn new(shared: Arc<Shared>) -> (Queue, impl Future<Output = ()>) {
 }
 
 impl Queue {
-    /// The next cuts belong to this chain.
-    pub(crate) fn begin(&self, writer: ChainWriter) {
-        self.send(Upload::Chain(Box::new(writer)));
+    /// The next cuts belong to this chain. The writer keeps the version that it has if the primary does not tell its own.
+    pub(crate) fn begin(&self, writer: ChainWriter, primary: Option<Standby>) {
+        self.send(Upload::Chain(Box::new(writer), primary));
     }
 
     /// Waits for room, and only then cuts. So it can be cancelled.
@@ -64,15 +67,24 @@ async fn run(shared: Arc<Shared>, mut uploads: mpsc::UnboundedReceiver<Upload>) 
     let mut chain = None;
     while let Some(upload) = uploads.recv().await {
         match upload {
-            Upload::Chain(writer) => chain = Some(writer),
+            Upload::Chain(mut writer, primary) => {
+                writer.primary =
+                    timeout(VERSION_WITHIN, version_of(primary)).await.ok().flatten().or(writer.primary);
+                chain = Some(writer);
+            }
             Upload::Cut(cut, _room) => {
                 let Some(writer) = &mut chain else { continue };
+                writer.clock_ahead_ms = shared.state.lock().clock_ahead_ms;
                 let live = cut.marks.iter().rfind(|mark| mark.timing == Timing::Live).copied();
                 let segment = store(&shared, writer, cut).await;
                 note(&shared, segment, live);
             }
         }
     }
+}
+
+async fn version_of(member: Option<Standby>) -> Option<ServerVersion> {
+    Some(Session::log_in(&member?).await.ok()?.info("server").await.ok()?.server_version())
 }
 
 async fn store(shared: &Shared, writer: &mut ChainWriter, cut: Cut) -> Segment {

@@ -146,7 +146,13 @@ impl Group {
             Standby { name, dial: Arc::new(log_in) }
         };
         let (epoch, standbys) = (Epoch(self.lineages.len() as u64), standbys.iter().map(standby).collect());
-        Source { epoch, replid: self.replid.clone(), lineages: self.lineages.clone(), standbys }
+        Source {
+            epoch,
+            replid: self.replid.clone(),
+            lineages: self.lineages.clone(),
+            primary: None,
+            standbys,
+        }
     }
 
     pub(crate) async fn record(&self, standbys: &[usize]) -> Recorder {

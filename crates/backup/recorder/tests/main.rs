@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod group;
+mod stalled_base;
 
 use group::{Group, PATIENCE, run, until};
 use primacy_backup_recorder::{Source, Trouble};
@@ -120,7 +121,11 @@ async fn long_values_transactions_and_bases_may_be_larger_than_an_object() {
     let (time, digest) = group.moment(&recorder).await;
     assert_eq!(group.digest_at(time).await, digest);
     for diskless in ["no", "yes"] {
-        run(&group.servers[1], &format!("CONFIG SET rdbcompression no repl-diskless-sync {diskless}")).await;
+        run(
+            &group.servers[1],
+            &format!("CONFIG SET rdbcompression no save  appendonly no repl-diskless-sync {diskless}"),
+        )
+        .await;
         let before = recorder.status().last_base;
         recorder.take_base();
         let base = until(&recorder, "a base", |status| status.last_base > before).await.last_base;
@@ -199,7 +204,7 @@ async fn long_pings_are_not_uploaded_a_stall_is_noted_a_primary_is_not_read_and_
     assert_eq!(group.primary().command_count("psync", "calls").await.unwrap(), attached);
 
     std::fs::rename(group.store().join("features"), group.store().join("removed")).unwrap();
-    recorder.relist();
+    recorder.survey(Vec::new());
     recorder.follow(group.source(&[2]));
     let latest = wait_for("a new base", PATIENCE, async || Ok(group.backup.catalogue().await?.latest()?))
         .await
@@ -225,7 +230,7 @@ async fn long_an_idle_backup_stays_current_when_the_base_of_another_recorder_rep
     other.stop().await;
     let pruned = group.backup.prune(Duration::ZERO, wall(), Execution::Real).await.unwrap();
     assert!(pruned.bases > 0);
-    recorder.relist();
+    recorder.survey(Vec::new());
     until(&recorder, "the listing", |status| status.last_base == newest).await;
     let listed_at = wall();
     until(&recorder, "a current backup", |status| status.complete_until > Some(listed_at)).await;

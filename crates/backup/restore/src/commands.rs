@@ -117,6 +117,12 @@ impl<'a> Command<'a> {
         String::from_utf8_lossy(self.word(0)).to_uppercase()
     }
 
+    /// Whether the command brings a key of a moving slot, or announces such keys.
+    pub(crate) fn imports(self) -> bool {
+        let has = |index, word: &str| self.word(index).eq_ignore_ascii_case(word.as_bytes());
+        self.is("RESTORE-ASKING") || (self.is("CLUSTER") && (!has(1, "SETSLOT") || has(3, "IMPORTING")))
+    }
+
     /// The database of a `SELECT`.
     pub(crate) fn selects(self) -> Option<u32> {
         self.is("SELECT").then(|| str::from_utf8(self.word(1)).ok()?.parse().ok())?
@@ -124,6 +130,10 @@ impl<'a> Command<'a> {
 
     /// Redis skips a field in `HPERSIST` if its time has passed meanwhile, but not in `HPEXPIREAT`.
     fn write_for_replay(self, out: &mut Vec<u8>) {
+        // Valkey replicates the moves of slots, which a plain server would count as errors.
+        if self.is("CLUSTER") {
+            return;
+        }
         if self.is("HPERSIST") {
             let words = [b"HPEXPIREAT", self.word(1), FAR].into_iter().chain(self.words().skip(2));
             out.extend(primacy_resp::command(&words.collect::<Vec<_>>()));
@@ -162,11 +172,24 @@ mod tests {
     #[tokio::test]
     async fn a_stream_may_be_cut_at_any_byte() {
         let (set, persist) = (cmd!["SET", "ping", "\r\n"], cmd!["hpersist", "h", "FIELDS", "1", "a"]);
-        let stream = [cmd!["ping"], set.clone(), cmd!["PUBLISH", "c", "m"], persist.clone()].concat();
+        let stream = [
+            cmd!["ping"],
+            set.clone(),
+            cmd!["PUBLISH", "c", "m"],
+            cmd!["CLUSTER", "SETSLOT"],
+            persist.clone(),
+        ]
+        .concat();
         let wanted = [set, cmd!["HPEXPIREAT", "h", FAR, "FIELDS", "1", "a"], persist].concat();
         for at in 0..stream.len() {
             assert_eq!(replayed(stream.split_at(at).into()).await.ok().as_ref(), Some(&wanted), "{at}");
         }
         assert!(replayed([&stream, b"*1\r\n"]).await.is_err());
+    }
+
+    #[test]
+    fn only_a_slot_that_arrives_is_an_import() {
+        let imports = |state| Command(&cmd!["cluster", "setslot", "7", state, "id"]).imports();
+        assert_eq!(["importing", "MIGRATING", "NODE"].map(imports), [true, false, false]);
     }
 }

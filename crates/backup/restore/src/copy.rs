@@ -9,14 +9,13 @@ use primacy_resp::Value;
 
 /// Which keys a restore brings back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Selection {
-    /// All keys and functions. No other key stays.
-    #[default]
-    All,
-    /// The keys that match a pattern of `SCAN`. Newer keys stay.
-    Matching(String),
-    /// The keys that match a pattern of `SCAN`. Newer keys that match are deleted.
-    MatchingOnly(String),
+pub struct Selection {
+    /// Only the keys that match this pattern of `SCAN`. Without one, no newer key stays.
+    pub pattern: Option<String>,
+    /// Whether newer keys that match the pattern are deleted.
+    pub prunes: bool,
+    /// Only the keys of this database. The others and the functions stay as they are.
+    pub database: Option<u32>,
 }
 
 /// The keys of a moment.
@@ -44,7 +43,7 @@ pub(crate) struct Copier<'a> {
     pub(crate) existing: Existing,
     pub(crate) value_bytes_max: usize,
     /// Set if the target is the primary of a group.
-    pub(crate) guard: Option<Guard>,
+    pub(crate) guard: Option<Guard<'a>>,
     pub(crate) progress: &'a Progress,
 }
 
@@ -55,12 +54,20 @@ pub(crate) struct Scan<'a> {
 }
 
 impl Selection {
+    /// All keys and functions.
+    pub const ALL: Selection = Selection { pattern: None, prunes: false, database: None };
+
+    /// Whether a newer key is deleted, if it is among the chosen ones.
+    pub(crate) fn deletes_newer(&self) -> bool {
+        self.prunes || self.pattern.is_none()
+    }
+
+    pub(crate) fn has_database(&self, database: u32) -> bool {
+        self.database.is_none_or(|chosen| chosen == database)
+    }
+
     pub(crate) fn scan(&self) -> Scan<'_> {
-        let pattern = match self {
-            Selection::All => "*",
-            Selection::Matching(pattern) | Selection::MatchingOnly(pattern) => pattern,
-        };
-        Scan::new(pattern)
+        Scan::new(self.pattern.as_deref().unwrap_or("*"))
     }
 }
 
@@ -89,10 +96,10 @@ pub(crate) async fn census(server: &mut Connection, selection: &Selection) -> Re
     let mut census = Census { count: KeyCount::default(), databases: vec![], memory_bytes: 0 };
     let (mut databases, mut alive) = (info.keys(), 0);
     let mut own = 0;
-    databases.retain(|database, _| !staging.contains(database));
+    databases.retain(|database, _| !staging.contains(database) && selection.has_database(*database));
     for database in databases.keys() {
         server.select(*database).await?;
-        let (mut scan, mut count) = (Selection::All.scan(), 0);
+        let (mut scan, mut count) = (Selection::ALL.scan(), 0);
         while let Some(keys) = scan.next(server).await? {
             count += keys.len() as u64;
         }
@@ -100,7 +107,7 @@ pub(crate) async fn census(server: &mut Connection, selection: &Selection) -> Re
         for mark in marks::SINGLE {
             own += number(&server.call(cmd!["EXISTS", mark]).await?);
         }
-        if *selection != Selection::All {
+        if *selection != Selection::ALL {
             (scan, count) = (selection.scan(), 0);
             while let Some(keys) = scan.next(server).await? {
                 census.memory_bytes += server.sizes(&keys).await?.iter().sum::<u64>();
@@ -111,7 +118,7 @@ pub(crate) async fn census(server: &mut Connection, selection: &Selection) -> Re
         census.databases.extend((count > 0).then_some(*database));
     }
     census.count.expired = databases.values().sum::<u64>().saturating_sub(alive + own);
-    if *selection == Selection::All {
+    if *selection == Selection::ALL {
         census.memory_bytes = if alive == 0 { 0 } else { info.data_bytes() };
     }
     Ok(census)
@@ -161,8 +168,8 @@ impl Copier<'_> {
         for database in &census.databases {
             count += self.copy(*database, *database).await?;
         }
-        if matches!(self.selection, Selection::MatchingOnly(_)) {
-            for database in self.target.info().await?.keys().into_keys() {
+        if *self.selection != Selection::ALL && self.selection.deletes_newer() {
+            for database in self.databases_of_target().await? {
                 self.enter(database).await?;
                 let mut scan = self.selection.scan();
                 while let Some(keys) = self.next_of_target(&mut scan, census, database).await? {
@@ -179,8 +186,8 @@ impl Copier<'_> {
 
     /// The keys of the target that [`Copier::copy_over`] would replace or delete.
     pub(crate) async fn count_in_the_way(&mut self, census: &Census) -> Result<usize> {
-        let (keeps_newer, mut count) = (matches!(self.selection, Selection::Matching(_)), 0);
-        for database in self.target.info().await?.keys().into_keys() {
+        let (keeps_newer, mut count) = (!self.selection.deletes_newer(), 0);
+        for database in self.databases_of_target().await? {
             let mut scan = self.selection.scan();
             while let Some(keys) = self.next_of_target(&mut scan, census, database).await? {
                 count += keys.iter().filter(|(_, existed)| *existed || !keeps_newer).count();
@@ -195,6 +202,17 @@ impl Copier<'_> {
         let deletions = present.difference(&wanted).map(|(name, _)| cmd!["FUNCTION", "DELETE", name]);
         let loads = wanted.difference(&present).map(|(_, code)| cmd!["FUNCTION", "LOAD", "REPLACE", code]);
         Ok(deletions.chain(loads).collect())
+    }
+
+    async fn databases_of_target(&mut self) -> Result<Vec<u32>> {
+        Ok(self
+            .target
+            .info()
+            .await?
+            .keys()
+            .into_keys()
+            .filter(|it| self.selection.has_database(*it))
+            .collect())
     }
 
     /// Some keys of the target, each with whether the source has it.
@@ -230,10 +248,26 @@ impl Copier<'_> {
             )));
         }
         self.progress.advance(batch.keys);
-        match &mut self.guard {
+        match (&mut self.guard, &batch.new_key) {
             _ if batch.commands.is_empty() => Ok(()),
-            Some(guard) => guard.write(self.target, batch).await,
-            None => self.target.pipeline(&batch.commands).await.map(drop),
+            (Some(guard), _) => guard.write(self.target, batch).await,
+            (None, None) => self.target.pipeline(&batch.commands).await.map(drop),
+            (None, Some(key)) => {
+                if self
+                    .target
+                    .pipeline(&[cmd!["WATCH", key], cmd!["EXISTS", key]])
+                    .await?
+                    .iter()
+                    .any(|it| number(it) > 0)
+                {
+                    let message = format!(
+                        "{} has got one of these keys meanwhile; --overwrite replaces it",
+                        self.target.name
+                    );
+                    return Err(Check::NotEmpty.refusal(message));
+                }
+                self.target.transaction(&batch.commands).await.map(drop)
+            }
         }
     }
 }

@@ -32,11 +32,22 @@ impl Error {
         Error::Interrupted("a client has emptied a database during the copy".to_owned())
     }
 
-    pub(crate) fn may_pass(&self) -> bool {
+    /// Whether another attempt may succeed.
+    pub fn may_pass(&self) -> bool {
         use primacy_backup_store::Error::Store;
         matches!(
             self,
             Error::Interrupted(_) | Error::Refused { check: Check::Busy, .. } | Error::Backup(Store { .. })
+        )
+    }
+
+    /// Whether the cause may be an object that is damaged or missing.
+    pub fn may_show_damage(&self) -> bool {
+        use primacy_backup_store::Error::{Empty, Object, Unreachable};
+        matches!(
+            self,
+            Error::Backup(Object { .. } | Unreachable { .. } | Empty { .. })
+                | Error::Refused { check: Check::Moment, .. }
         )
     }
 

@@ -55,7 +55,7 @@ pub fn check_directory(directory: &Path, existing: Existing) -> Result<()> {
 }
 
 async fn write(recipe: &Recipe, directory: &Path, options: &IntoOptions, progress: &Progress) -> Result<()> {
-    if options.selection == Selection::All && !options.always_copies {
+    if options.selection == Selection::ALL && !options.always_copies {
         let fields = write_stream(recipe, directory, progress).await?;
         if fields != FieldUse::Lasting
             || !matches!(Version::from_recipe(recipe), Version::Redis(own) if own >= [7, 4])
@@ -86,7 +86,7 @@ async fn write_keys(
     let (base, mut file) = begin(directory).await.map_err(failed)?;
     let end = end_of_base(census.databases.last().copied().unwrap_or(0));
     finish(base, &[&b"REDIS0009"[..], &end].concat()).await.map_err(failed)?;
-    if options.selection == Selection::All {
+    if options.selection == Selection::ALL {
         for (_, code) in source.libraries().await? {
             file.write_all(&cmd!["FUNCTION", "LOAD", code]).await.map_err(failed)?;
         }

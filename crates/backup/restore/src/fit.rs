@@ -17,8 +17,11 @@ pub(crate) enum Version {
 
 impl Version {
     pub(crate) fn from_recipe(recipe: &Recipe) -> Version {
-        let numbers = numbers(&recipe.base.version);
-        if recipe.base.server == "valkey" { Version::Valkey(numbers) } else { Version::Redis(numbers) }
+        Version::named(&recipe.base.server, &recipe.base.version)
+    }
+
+    pub(crate) fn named(server: &str, version: &str) -> Version {
+        if server == "valkey" { Version::Valkey(numbers(version)) } else { Version::Redis(numbers(version)) }
     }
 
     pub(crate) fn from_info(info: &Info) -> Version {
@@ -29,7 +32,7 @@ impl Version {
     }
 
     /// Whether this version loads `data`. Redis and Valkey share the format of Redis 7.2, which Valkey writes up to 8.
-    fn loads(self, data: Version) -> bool {
+    pub(crate) fn loads(self, data: Version) -> bool {
         use Version::{Redis, Valkey};
         match (self, data) {
             (Redis(own), Redis(other)) | (Valkey(own), Valkey(other)) => own >= other.max([7, 0]),

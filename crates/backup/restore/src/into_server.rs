@@ -69,14 +69,14 @@ pub fn rehearse_into<'a>(
 impl IntoOptions {
     /// A feed is not encrypted.
     fn copies(&self, endpoint: &Endpoint) -> bool {
-        self.always_copies || self.selection != Selection::All || endpoint.address.tls
+        self.always_copies || self.selection != Selection::ALL || endpoint.address.tls
     }
 
     async fn open(&self, recipe: &Recipe, endpoint: &Endpoint) -> Result<Connection> {
         let mut target = endpoint.connect().await?;
         fit::check_free(&mut target).await?;
         fit::check_kind(&endpoint.address.to_string(), &target.info().await?, recipe)?;
-        if self.selection == Selection::All {
+        if self.selection == Selection::ALL {
             fit::check_base(&mut target, recipe).await?;
             if self.existing == Existing::Keep && !feed::is_empty(&mut target).await? {
                 return Err(Check::NotEmpty
@@ -99,7 +99,7 @@ impl IntoOptions {
         target.keep_during(Box::pin(source.load(recipe, progress))).await?;
         let census = target.keep_during(copy::census(&mut source.connection, &self.selection)).await?;
         fit::check_database(target, census.databases.last().copied().unwrap_or(0)).await?;
-        let is_whole = self.selection == Selection::All;
+        let is_whole = self.selection == Selection::ALL;
         let staying = info.number(if is_whole { "used_memory_startup" } else { "used_memory" });
         fit::check_memory(&target.name, &info, staying + census.memory_bytes)?;
         if is_whole {
@@ -122,7 +122,7 @@ impl IntoOptions {
         progress.begin(Phase::Copying, census.count.restored);
         let evicted = target.info().await?.number("evicted_keys");
         let mut copier = self.copier(&mut source, target, progress).await?;
-        if self.selection == Selection::All {
+        if self.selection == Selection::ALL {
             let flush = (self.existing == Existing::Overwrite).then(|| cmd!["FLUSHALL"]);
             let commands: Vec<_> = copier.functions().await?.into_iter().chain(flush).collect();
             copier.target.pipeline(&commands).await?;
@@ -170,5 +170,5 @@ async fn count_keys(target: &mut Connection) -> Result<u64> {
     if is_plain {
         return Ok(info.keys().values().sum());
     }
-    Ok(copy::census(target, &Selection::All).await?.count.restored)
+    Ok(copy::census(target, &Selection::ALL).await?.count.restored)
 }

@@ -25,6 +25,15 @@ impl Keyspace {
         }
     }
 
+    /// How many databases a member has. In cluster mode that is one, unless Valkey has a setting for more.
+    pub(crate) async fn databases(&self, member: &mut Connection) -> Result<u32> {
+        let (setting, default) = match self {
+            Keyspace::Whole => ("databases", 16),
+            Keyspace::Slots(_) => ("cluster-databases", 1),
+        };
+        Ok(member.setting(setting).await?.and_then(|count| count.parse().ok()).unwrap_or(default))
+    }
+
     /// The key of a mark.
     pub(crate) fn mark(&self, mark: &str) -> String {
         match self {

@@ -6,17 +6,17 @@
 use crate::commands::{Command, Commands};
 use crate::error::{Error, Result};
 use crate::in_place::Mark;
-use crate::recipe::mark_of;
-use crate::{Moment, Recipe, RestoreId, RestoreOutcome, Selection, marks};
+use crate::moment::{CLOCKS_DIFFER_MAX, mark_of};
+use crate::{Moment, Progress, Recipe, RestoreId, RestoreOutcome, Selection, marks};
 use futures::future::BoxFuture;
-use primacy_backup_store::{Backup, Catalogue, EMPTY_DUMP_BYTES, Point};
+use primacy_backup_store::{Backup, Catalogue, EMPTY_DUMP_BYTES, PATIENCE, Point};
 use primacy_base::WallTime;
 use primacy_runtime::sleep;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long a write may take to reach the store.
-pub(crate) const STORED_WITHIN: Duration = Duration::from_secs(30);
+pub(crate) const STORED_WITHIN: Duration = PATIENCE;
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// The writes after a moment, as the primary has passed them on. An expiry is a deletion there. With a pattern, they
@@ -31,6 +31,8 @@ pub struct LaterWrites {
     pub until: WallTime,
     /// The spare databases to which an application has written during the copy. A swap moves these writes along.
     pub shared_databases: Vec<u32>,
+    /// Whether keys have come from another shard.
+    pub(crate) has_imports: bool,
     /// The first of them, also if its copies were removed since.
     first_shared: Option<u32>,
 }
@@ -64,10 +66,12 @@ pub fn set_aside<'a>(
     recipe: &'a Recipe,
     selection: &'a Selection,
     id: RestoreId,
+    progress: &'a Progress,
 ) -> BoxFuture<'a, Result<LaterWrites>> {
     Box::pin(async move {
+        let catalogue = recipe.catalogue().await?;
         let (catalogue, end) =
-            wait_for_mark(recipe.own_backup(), recipe.catalogue().await?, id, Mark::End).await?;
+            wait_for_mark(recipe.own_backup(), catalogue, id, Mark::End, progress.stored_until()).await?;
         count(recipe, selection, &catalogue, &end).await
     })
 }
@@ -84,9 +88,10 @@ pub fn shared_database(
             RestoreOutcome::Restored(_) => Mark::End,
             RestoreOutcome::CopiesRemoved => Mark::Removal,
         };
-        let (catalogue, end) = wait_for_mark(backup, backup.catalogue().await?, id, mark).await?;
+        let catalogue = backup.catalogue_since(id.0.before(CLOCKS_DIFFER_MAX)).await?;
+        let (catalogue, end) = wait_for_mark(backup, catalogue, id, mark, None).await?;
         let start = Recipe::find(backup, &Moment::At(id.0, None)).await?;
-        Ok(count(&start, &Selection::All, &catalogue, &end).await?.first_shared)
+        Ok(count(&start, &Selection::ALL, &catalogue, &end).await?.first_shared)
     })
 }
 
@@ -95,8 +100,8 @@ async fn wait_for_mark(
     mut catalogue: Catalogue,
     id: RestoreId,
     mark: Mark,
+    mut searched_until: Option<WallTime>,
 ) -> Result<(Catalogue, Point)> {
-    let mut searched_until = None;
     for _ in 0..STORED_WITHIN.as_millis() / LOOK_EVERY.as_millis() {
         if let Some(found) = mark_of(backup, &catalogue, id, mark, searched_until).await? {
             return Ok((catalogue, Point { time: found.time, ..found.before }));
@@ -125,7 +130,9 @@ async fn count(
 impl Counter<'_> {
     fn read(&mut self, command: Command<'_>) {
         let name = command.name();
+        self.later.has_imports |= command.imports();
         match name.as_str() {
+            "CLUSTER" => {}
             "SELECT" => self.database = command.selects().unwrap_or(0),
             "MULTI" => self.author = Author::Undecided,
             "EXEC" => self.author = Author::Application,
@@ -167,12 +174,15 @@ impl Counter<'_> {
                 self.later.shared_databases.push(self.database);
             }
         }
-        let is_set_aside = match (self.selection, name.as_str()) {
-            (Selection::All, _) | (_, "FLUSHALL" | "FLUSHDB" | "SWAPDB") => true,
-            (_, "FUNCTION") => false,
-            (Selection::Matching(pattern) | Selection::MatchingOnly(pattern), _) => {
-                command.words().skip(1).any(|word| may_match(pattern.as_bytes(), word))
+        let is_set_aside = match (&self.selection.pattern, name.as_str()) {
+            (_, "FLUSHALL" | "SWAPDB") => true,
+            (_, "FUNCTION") => *self.selection == Selection::ALL,
+            // These two may write into another database than the selected one.
+            (_, name) if !self.selection.has_database(self.database) && !["MOVE", "COPY"].contains(&name) => {
+                false
             }
+            (None, _) | (_, "FLUSHDB") => true,
+            (Some(pattern), _) => command.words().skip(1).any(|word| may_match(pattern.as_bytes(), word)),
         };
         if is_set_aside {
             *self.later.commands.entry(name).or_default() += 1;

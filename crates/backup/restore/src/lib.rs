@@ -8,6 +8,7 @@
 
 mod batches;
 mod commands;
+mod compare;
 mod connection;
 mod copy;
 mod error;
@@ -17,8 +18,10 @@ mod fit;
 mod in_place;
 mod into_server;
 mod keyspace;
+mod large;
 mod later;
 mod marks;
+mod moment;
 mod progress;
 mod proof;
 mod recipe;
@@ -32,9 +35,10 @@ pub use files::{check_directory, into_files};
 pub use in_place::{Cluster, InPlace, Members, RestoreId, RestoreOutcome, Undo, abandon, forget};
 pub use into_server::{IntoOptions, into_server, rehearse_into};
 pub use later::{LaterWrites, later_writes, set_aside, shared_database};
+pub use moment::Moment;
 pub use progress::{Phase, Progress, Step};
 pub use proof::{Proof, prove};
-pub use recipe::{Moment, Recipe};
+pub use recipe::Recipe;
 pub use scratch::{Scratch, rehearse};
 pub use shard::has_later_imports;
 

@@ -1,11 +1,15 @@
 //! How far a restore has come.
 
 use parking_lot::Mutex;
+use primacy_base::WallTime;
 use std::sync::Arc;
 
 /// A restore writes it, and a display reads a clone.
 #[derive(Clone, Debug, Default)]
-pub struct Progress(Arc<Mutex<Step>>);
+pub struct Progress {
+    step: Arc<Mutex<Step>>,
+    stored_until: Arc<Mutex<Option<WallTime>>>,
+}
 
 /// The present phase, and its share that is done.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,14 +54,23 @@ impl Phase {
 impl Progress {
     /// The present step.
     pub fn step(&self) -> Step {
-        *self.0.lock()
+        *self.step.lock()
+    }
+
+    /// A time up to which the backup was stored before the restore's last write.
+    pub(crate) fn stored_until(&self) -> Option<WallTime> {
+        *self.stored_until.lock()
+    }
+
+    pub(crate) fn note_stored(&self, until: WallTime) {
+        *self.stored_until.lock() = Some(until);
     }
 
     pub(crate) fn begin(&self, phase: Phase, total: u64) {
-        *self.0.lock() = Step { phase, done: 0, total };
+        *self.step.lock() = Step { phase, done: 0, total };
     }
 
     pub(crate) fn advance(&self, by: usize) {
-        self.0.lock().done += by as u64;
+        self.step.lock().done += by as u64;
     }
 }

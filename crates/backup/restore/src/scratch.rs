@@ -23,6 +23,7 @@ use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 
 const START_WITHIN: Duration = Duration::from_secs(30);
+const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 const PREFIX: &str = "primacy-scratch-";
 /// Ends the server and erases its directory when its input closes, and so also after `kill -9` of this process. A host
 /// that lacks memory ends the server first.
@@ -84,12 +85,19 @@ impl Default for Scratch {
 }
 
 impl Scratch {
-    /// Whether a server is named, or a program is installed.
-    pub fn is_available(&self) -> bool {
-        match self {
-            Scratch::Program { program, .. } => locate(program.as_deref(), "redis-server").is_some(),
-            Scratch::Server(_) => true,
-        }
+    /// Fails unless a program is installed, or the named server answers within a second.
+    pub fn check(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            match self {
+                Scratch::Program { program, .. } => locate(program.as_deref(), "redis-server").map(drop).ok_or_else(|| {
+                    "it has no scratch server; install the server of the group there, or name one in [backup] of node.toml".to_owned()
+                }),
+                Scratch::Server(endpoint) => match timeout(ANSWER_WITHIN, endpoint.connect()).await {
+                    Ok(connected) => connected.map(drop).map_err(|error| format!("its scratch server is not up: {error}")),
+                    Err(_) => Err(format!("its scratch server {} does not answer", endpoint.address)),
+                },
+            }
+        })
     }
 
     /// An empty server that can take the data.

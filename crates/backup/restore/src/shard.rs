@@ -14,8 +14,6 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 const SLOTS: u16 = 16_384;
-/// The commands by which the keys of a moving slot arrive, or that announce them.
-const IMPORTS: [&str; 2] = ["RESTORE-ASKING", "CLUSTER"];
 
 /// For each slot, a number that hashes to it.
 static TAGS: LazyLock<Vec<u32>> = LazyLock::new(|| {
@@ -86,7 +84,8 @@ impl OwnSlots {
 
     /// The commands in transactions of one slot. Each begins with a mark, as every transaction of a restore does.
     pub(crate) fn transactions(&self, commands: &[Vec<u8>]) -> Result<Vec<Vec<u8>>> {
-        let slot_of = |command: &[u8]| slot(Command(command).word(1));
+        let slot_of =
+            |command: &[u8]| slot(Command(command).word(1 + usize::from(Command(command).is("XGROUP"))));
         let mut all = Vec::new();
         for run in commands.chunk_by(|a, b| slot_of(a) == slot_of(b)) {
             let slot = slot_of(&run[0]);
@@ -103,15 +102,12 @@ impl OwnSlots {
 
 /// Whether keys have come from another shard after that moment. Fails if the backup has a gap since.
 pub fn has_later_imports(recipe: &Recipe) -> BoxFuture<'_, Result<bool>> {
-    Box::pin(async move {
-        let later = later_writes(recipe, &Selection::All).await?;
-        Ok(IMPORTS.iter().any(|name| later.commands.contains_key(*name)))
-    })
+    Box::pin(async move { Ok(later_writes(recipe, &Selection::ALL).await?.has_imports) })
 }
 
 /// The backup of a shard lacks the keys that another shard had then, so they would pass for newer ones.
 pub(crate) async fn check_pruning(recipe: &Recipe, selection: &Selection) -> Result<()> {
-    if !matches!(selection, Selection::MatchingOnly(_)) {
+    if !selection.prunes {
         return Ok(());
     }
     let doubt = match has_later_imports(recipe).await {

@@ -178,17 +178,22 @@ impl Recorded {
             Store::open(&Location::Directory(directory.subdir("store").unwrap()), None, Versions::Current);
         let keys = Keys::parse(&Keys::new_line().unwrap()).unwrap();
         let backup = Backup::new(store.unwrap(), "features".parse().unwrap(), keys);
-        let source = Source {
-            epoch: Epoch(1),
-            replid: primary.inner.replication().await.unwrap().replid,
-            lineages: vec![],
-            standbys: vec![Standby::plain("north-a".parse().unwrap(), standby.inner.address())],
-        };
+        let source = Recorded::source(&primary, &standby).await;
         let recorder = Recorder::start(backup.clone(), Options::default(), source);
         let recorded = Recorded { recorder, backup, kind, primary, standby, directory };
         recorded.base_after(0).await;
         recorded.latest().await;
         recorded
+    }
+
+    pub async fn source(primary: &Server, standby: &Server) -> Source {
+        Source {
+            epoch: Epoch(1),
+            replid: primary.inner.replication().await.unwrap().replid,
+            lineages: vec![],
+            primary: Some(Standby::plain("east-a".parse().unwrap(), primary.inner.address())),
+            standbys: vec![Standby::plain("north-a".parse().unwrap(), standby.inner.address())],
+        }
     }
 
     /// Takes a base with all that was written.
@@ -213,7 +218,7 @@ impl Recorded {
 
     pub async fn before(&self, command: &str) -> Recipe {
         self.latest().await;
-        Recipe::find(&self.backup, &Moment::Before(command.to_owned(), None)).await.unwrap()
+        Recipe::find(&self.backup, &Moment::Before(command.to_owned(), None, None)).await.unwrap()
     }
 
     pub fn scratch(&self) -> Scratch {

@@ -65,7 +65,7 @@ impl Node {
         undo: Undo,
     ) -> Result<u64, Error> {
         let (scratch, progress) = (&group.scratch(), &Progress::default());
-        InPlace { recipe, selection: &Selection::All, scratch, progress }.run(id, undo, self).await
+        InPlace { recipe, selection: &Selection::ALL, scratch, progress }.run(id, undo, self).await
     }
 }
 
@@ -113,14 +113,14 @@ async fn long_a_swap_restores_all_but_the_epoch_counts_its_loss_and_can_be_undon
             .await;
         let (recipe, node, id) = (group.before("FLUSHALL").await, Node::of(&group), new_id());
         assert_eq!(node.restore(&group, &recipe, id, Undo::Required).await.unwrap(), 2);
-        let later = set_aside(&recipe, &Selection::All, id).await.unwrap().commands;
+        let later = set_aside(&recipe, &Selection::ALL, id, &Progress::default()).await.unwrap().commands;
         assert_eq!(format!("{later:?}"), r#"{"FLUSHALL": 1, "FUNCTION": 1, "INCR": 2, "SET": 1}"#);
         forget(&node).await.unwrap();
         let all = "FCALL f 0; GET a; SELECT 4; GET c; SELECT 15; GET b; SELECT 14; DBSIZE; SELECT 13; DBSIZE";
         group.primary.expect(all, "1 old OK nil OK old OK 0 OK 0").await;
         group.primary.expect("FCALL primacy_epoch 0; ACL USERS; DBSIZE", "2 default primacy 1").await;
 
-        let own = Recipe::find(&group.backup, &Moment::Before("FLUSHDB".to_owned(), None)).await;
+        let own = Recipe::find(&group.backup, &Moment::Before("FLUSHDB".to_owned(), None, None)).await;
         assert!(refusal(own, Check::Moment).contains("has no FLUSHDB"));
 
         // At this moment the spare databases were full.
@@ -192,8 +192,12 @@ async fn long_nothing_is_replaced_without_memory_a_spare_database_or_a_way_back(
     refusal(node.restore(&group, &recipe, new_id(), Undo::Required).await, Check::Databases);
 
     let (scratch, progress) = (&group.scratch(), &Progress::default());
-    let by_keys =
-        InPlace { recipe: &recipe, selection: &Selection::MatchingOnly("*".to_owned()), scratch, progress };
+    let by_keys = InPlace {
+        recipe: &recipe,
+        selection: &Selection { pattern: Some("*".to_owned()), prunes: true, database: None },
+        scratch,
+        progress,
+    };
     drop(group.recorder);
     group.primary.run("CONFIG SET timeout 15").await;
     let still = by_keys.run(new_id(), Undo::Required, &node);
@@ -222,7 +226,7 @@ async fn long_a_copy_that_is_disturbed_leaves_nothing_and_takes_nothing() {
     group.primary.run("EVAL for~i=1,20000~do~redis.call('SET',i,i)end 0; FLUSHALL").await;
     let (recipe, scratch, node) = (&group.before("FLUSHALL").await, &group.scratch(), &Node::of(&group));
     let progress = &Progress::default();
-    let whole = InPlace { recipe, selection: &Selection::All, scratch, progress };
+    let whole = InPlace { recipe, selection: &Selection::ALL, scratch, progress };
 
     let id = new_id();
     let mut work = whole.run(id, Undo::Optional, node);
@@ -248,7 +252,10 @@ async fn long_a_copy_that_is_disturbed_leaves_nothing_and_takes_nothing() {
     let node = Node::stopping(&group);
     let writes = node.while_stopped(group.primary.run("SELECT 14; SET 1 other; SELECT 7; SET first 1"));
     tokio::join!(whole.run(id, Undo::Optional, &node), writes).0.unwrap();
-    assert_eq!(set_aside(recipe, &Selection::All, id).await.unwrap().shared_databases, [14]);
+    assert_eq!(
+        set_aside(recipe, &Selection::ALL, id, &Progress::default()).await.unwrap().shared_databases,
+        [14]
+    );
     group.standby.expect("DBSIZE; SELECT 7; DBSIZE; SELECT 15; DBSIZE", "20000 OK 0 OK 0").await;
 }
 
@@ -270,12 +277,15 @@ async fn long_large_keys_come_in_pieces_and_only_writes_to_chosen_keys_are_a_los
         let wanted = group.primary.ask(&all).await;
         group.primary.run("DEL k:zset; INCR other; SET k:hash wrong EX 1000; SET k:new 1").await;
         let (recipe, node, id) = (&group.before("DEL k:zset").await, Node::of(&group), new_id());
-        let (selection, progress) = (&Selection::MatchingOnly("k:*".to_owned()), &Progress::default());
+        let (selection, progress) = (
+            &Selection { pattern: Some("k:*".to_owned()), prunes: true, database: None },
+            &Progress::default(),
+        );
         let chosen = InPlace { recipe, selection, scratch: &group.scratch(), progress };
         assert_eq!(chosen.run(id, Undo::Required, &node).await.unwrap(), 3);
         forget(&node).await.unwrap();
         group.primary.expect(&format!("{all}; DBSIZE"), &format!("{wanted} 4")).await;
-        let later = set_aside(recipe, selection, id).await.unwrap().commands;
+        let later = set_aside(recipe, selection, id, &Progress::default()).await.unwrap().commands;
         assert_eq!(format!("{later:?}"), r#"{"DEL": 1, "SET": 2}"#);
         assert_eq!(node.restore(&group, recipe, new_id(), Undo::Optional).await.unwrap(), 3);
         group.standby.expect(&format!("{all}; DBSIZE"), &format!("{wanted} 3")).await;
@@ -299,7 +309,10 @@ async fn long_a_swap_heeds_indexes_disabled_commands_and_the_databases_of_a_stan
         let mut result = node.restore(&group, recipe, new_id(), Undo::Optional).await;
         if let Some(check) = check {
             assert!(refusal(result, check).contains("--keys '*' --prune"));
-            let (selection, progress) = (&Selection::MatchingOnly("*".to_owned()), &Progress::default());
+            let (selection, progress) = (
+                &Selection { pattern: Some("*".to_owned()), prunes: true, database: None },
+                &Progress::default(),
+            );
             let by_keys = InPlace { recipe, selection, scratch: &group.scratch(), progress };
             result = by_keys.run(new_id(), Undo::Optional, &node).await;
         }
@@ -307,4 +320,38 @@ async fn long_a_swap_heeds_indexes_disabled_commands_and_the_databases_of_a_stan
         group.standby.expect("MGET a later", "1 nil").await;
     });
     futures::future::join_all(cases).await;
+}
+
+#[tokio::test]
+async fn long_one_database_comes_back_and_the_others_keep_their_writes() {
+    let group = Recorded::start(Kind::Redis7).await;
+    let writes = format!(
+        "SET a old; SELECT 1; SET a old; FLUSHDB; SET new 1; SELECT 2; SET a 1; FLUSHDB; SELECT 0; SET a new; {}",
+        library("f", 1)
+    );
+    group.primary.run(&writes).await;
+    group.latest().await;
+    let recipe =
+        &Recipe::find(&group.backup, &Moment::Before("FLUSHDB".to_owned(), None, Some(1))).await.unwrap();
+    let (selection, scratch) = (&Selection { database: Some(1), ..Selection::ALL }, &group.scratch());
+    let (progress, node, id) = (&Progress::default(), Node::of(&group), new_id());
+    assert_eq!(
+        InPlace { recipe, selection, scratch, progress }.run(id, Undo::Required, &node).await.unwrap(),
+        1
+    );
+    let later = set_aside(recipe, selection, id, progress).await.unwrap().commands;
+    assert_eq!(format!("{later:?}"), r#"{"FLUSHDB": 1, "SET": 1}"#);
+    forget(&node).await.unwrap();
+    group
+        .primary
+        .expect("GET a; FCALL f 0; SELECT 1; MGET a new; SELECT 15; DBSIZE", "new 1 OK old nil OK 0")
+        .await;
+
+    let other = group.kind.server(&[]).await;
+    other.run("SET mine 1; SELECT 1; SET new 1").await;
+    let mut options = primacy_backup_restore::IntoOptions { selection: selection.clone(), ..group.copying() };
+    refusal(other.restore(recipe, &options).await, Check::NotEmpty);
+    options.existing = primacy_backup_restore::Existing::Overwrite;
+    other.restore(recipe, &options).await.unwrap();
+    other.expect("KEYS *; SELECT 1; KEYS *", "mine OK a").await;
 }

@@ -22,14 +22,17 @@ async fn long_only_a_free_server_is_changed_and_only_its_chosen_keys() {
     let server = group.kind.server(&[]).await;
     server.run("MSET user:2 new user:3 new other new").await;
     refusal(server.restore(&recipe, &whole).await, Check::NotEmpty);
-    let mut some = IntoOptions { selection: Selection::Matching("user:*".to_owned()), ..group.copying() };
+    let mut some = IntoOptions {
+        selection: Selection { pattern: Some("user:*".to_owned()), ..Selection::ALL },
+        ..group.copying()
+    };
     assert!(refusal(server.restore(&recipe, &some).await, Check::NotEmpty).contains("has 1 of these keys"));
     let all = "MGET user:1 user:2 user:3 other";
     server.expect(all, "nil new new new").await;
     some.existing = Existing::Overwrite;
     assert_eq!(server.restore(&recipe, &some).await.unwrap(), 2);
     server.expect(all, "old old new new").await;
-    some.selection = Selection::MatchingOnly("user:*".to_owned());
+    some.selection = Selection { pattern: Some("user:*".to_owned()), prunes: true, database: None };
     server.restore(&recipe, &some).await.unwrap();
     server.expect(all, "old old nil new").await;
     let directory = primacy_testbed::Workdir::create().unwrap();
@@ -39,13 +42,14 @@ async fn long_only_a_free_server_is_changed_and_only_its_chosen_keys() {
 
     group.primary.run("SET second 1; FLUSHALL").await;
     group.latest().await;
-    let before = async |time| Recipe::find(&group.backup, &Moment::Before("FLUSHALL".to_owned(), time)).await;
+    let before =
+        async |time| Recipe::find(&group.backup, &Moment::Before("FLUSHALL".to_owned(), time, None)).await;
     assert!(refusal(before(None).await, Check::Moment).contains(&format!("--at {}", recipe.time)));
     assert_eq!(before(Some(recipe.time)).await.unwrap().plan.point.position, recipe.plan.point.position);
 
     let Scratch::Program { program, directory, .. } = group.scratch() else { unreachable!() };
     let broken = Scratch::Program { program, directory, arguments: vec!["--no-such-setting".to_owned()] };
-    let error = rehearse(&recipe, &broken, &Selection::All, &Progress::default()).await.unwrap_err();
+    let error = rehearse(&recipe, &broken, &Selection::ALL, &Progress::default()).await.unwrap_err();
     assert!(error.to_string().contains("no-such-setting"), "{error}");
 }
 

@@ -5,4 +5,5 @@
 mod common;
 mod in_place;
 mod into;
+mod large;
 mod traps;

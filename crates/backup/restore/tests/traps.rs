@@ -1,6 +1,6 @@
 //! The seven ways in which a replay gives other data than the group had, and the proof by digests.
 
-use crate::common::{Kind, PATIENCE, library, on_each, refusal};
+use crate::common::{Kind, PATIENCE, Recorded, library, on_each, refusal};
 use primacy_backup_restore::{
     Check, Error, Existing, IntoOptions, KeyCount, Progress, Scratch, Selection, prove, rehearse,
 };
@@ -23,7 +23,7 @@ async fn long_keys_keep_their_last_lifetime_and_those_that_have_expired_are_coun
         for server in group.in_all_ways(&recipe).await {
             server.expect("MGET kept longer counter; TTL kept; PEXPIRETIME longer", "5 5 nil -1 9000000000000").await;
         }
-        let count = rehearse(&recipe, &group.scratch(), &Selection::All, &Progress::default()).await;
+        let count = rehearse(&recipe, &group.scratch(), &Selection::ALL, &Progress::default()).await;
         assert_eq!(count.unwrap(), KeyCount { restored: 2, expired: 1 }, "{:?}", group.kind);
         assert_eq!(group.kind.server(&[]).await.restore(&recipe, &IntoOptions::default()).await.unwrap(), 2);
     })
@@ -85,7 +85,7 @@ async fn long_a_server_that_would_skip_commands_keeps_its_own_data_or_none() {
 async fn long_functions_groups_vectors_and_databases_come_back_and_are_proven() {
     on_each(&Kind::ALL, async |group| {
         let scratch = group.scratch();
-        assert_eq!(prove(&group.backup, &scratch).await.unwrap(), None);
+        assert_eq!(prove(&group.backup, &[], &scratch).await.unwrap(), None);
         let mut questions = "SELECT 3; FCALL f1 0; FCALL f2 0; XPENDING x g; ZRANGE z 0 -1".to_owned();
         for n in [1, 2] {
             let writes =
@@ -114,15 +114,27 @@ async fn long_functions_groups_vectors_and_databases_come_back_and_are_proven() 
         group.latest().await;
         let named = group.kind.server(&[]).await;
         for scratch in [&scratch, &Scratch::Server(named.endpoint())] {
-            assert!(prove(&group.backup, scratch).await.unwrap().unwrap().keys >= 2);
+            assert!(prove(&group.backup, &[], scratch).await.unwrap().unwrap().keys >= 2);
         }
         named.expect("SELECT 3; DBSIZE; SET writable 1", "OK 0 OK").await;
-        refusal(prove(&group.backup, &Scratch::Server(named.endpoint())).await, Check::NotEmpty);
+        refusal(prove(&group.backup, &[], &Scratch::Server(named.endpoint())).await, Check::NotEmpty);
 
-        group.standby.run("CONFIG SET replica-read-only no; SET not-in-the-stream 1").await;
+        group.primary.run("PFADD visitors ann bob; WAIT 1 0").await;
+        group.standby.expect("PFCOUNT visitors", "2").await;
         group.base().await;
         group.latest().await;
-        assert!(matches!(prove(&group.backup, &scratch).await, Err(Error::WrongData(_))));
+        prove(&group.backup, &[], &scratch).await.unwrap().unwrap();
+
+        group
+            .standby
+            .run("CONFIG SET replica-read-only no; SET not-in-the-stream 1; PFADD visitors eve")
+            .await;
+        group.base().await;
+        group.latest().await;
+        let Err(Error::WrongData(said)) = prove(&group.backup, &[], &scratch).await else {
+            panic!("it passes")
+        };
+        assert!(said.contains("not-in-the-stream in database 0, visitors in database 0"), "{said}");
         let Scratch::Program { directory, .. } = &scratch else { unreachable!() };
         let erased = wait_for("the scratch servers to be erased", PATIENCE, async || {
             anyhow::ensure!(std::fs::read_dir(directory)?.count() == 0);
@@ -165,4 +177,22 @@ async fn long_a_restored_server_shares_no_history_with_the_old_primary() {
         }
     })
     .await;
+}
+
+#[tokio::test]
+async fn long_a_moment_needs_the_version_of_the_primary_that_wrote_its_stream() {
+    let mut group = Recorded::start(Kind::Redis7).await;
+    group.primary.run("SET token a").await;
+    let (old, upgraded) = (group.latest().await, Kind::Redis8.server(&[]).await);
+    upgraded.follow(&group.primary).await;
+    group.primary.run("CONFIG SET repl-ping-replica-period 3600; SET barrier 1; WAIT 2 0").await;
+    upgraded.run("REPLICAOF NO ONE").await;
+    group.standby.follow(&upgraded).await;
+    group.primary = upgraded;
+    group.recorder.follow(Recorded::source(&group.primary, &group.standby).await);
+    group.primary.run("SET token b IFEQ a").await;
+    let (new, server) = (group.latest().await, Kind::Redis7.server(&[]).await);
+    assert!(new.plan.base == old.plan.base && new.base.version.starts_with("8."), "{:?}", new.base);
+    refusal(server.restore(&new, &overwriting()).await, Check::Format);
+    server.restore(&old, &overwriting()).await.unwrap();
 }

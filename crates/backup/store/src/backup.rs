@@ -1,11 +1,12 @@
 //! The objects of one group: their listings, and their checked contents.
 
 use crate::format::content::{self, Content};
-use crate::format::names::{CHAINS, FOLDER_SEGMENTS};
+use crate::format::names::{BASES, CHAINS, CLAIMS, FOLDER_SEGMENTS, NOTES, PARTS};
 use crate::format::{envelope, hex, random};
-use crate::{Chain, Entry, Error, FamilyKey, Fault, Keys, Result, Segment, Store};
+use crate::{Chain, Entry, Error, FamilyKey, Fault, KeyId, Keys, Result, Segment, Store};
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use primacy_base::GroupName;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,6 +14,8 @@ use std::sync::Arc;
 
 /// How many folders are listed at once.
 pub(crate) const LISTINGS_MAX: usize = 8;
+/// With a wrong key every object is at fault, and more names tell nothing.
+pub(crate) const FAULTS_MAX: usize = 10_000;
 const STORE_ID: &str = "store-id";
 
 /// Reads the objects of a group, from the store or through a node. Names are below the folder of the group.
@@ -30,6 +33,8 @@ pub struct Backup {
     access: Access,
     /// The family that the backup is limited to. With none, it sees every family of the store.
     family: Option<Arc<FamilyKey>>,
+    /// The objects that this backup or a clone could not read.
+    suspects: Arc<Mutex<BTreeSet<String>>>,
 }
 
 #[derive(Clone)]
@@ -51,12 +56,13 @@ impl Backup {
             group: group.clone(),
             access: Access::Direct(Arc::new(GroupFolder { store, keys, group })),
             family: None,
+            suspects: Arc::default(),
         }
     }
 
     /// A backup that another process reads and decrypts. It cannot be changed.
     pub fn remote(group: GroupName, objects: Arc<dyn Objects>) -> Backup {
-        Backup { group, access: Access::Remote(objects), family: None }
+        Backup { group, access: Access::Remote(objects), family: None, suspects: Arc::default() }
     }
 
     /// This backup, limited to one family.
@@ -73,6 +79,21 @@ impl Backup {
     /// The group.
     pub fn group(&self) -> &GroupName {
         &self.group
+    }
+
+    /// The keys with which it reads, unless another process does that.
+    pub fn key_ids(&self) -> Vec<KeyId> {
+        self.direct().map(|folder| folder.keys.ids()).unwrap_or_default()
+    }
+
+    /// Why a request to the store has not succeeded for some seconds, while it is repeated.
+    pub fn trouble(&self) -> Option<String> {
+        self.direct().ok()?.store.trouble()
+    }
+
+    /// The objects that it or a clone has failed to read since the last call. The recorder should try them.
+    pub fn take_suspects(&self) -> Vec<String> {
+        std::mem::take(&mut *self.suspects.lock()).into_iter().collect()
     }
 
     /// What a node serves for [`Backup::remote`].
@@ -104,6 +125,17 @@ impl Backup {
             let path = folder.path(STORE_ID);
             let id = folder.store.get(&path).await?.ok_or_else(|| Fault::Missing.of(STORE_ID))?;
             folder.store.put(&path, id).await
+        })
+    }
+
+    /// Fails if this user could not write into a folder that another node has created.
+    pub fn check_folders(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let folder = self.direct()?;
+            for name in ["", CHAINS, BASES, PARTS, CLAIMS, NOTES] {
+                folder.store.try_folder(&folder.path(name)).await?;
+            }
+            Ok(())
         })
     }
 
@@ -154,8 +186,16 @@ impl Backup {
     }
 
     pub(crate) async fn content(&self, name: &str) -> Result<Content> {
-        let packed = self.objects().read(name).await?;
-        compute(move || content::unpack(&packed)).await?.map_err(|fault| fault.of(name))
+        let read = async {
+            let packed = self.objects().read(name).await?;
+            compute(move || content::unpack(&packed)).await?.map_err(|fault| fault.of(name))
+        };
+        read.await.inspect_err(|error| {
+            let mut suspects = self.suspects.lock();
+            if suspects.len() < FAULTS_MAX {
+                suspects.extend(error.object().map(str::to_owned));
+            }
+        })
     }
 
     /// The content of a segment. It has a mark before it, and its own marks lie in its payload in order.

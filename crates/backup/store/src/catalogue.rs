@@ -1,6 +1,7 @@
 //! What a store holds, by the names of its objects.
 //!
-//! A week of a busy group has 600,000 segments. So the catalogue keeps only spans, and one segment of each folder.
+//! A week of a busy group has 600,000 segments. So the catalogue keeps only spans, and one segment of each folder. A
+//! restore lists only the folders since its base.
 
 use crate::backup::LISTINGS_MAX;
 use crate::family::Names;
@@ -27,8 +28,12 @@ pub struct Catalogue {
     pub(crate) bases: Vec<Base>,
     /// Each with the name of a part that it lacks.
     pub(crate) broken_bases: Vec<(Base, String)>,
-    /// The names that count as missing.
+    /// The objects and chains that count as missing.
     damaged: BTreeSet<String>,
+    /// The base before which the stream is not listed. None if all is listed.
+    floor: Option<Base>,
+    /// The bases before that one, by their names alone.
+    pub(crate) earlier_bases: Vec<Base>,
 }
 
 /// Every moment from `from` to `until` can be restored. A gap lies between two windows.
@@ -55,6 +60,8 @@ pub struct Branch {
     pub fork: Option<Position>,
     /// How much of its end the next primary did not have.
     pub abandoned_bytes: u64,
+    /// Whether a later branch is known to continue it.
+    pub is_continued: bool,
 }
 
 /// Consecutive segments of a chain. A missing segment divides a chain into two spans.
@@ -72,42 +79,83 @@ impl Backup {
         self.catalogue_without(&[])
     }
 
-    /// Lists the store as if the objects with these names were missing.
+    /// Lists the store as if the objects and chains with these names were missing.
     pub fn catalogue_without<'a>(&'a self, damaged: &'a [String]) -> BoxFuture<'a, Result<Catalogue>> {
         Box::pin(async move {
-            let mut catalogue = Catalogue {
-                group: self.group().clone(),
-                spans: vec![],
-                bases: vec![],
-                broken_bases: vec![],
-                damaged: damaged.iter().cloned().collect(),
-            };
+            let mut catalogue =
+                Catalogue { damaged: damaged.iter().cloned().collect(), ..Catalogue::new(self.group()) };
             self.refresh(&mut catalogue).await.map(|()| catalogue)
+        })
+    }
+
+    /// Lists what the moments from `time` on need. The number of requests does not grow with what is older.
+    pub fn catalogue_since(&self, time: WallTime) -> BoxFuture<'_, Result<Catalogue>> {
+        Box::pin(async move {
+            let names = self.own_names().await?;
+            let mut earlier_bases: Vec<_> =
+                names.bases.iter().filter(|base| base.time <= time).cloned().collect();
+            earlier_bases.sort_by_key(Base::id);
+            let floor = earlier_bases.pop().filter(|_| !earlier_bases.is_empty());
+            let mut catalogue = Catalogue { floor, earlier_bases, ..Catalogue::new(self.group()) };
+            self.add_names(&mut catalogue, names).await?;
+            if catalogue.may_need_earlier_base() { self.catalogue().await } else { Ok(catalogue) }
         })
     }
 
     /// Adds what was stored since the last listing. The number of requests does not grow with the age of the backup.
     pub fn refresh<'a>(&'a self, catalogue: &'a mut Catalogue) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            let Names { bases, chains, .. } = self.own_names().await?;
-            self.add_bases(catalogue, bases).await?;
-            let chains = catalogue.growing(chains);
-            let listed: Vec<_> = chains.iter().map(|(chain, _)| self.folders(chain)).collect();
-            let listed: Vec<_> = stream::iter(listed).buffered(LISTINGS_MAX).try_collect().await?;
-            let mut folders = Vec::new();
-            for ((chain, first), all) in chains.iter().zip(listed) {
-                folders.extend(all.range(first..).map(|index| (chain.clone(), *index)));
+        Box::pin(async move { self.add_names(catalogue, self.own_names().await?).await })
+    }
+
+    async fn add_names(
+        &self,
+        catalogue: &mut Catalogue,
+        Names { mut bases, mut chains, .. }: Names,
+    ) -> Result<()> {
+        bases.retain(|base| catalogue.floor.as_ref().is_none_or(|floor| base.id() >= floor.id()));
+        chains.retain(|chain| !catalogue.damaged.contains(&chain.name()));
+        self.add_bases(catalogue, bases).await?;
+        let chains = catalogue.growing(chains);
+        let listed: Vec<_> = chains.iter().map(|(chain, _)| self.folders(chain)).collect();
+        let listed: Vec<_> = stream::iter(listed).buffered(LISTINGS_MAX).try_collect().await?;
+        let (mut folders, mut ends) = (Vec::new(), Vec::new());
+        for ((chain, first), all) in chains.into_iter().zip(listed) {
+            match catalogue.floor.clone().filter(|_| first.is_none()) {
+                Some(floor) => ends.push(self.segments_since(chain, all, floor)),
+                None => folders.extend(all.range(first.unwrap_or(0)..).map(|index| (chain.clone(), *index))),
             }
-            let mut listings = self.listings(folders).buffered(LISTINGS_MAX);
-            while let Some(segments) = listings.try_next().await? {
-                for segment in segments {
-                    if catalogue.damaged.is_empty() || !catalogue.damaged.contains(&segment.name()) {
-                        catalogue.add_segment(segment);
-                    }
+        }
+        let mut listings =
+            stream::iter(ends).buffered(LISTINGS_MAX).chain(self.listings(folders).buffered(LISTINGS_MAX));
+        while let Some(segments) = listings.try_next().await? {
+            for segment in segments {
+                if catalogue.damaged.is_empty() || !catalogue.damaged.contains(&segment.name()) {
+                    catalogue.add_segment(segment);
                 }
             }
-            Ok(())
-        })
+        }
+        Ok(())
+    }
+
+    /// The segments in the last folders of a chain, back to the folder that begins before `floor`.
+    async fn segments_since(
+        &self,
+        chain: Arc<Chain>,
+        folders: BTreeSet<u64>,
+        floor: Base,
+    ) -> Result<Vec<Segment>> {
+        let is_before = |first: &Segment| {
+            first.from < floor.time
+                && (chain.replid != floor.position.replid || first.start <= floor.position.offset_bytes)
+        };
+        let mut listed: Vec<Vec<Segment>> = Vec::new();
+        for index in folders.into_iter().rev() {
+            if listed.last().and_then(|segments| segments.first()).is_some_and(is_before) {
+                break;
+            }
+            listed.push(self.clone().segments(chain.clone(), index).await?);
+        }
+        Ok(listed.into_iter().rev().flatten().collect())
     }
 
     /// The names of this backup's family.
@@ -164,6 +212,11 @@ impl Backup {
 }
 
 impl Catalogue {
+    fn new(group: &GroupName) -> Catalogue {
+        let (spans, bases, broken_bases, damaged, earlier_bases) = Default::default();
+        Catalogue { group: group.clone(), spans, bases, broken_bases, damaged, floor: None, earlier_bases }
+    }
+
     /// The moments that can be restored, the oldest first.
     pub fn windows(&self) -> Vec<Window> {
         let routes = Routes::new(&self.spans, &self.bases);
@@ -206,6 +259,7 @@ impl Catalogue {
                     until: *until,
                     fork,
                     abandoned_bytes: 0,
+                    is_continued: self.replaced_at(&chain.replid).is_some(),
                 });
             }
         }
@@ -278,15 +332,45 @@ impl Catalogue {
         self.bases.iter().chain(self.broken_bases.iter().map(|(base, _)| base))
     }
 
-    /// The chains that may have unknown segments, each with the first folder that may hold one.
-    fn growing(&self, chains: Vec<Arc<Chain>>) -> Vec<(Arc<Chain>, u64)> {
+    /// Whether it has the base for the moments from `time` on.
+    pub(crate) fn reaches_back_to(&self, time: WallTime) -> bool {
+        self.floor.as_ref().is_none_or(|floor| floor.time <= time)
+    }
+
+    /// The time after which every segment is listed.
+    pub(crate) fn listed_from(&self) -> WallTime {
+        let Some(floor) = &self.floor else { return WallTime::default() };
+        let cut =
+            self.spans.iter().map(Span::first).filter(|first| first.number > 0 && first.from < floor.time);
+        cut.map(|first| first.from).max().unwrap_or_default()
+    }
+
+    /// The time for a listing with twice as many bases.
+    pub(crate) fn further_back(&self) -> WallTime {
+        let earlier = self.earlier_bases.iter().rev().filter(|base| !self.reaches_back_to(base.time));
+        earlier.map(|base| base.time).nth(self.bases.len().saturating_sub(1)).unwrap_or_default()
+    }
+
+    /// Whether a moment after the floor cannot be restored from what is listed.
+    fn may_need_earlier_base(&self) -> bool {
+        let Some(floor) = &self.floor else { return false };
+        let routes = Routes::new(&self.spans, &self.bases);
+        let mut later = self.spans.iter().enumerate().filter(|(_, span)| span.last.until > floor.time);
+        !self.broken_bases.is_empty()
+            || later.any(|(index, span)| {
+                routes.restorable_from(index).is_none_or(|from| from > span.first().from.max(floor.time))
+            })
+    }
+
+    /// The chains that may have unknown segments. A known chain comes with the first folder that may hold one.
+    fn growing(&self, chains: Vec<Arc<Chain>>) -> Vec<(Arc<Chain>, Option<u64>)> {
         let newest = self.spans.iter().map(|span| span.last.until).max().unwrap_or_default();
         // After a clock was set back, the present chain is not the newest.
         let furthest = self.spans.iter().map(|span| span.last.end).max();
         let with_folder = |chain: Arc<Chain>| match self.spans.iter().rfind(|span| span.last.chain == chain) {
-            None => Some((chain, 0)),
+            None => Some((chain, None)),
             Some(Span { last, .. }) => (newest.since(last.until) < ENDED_AFTER || Some(last.end) == furthest)
-                .then_some((chain, last.folder_index())),
+                .then_some((chain, Some(last.folder_index()))),
         };
         chains.into_iter().filter_map(with_folder).collect()
     }

@@ -9,6 +9,7 @@
 mod backup;
 mod catalogue;
 mod commands;
+mod damage;
 mod error;
 mod family;
 mod find;
@@ -28,17 +29,22 @@ use format::names::Chain;
 pub use backup::{Backup, Objects};
 pub use catalogue::{Branch, Catalogue, Window};
 pub use commands::{Commands, Malformed};
+pub use damage::Damage;
 pub use error::{Error, Fault, Result};
 pub use family::{FamilyKey, OtherHistory};
 pub use find::{EMPTY_DUMP_BYTES, Found, Matches, Search, Subject};
 pub use format::{
-    Base, BaseInfo, Mark, OBJECT_BYTES_MAX, PAYLOAD_BYTES_MAX, Segment, Timing, buffer_capacity,
+    Base, BaseInfo, Mark, OBJECT_BYTES_MAX, PAYLOAD_BYTES_MAX, Segment, ServerVersion, Timing,
+    buffer_capacity,
 };
 pub use keys::{KeyId, Keys};
 pub use moment::Point;
 pub use prune::Pruned;
-pub use read::Pieces;
+pub use read::{Pieces, Provenance};
 pub use routes::Plan;
-pub use store::{Entry, Location, Medium, MediumResult, Store, Versions};
+pub use store::{
+    Entry, Location, Medium, MediumResult, Memory, PATIENCE, Passing, SHARING_HINT, Store, Versions,
+    inherit_rights,
+};
 pub use verify::Verified;
 pub use write::{BaseWriter, ChainWriter, Cut, Sealed, stamp};

@@ -7,12 +7,13 @@
 //! clock or a stopped recording does not empty the store.
 
 use crate::family::Names;
-use crate::format::names::{Claim, FOLDER_SEGMENTS, PARTS, WriterId};
+use crate::format::names::{Claim, FOLDER_SEGMENTS, NOTES, PARTS, WriterId};
 use crate::routes::Routes;
 use crate::{Backup, Base, Catalogue, Chain, Error, Result, Segment};
 use futures::future::{BoxFuture, ready};
 use futures::{Stream, StreamExt, TryStreamExt};
 use primacy_base::{Execution, WallTime};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -80,13 +81,14 @@ impl Backup {
                 self.remove_segments(spare, execution, &mut pruned).await?;
             }
             self.remove_claims(horizon, execution).await?;
-            // Parts do not name their family.
-            let all = self.names().await?.bases;
-            for entry in self.objects().list(PARTS).await? {
-                if let Some(id) = WriterId::from_parts_folder(&entry.name)
-                    && id.time < horizon.min(now.before(UPLOAD_MAX))
-                    && all.iter().all(|base| base.id() != id)
-                {
+            let notes = self.objects().list(NOTES).await?;
+            let notes = notes.iter().filter_map(|entry| WriterId::from_note(&entry.name));
+            // A note is needed while an object from before it is left.
+            let kept_from = needs.bases.iter().map(|base| base.time).min().unwrap_or_default();
+            self.remove(notes.filter(|id| id.time < kept_from).map(WriterId::note).collect(), execution)
+                .await?;
+            for id in self.unfinished().await? {
+                if id.time < horizon.min(now.before(UPLOAD_MAX)) {
                     let bytes = self.remove_parts(id, execution).await?;
                     pruned.bases += u64::from(bytes > 0);
                     pruned.bytes += bytes;
@@ -94,6 +96,35 @@ impl Backup {
             }
             Ok(pruned)
         })
+    }
+
+    /// The bases that have failed or are under way, each with the size of its parts.
+    pub fn unfinished_bases(&self) -> BoxFuture<'_, Result<BTreeMap<String, u64>>> {
+        Box::pin(async move {
+            let mut all = BTreeMap::new();
+            for id in self.unfinished().await? {
+                all.insert(id.parts_folder(), self.remove_parts(id, Execution::DryRun).await?);
+            }
+            all.retain(|_, bytes| *bytes > 0);
+            Ok(all)
+        })
+    }
+
+    /// Removes the parts of these bases, unless one has been completed.
+    pub fn remove_unfinished<'a>(&'a self, folders: &'a [String]) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            for id in self.unfinished().await?.into_iter().filter(|id| folders.contains(&id.parts_folder())) {
+                self.remove_parts(id, Execution::Real).await?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Parts do not name their family, so these are of all families.
+    async fn unfinished(&self) -> Result<Vec<WriterId>> {
+        let (folders, bases) = (self.objects().list(PARTS).await?, self.names().await?.bases);
+        let ids = folders.iter().filter_map(|entry| WriterId::from_parts_folder(&entry.name));
+        Ok(ids.filter(|id| bases.iter().all(|base| base.id() != *id)).collect())
     }
 
     /// Removes the whole family of this backup.

@@ -3,7 +3,9 @@
 use crate::backup::unfinished;
 use crate::catalogue::Span;
 use crate::format::content::Content;
-use crate::{Backup, Base, BaseInfo, Catalogue, Commands, Fault, Plan, Point, Result, Segment};
+use crate::{
+    Backup, Base, BaseInfo, Catalogue, Commands, Fault, Plan, Point, Result, Segment, ServerVersion,
+};
 use bytes::Bytes;
 use futures::future::{BoxFuture, ready};
 use futures::stream::{self, BoxStream};
@@ -15,13 +17,57 @@ use std::ops::Range;
 
 /// Most segments are small, and each takes a round trip. So many are read ahead, within a limit for their size.
 const SEGMENTS_AHEAD_MAX: usize = 64;
-const BYTES_AHEAD_MAX: u64 = 8 << 20;
-pub(crate) const PARTS_AHEAD_MAX: usize = 3;
+const BYTES_AHEAD_MAX: u64 = 20 << 20;
+pub(crate) const PARTS_AHEAD_MAX: usize = 5;
 
 /// Bytes in pieces that may end anywhere. The first error is the last item.
 pub type Pieces = BoxStream<'static, Result<Bytes>>;
 
+/// How the stream of a plan was written and recorded.
+#[derive(Clone, Debug, Default)]
+pub struct Provenance {
+    /// The primaries that wrote it, as far as they are known.
+    pub primaries: Vec<ServerVersion>,
+    /// How far the recorder's clock was ahead at its end. None if the clock was not compared, or there is no stream.
+    pub clock_ahead_ms: Option<i64>,
+}
+
 impl Backup {
+    /// Reads the last segment that a plan needs of each chain.
+    pub fn provenance<'a>(
+        &'a self,
+        catalogue: &'a Catalogue,
+        plan: &'a Plan,
+    ) -> BoxFuture<'a, Result<Provenance>> {
+        Box::pin(async move {
+            let mut found = Provenance::default();
+            for (span, offsets) in &plan.legs {
+                let (header, replid) =
+                    (self.segment_with(span, offsets.end).await?.1.header, &span.chain().replid);
+                found.clock_ahead_ms = header.clock_ahead_ms;
+                // Version 0.5.0 names no primary. A base from one of its standbys comes closest.
+                let is_of_later_primary =
+                    |base: &&Base| base.position.replid == *replid && *replid != plan.base.position.replid;
+                if let Some(primary) = header.primary {
+                    found.primaries.push(primary);
+                } else if let Some(base) = catalogue.bases.iter().find(is_of_later_primary)
+                    && let Ok(BaseInfo { server, version, .. }) = self.base_info(base).await
+                {
+                    found.primaries.push(ServerVersion { server, version });
+                }
+            }
+            Ok(found)
+        })
+    }
+
+    /// The first segment of a span that reaches an offset.
+    async fn segment_with(&self, span: &Span, offset_bytes: u64) -> Result<(Segment, Content)> {
+        let segment = self.walk(span, move |segment| segment.end >= offset_bytes).try_next().await?;
+        let segment = segment.ok_or_else(|| Fault::Missing.of(span.last.name()))?;
+        let content = self.segment(&segment).await.map_err(|error| error.reaching(Some(segment.from)))?;
+        Ok((segment, content))
+    }
+
     /// What a server needs to load a base.
     pub fn base_info<'a>(&'a self, base: &'a Base) -> BoxFuture<'a, Result<BaseInfo>> {
         Box::pin(async move {
@@ -65,9 +111,8 @@ impl Backup {
         else {
             return Ok(None);
         };
-        let segment = self.walk(span, move |segment| segment.end >= end).try_next().await?;
-        let segment = segment.ok_or_else(|| Fault::Missing.of(span.last.name()))?;
-        let marks = self.segment(&segment).await?.header.marks;
+        let (segment, content) = self.segment_with(span, end).await?;
+        let marks = content.header.marks;
         let mark = marks.iter().rfind(|mark| (start..=end).contains(&mark.offset_bytes));
         let mut commands =
             mark.map_or(Commands::new(start, None), |mark| Commands::new(mark.offset_bytes, mark.database));

@@ -1,13 +1,11 @@
 //! Reads a backup whole.
 
+use crate::backup::FAULTS_MAX;
 use crate::catalogue::Span;
 use crate::read::PARTS_AHEAD_MAX;
 use crate::{Backup, Base, Error, Result, Window};
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
-
-/// With a wrong key every object is at fault, and reading more tells nothing.
-const FAULTS_MAX: usize = 10_000;
 
 /// What a backup really holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

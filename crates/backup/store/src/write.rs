@@ -4,7 +4,7 @@ use crate::backup::{LISTINGS_MAX, compute, unfinished};
 use crate::format::content::{self, Header};
 use crate::format::envelope;
 use crate::format::names::{Claim, WriterId};
-use crate::{Backup, Base, BaseInfo, Chain, Mark, Result, Segment};
+use crate::{Backup, Base, BaseInfo, Chain, Mark, Result, Segment, ServerVersion};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
@@ -33,6 +33,10 @@ pub struct Sealed {
 /// Turns consecutive cuts into the segments of a new chain.
 #[derive(Debug)]
 pub struct ChainWriter {
+    /// The primary that writes the stream. The next segments name it.
+    pub primary: Option<ServerVersion>,
+    /// How far this clock is ahead of those of the other nodes. The next segments say so.
+    pub clock_ahead_ms: Option<i64>,
     chain: Arc<Chain>,
     number: u64,
     offset_bytes: u64,
@@ -57,7 +61,15 @@ impl ChainWriter {
     pub fn new(epoch: Epoch, replid: String, fork: Option<Position>, start: Mark) -> ChainWriter {
         let chain =
             Arc::new(Chain { id: WriterId { time: start.time, random: random_u64() }, epoch, replid, fork });
-        ChainWriter { chain, number: 0, offset_bytes: start.offset_bytes, last: start, parent: None }
+        ChainWriter {
+            primary: None,
+            clock_ahead_ms: None,
+            chain,
+            number: 0,
+            offset_bytes: start.offset_bytes,
+            last: start,
+            parent: None,
+        }
     }
 
     /// Makes the next segment. After an error the writer is unchanged.
@@ -74,7 +86,8 @@ impl ChainWriter {
                 stored_bytes: 0,
             };
             let marks = std::iter::once(self.last).chain(cut.marks).collect();
-            let header = Header { parent: self.parent.clone(), marks, base: None };
+            let (parent, primary) = (self.parent.clone(), self.primary.clone());
+            let header = Header { parent, marks, base: None, primary, clock_ahead_ms: self.clock_ahead_ms };
             let (hash, mut sealed) = backup.seal(&segment.name(), header, cut.bytes).await?;
             let owner = backup.family_key().and_then(|key| key.owner).filter(|_| self.number == 0);
             sealed.claim =
@@ -98,6 +111,11 @@ impl BaseWriter {
         }
     }
 
+    /// The name of the base among the [unfinished](Backup::unfinished_bases) ones.
+    pub fn folder(&self) -> String {
+        self.base.id().parts_folder()
+    }
+
     /// Makes the next part, from at most [`crate::PAYLOAD_BYTES_MAX`].
     pub fn seal<'a>(&'a mut self, backup: &'a Backup, bytes: Bytes) -> BoxFuture<'a, Result<Sealed>> {
         Box::pin(async move {
@@ -116,8 +134,11 @@ impl BaseWriter {
     pub fn finish(self, backup: &Backup, info: BaseInfo) -> BoxFuture<'_, Result<Base>> {
         Box::pin(async move {
             let BaseWriter { mut base, parent } = self;
-            let header =
-                Header { parent, marks: vec![], base: Some(BaseInfo { rdb_bytes: base.rdb_bytes, ..info }) };
+            let header = Header {
+                parent,
+                base: Some(BaseInfo { rdb_bytes: base.rdb_bytes, ..info }),
+                ..Header::default()
+            };
             let (_, sealed) = backup.seal(&base.name(), header, Bytes::new()).await?;
             backup.put(&sealed).await?;
             base.stored_bytes += sealed.bytes.len() as u64;
@@ -177,7 +198,7 @@ impl Backup {
         Ok(None)
     }
 
-    async fn seal(&self, name: &str, header: Header, payload: Bytes) -> Result<(String, Sealed)> {
+    pub(crate) async fn seal(&self, name: &str, header: Header, payload: Bytes) -> Result<(String, Sealed)> {
         let folder = self.direct()?.clone();
         let path = folder.path(name);
         compute(move || {

@@ -2,11 +2,12 @@
 
 use futures::{StreamExt, TryStreamExt};
 use primacy_backup_store::{
-    Backup, Base, BaseInfo, BaseWriter, Catalogue, ChainWriter, Commands, Cut, Keys, Location, Mark, Point,
-    Result, Store, Timing, Versions,
+    Backup, Base, BaseInfo, BaseWriter, Catalogue, ChainWriter, Commands, Cut, Keys, Location, Mark, Medium,
+    Point, Result, Store, Timing, Versions,
 };
 use primacy_base::{Epoch, GroupName, Position, WallTime};
 use std::path::Path;
+use std::sync::Arc;
 
 pub(crate) fn ms(ms: u64) -> WallTime {
     WallTime(ms * 1_000)
@@ -23,6 +24,10 @@ pub(crate) fn in_store(store: Store, key_digits: &str) -> Backup {
 
 pub(crate) fn in_directory(path: &Path, key_digits: &str) -> Backup {
     in_store(Store::open(&Location::Directory(path.into()), None, Versions::Current).unwrap(), key_digits)
+}
+
+pub(crate) fn in_medium(medium: Arc<dyn Medium>, key_digits: &str) -> Backup {
+    in_store(Store::over(Location::Directory("/memory".into()), medium), key_digits)
 }
 
 pub(crate) async fn restore(backup: &Backup, catalogue: &Catalogue, point: &Point) -> Result<Vec<u8>> {
@@ -49,7 +54,7 @@ pub(crate) struct Recording {
     pub(crate) data: Vec<u8>,
     pub(crate) timing: Timing,
     primary: u64,
-    writer: ChainWriter,
+    pub(crate) writer: ChainWriter,
 }
 
 impl Recording {
@@ -108,17 +113,26 @@ impl Recording {
     }
 
     pub(crate) async fn base(&self, at_ms: u64) -> Base {
+        self.base_of(&self.data, at_ms).await
+    }
+
+    /// A base with other content than the stream so far.
+    pub(crate) async fn base_of(&self, content: &[u8], at_ms: u64) -> Base {
         let info = BaseInfo {
             database: mark(&self.data, at_ms, self.timing).database.unwrap_or(7),
             ..BaseInfo::default()
         };
-        self.unfinished_base(at_ms).await.finish(&self.backup, info).await.unwrap()
+        self.parts_of(content, at_ms).await.finish(&self.backup, info).await.unwrap()
     }
 
     pub(crate) async fn unfinished_base(&self, at_ms: u64) -> BaseWriter {
+        self.parts_of(&self.data, at_ms).await
+    }
+
+    async fn parts_of(&self, content: &[u8], at_ms: u64) -> BaseWriter {
         let position = Position { replid: replid(self.primary), offset_bytes: self.data.len() as u64 };
         let mut writer = BaseWriter::new(Epoch(self.primary), position, ms(at_ms));
-        for part in self.data.chunks(self.data.len().div_ceil(2)) {
+        for part in content.chunks(content.len().div_ceil(2)) {
             self.backup.put(&writer.seal(&self.backup, part.to_vec().into()).await.unwrap()).await.unwrap();
         }
         writer

@@ -6,5 +6,7 @@ mod families;
 mod find;
 mod history;
 mod moments;
+mod newest;
 mod s3;
 mod sample;
+mod survey;

@@ -1,7 +1,7 @@
 //! A bucket with object lock in MinIO, and the ways to log in.
 
 use crate::history::{Recording, in_store, ms, restore_at};
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use futures::{StreamExt, stream};
 use http_body_util::BodyExt;
 use object_store::aws::{AwsAuthorizer, AwsCredential};
@@ -15,11 +15,14 @@ use primacy_tls::issue::Authority;
 use primacy_tls::pem;
 use serde_json::json;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
 const PATIENCE: Duration = Duration::from_mins(2);
+/// As the status of an answer: none is sent.
+const SILENCE: u16 = 0;
 const PREFIX: &str = "/vault/env=test/features";
 const LOCK: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
                     <Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
@@ -121,6 +124,9 @@ async fn serve_http(answer: fn(&str) -> (u16, &'static str)) -> (String, Task<()
             request += &line;
         }
         let (status, body) = answer(&request);
+        if status == SILENCE {
+            std::future::pending::<()>().await;
+        }
         let head = format!(
             "HTTP/1.1 {status} -\r\netag: 1\r\nconnection: close\r\ncontent-length: {}\r\n\r\n",
             body.len()
@@ -192,7 +198,13 @@ async fn long_a_locked_bucket_takes_a_backup_and_gives_back_what_was_hidden() {
     assert_eq!(hidden.verify(&|_, _| {}).await.unwrap().faults, []);
 
     vault.0.process.kill().unwrap();
-    assert!(matches!(backup.catalogue().await, Err(Error::Store { .. })));
+    let never_reached = open(&vault.0.dir, &vault.0.login(Minio::SECRET), Versions::Current).unwrap();
+    assert!(matches!(never_reached.catalogue().await, Err(Error::Store { .. })));
+    let repeated = wait_for("the trouble", PATIENCE, async || backup.trouble().context("there is none"));
+    tokio::select! {
+        ended = backup.catalogue() => panic!("{ended:?}"),
+        trouble = repeated => assert!(trouble.unwrap().contains("refused")),
+    }
 }
 
 #[tokio::test]
@@ -251,4 +263,66 @@ async fn the_basic_dialect_suits_a_server_without_conditions_and_checksums() {
     let said = open(&dir, &file, Versions::Current).unwrap().store_id().await.unwrap_err().to_string();
     assert!(said.contains("NotImplemented"), "{said}");
     Recording::start(&open(&dir, &(file + "dialect = 'basic'"), Versions::Current).unwrap()).await;
+}
+
+async fn mocked(answer: fn(&str) -> (u16, &'static str), lines: &str) -> (Backup, Task<()>, Workdir) {
+    let ((address, server), dir) = (serve_http(answer).await, Workdir::create().unwrap());
+    let file =
+        format!("endpoint = 'http://{address}'\naccess_key_id = 'a'\nsecret_access_key = 'b'\n{lines}");
+    (open(&dir, &file, Versions::Current).unwrap(), server, dir)
+}
+
+#[tokio::test]
+async fn long_an_upload_is_repeated_after_throttling_a_conflict_and_a_lost_answer() {
+    static PUTS: AtomicUsize = AtomicUsize::new(0);
+    let answer =
+        |request: &str| match request.starts_with("PUT").then(|| PUTS.fetch_add(1, Ordering::Relaxed)) {
+            Some(0..=5) => (503, "<Error><Code>SlowDown</Code></Error>"),
+            Some(6) => (SILENCE, ""),
+            Some(7) => (409, "<Error><Code>ConditionalRequestConflict</Code></Error>"),
+            Some(_) => (412, "<Error><Code>PreconditionFailed</Code></Error>"),
+            None => (200, ""),
+        };
+    let (backup, _server, _dir) = mocked(answer, "").await;
+    tokio::time::timeout(PATIENCE / 4, Recording::new(&backup, 1, None, &[], 1)).await.unwrap();
+    assert_eq!((PUTS.load(Ordering::Relaxed), backup.trouble()), (9, None));
+}
+
+#[tokio::test]
+async fn a_policy_may_demand_encryption_by_the_server() {
+    let answer = |request: &str| match request.contains("x-amz-server-side-encryption: aws:kms") {
+        _ if request.starts_with("GET") => (404, ""),
+        true if request.contains("x-amz-server-side-encryption-aws-kms-key-id: k1") => (200, ""),
+        _ => (403, "<Error><Code>AccessDenied</Code></Error>"),
+    };
+    let (refused, _server, dir) = mocked(answer, "server_side_encryption = 'AES256'").await;
+    assert!(refused.store_id().await.unwrap_err().to_string().contains("AccessDenied"));
+    let (backup, _server, _dir) = mocked(answer, "kms_key_id = 'k1'").await;
+    Recording::start(&backup).await;
+    let file = "region = 'a'\naccess_key_id = 'a'\nsecret_access_key = 'b'\nserver_side_encryption = 'yes'";
+    assert!(open(&dir, file, Versions::Current).unwrap_err().to_string().contains("AES256"));
+}
+
+#[tokio::test]
+async fn the_deletion_of_a_missing_object_is_no_error() {
+    static DELETIONS: AtomicUsize = AtomicUsize::new(0);
+    let answer = |request: &str| match request {
+        _ if request.starts_with("DELETE") => {
+            DELETIONS.fetch_add(1, Ordering::Relaxed);
+            (404, "<Error><Code>NoSuchKey</Code></Error>")
+        }
+        _ if request.contains("0000000000000001") => (
+            200,
+            "<ListBucketResult><Contents><Key>env=test/features/parts/1-0000000000000001/000000</Key><Size>1</Size>\
+             <LastModified>2026-01-01T00:00:00Z</LastModified></Contents></ListBucketResult>",
+        ),
+        _ if request.contains("parts") => (
+            200,
+            "<ListBucketResult><CommonPrefixes><Prefix>env=test/features/parts/1-0000000000000001/</Prefix></CommonPrefixes></ListBucketResult>",
+        ),
+        _ => (200, "<ListBucketResult></ListBucketResult>"),
+    };
+    let (backup, _server, _dir) = mocked(answer, "dialect = 'basic'").await;
+    backup.remove_unfinished(&["parts/1-0000000000000001/".to_owned()]).await.unwrap();
+    assert_eq!(DELETIONS.load(Ordering::Relaxed), 1);
 }

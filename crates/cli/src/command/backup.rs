@@ -1,10 +1,12 @@
-//! `primacy backup`: reads and prunes the backup of a group, and makes its key.
+//! `primacy backup`: reads and prunes the backup of a group, asks for a base, and makes the key.
 
 mod catch_up;
 pub(crate) mod others;
+mod recorder;
 mod store;
 
 pub(crate) use catch_up::{Reach, catch_up};
+pub(crate) use recorder::report_damage;
 pub(crate) use store::StoreArgs;
 
 use super::bar::Bar;
@@ -33,7 +35,7 @@ const IDLE_MAX: Duration = Duration::from_mins(10);
 
 const KEY_REMEDY: &str = "name a file in a directory that you may write";
 
-/// Shows, searches, verifies and prunes the backup of a Redis group
+/// Shows, searches, verifies and prunes the backup of a Redis group, or takes a base
 ///
 /// With --store or --config these commands read the store themselves, and need no node. Otherwise they read through a
 /// node, which needs the role admin.
@@ -56,6 +58,17 @@ pub(crate) enum BackupCommand {
     #[command(after_long_help = "Examples:
   primacy backup verify features -c /etc/primacy/node.toml")]
     Verify(Target),
+    /// Takes a base now, as before a risky release, and waits until it is stored
+    #[command(after_long_help = "Examples:
+  primacy backup base features")]
+    Base {
+        /// The group, or a Redis Cluster
+        #[arg(value_name = "GROUP")]
+        group: GroupName,
+
+        #[command(flatten)]
+        dry_run: DryRun,
+    },
     /// Deletes what neither the retention nor the newest moment needs
     #[command(after_long_help = "Examples:
   primacy backup prune features --dry-run
@@ -98,7 +111,7 @@ pub(crate) struct FindArgs {
     #[arg(long, value_name = "COMMAND", conflicts_with = "key")]
     command: Option<String>,
 
-    /// Search from this time on: a duration ago, a date or a time
+    /// Search all from this time on: a duration ago, a date or a time. Without it, the search ends before the last incident
     #[arg(long, value_name = "TIME", value_parser = records::time)]
     since: Option<WallTime>,
 
@@ -143,6 +156,14 @@ pub(crate) async fn run(command: BackupCommand, global: &Global, screen: Screen)
         BackupCommand::Verify(target) => {
             target.each(global, async |one| verify(one, global, screen).await).await
         }
+        BackupCommand::Base { group, dry_run } => {
+            let (ask, execution) =
+                (Ask::new(global, screen)?, if dry_run.is_set { Execution::DryRun } else { Execution::Real });
+            shards::each(group.as_str(), &ask, async |group, _| {
+                print(screen, &recorder::take_base(&shards::name(group)?, execution, &ask).await?)
+            })
+            .await
+        }
         BackupCommand::Prune(args) => prune(args, global, screen).await,
         BackupCommand::Key { file, dry_run } if dry_run.is_set => dry_run::show(foresee_key(&file)?, screen),
         BackupCommand::Key { file, .. } => print(screen, &key(&file)?),
@@ -177,7 +198,8 @@ async fn list(
         backup = backup.with_former_families().await.map_err(failure)?;
     }
     let catalogue = backup.catalogue().await.map_err(failure)?;
-    print(screen, &CatalogueReport::of(&group, &catalogue))?;
+    let unfinished_bytes = backup.unfinished_bases().await.map_err(failure)?.into_values().sum();
+    print(screen, &CatalogueReport::of(&group, &catalogue, unfinished_bytes))?;
     catalogue.latest().map(drop).map_err(failure)
 }
 
@@ -190,11 +212,13 @@ async fn find(args: FindArgs, global: &Global, screen: Screen) -> Result<(), Fai
     let (backup, bar) = (store.open(global, &group, branch.as_deref(), Use::Inspect).await?, Bar);
     store.catch_up(global, &group, until).await?;
     bar.show("searching", 0, 0);
-    let catalogue = backup.catalogue().await.map_err(failure)?;
+    let (catalogue, matches) = backup.find_newest(&search).await.map_err(failure)?;
     catalogue.latest().map_err(failure)?;
-    let matches = backup.find(&catalogue, &search).await.map_err(failure)?;
     drop(bar);
     print(screen, &BackupSearchReport::of(&group, &catalogue, &search, &matches))?;
+    if !matches.unreadable.is_empty() {
+        report_damage(&group, backup.take_suspects(), &store, global).await;
+    }
     matches
         .unreadable
         .first()
@@ -210,6 +234,10 @@ async fn verify(
     let verified = backup.verify(&|done, total| bar.show("verifying", done, total)).await.map_err(failure)?;
     drop(bar);
     print(screen, &VerificationReport::of(&group, &verified))?;
+    // Without a fault, the recorder learns that objects were copied back.
+    if !verified.faults.is_empty() || store.needs_node() {
+        report_damage(&group, backup.take_suspects(), &store, global).await;
+    }
     if verified.faults.is_empty() {
         return Ok(());
     }

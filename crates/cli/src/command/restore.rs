@@ -25,6 +25,7 @@ const ONLY_BY_NODE: [&str; 4] = ["again", "allow_data_loss", "reason", "emergenc
 #[command(after_long_help = "Examples:
   primacy restore features --before FLUSHALL --in-place --dry-run
   primacy restore features --at 10m --keys 'user:*' --in-place
+  primacy restore features --before FLUSHDB --db 1 --in-place
   primacy restore features --undo 7
   primacy restore features --at 2026-04-01T12:00:00+02:00 --into 127.0.0.1:6390
   primacy restore features --at latest --files . --store /mnt/backup --backup-key-file backup.key")]
@@ -72,6 +73,10 @@ pub(crate) struct RestoreArgs {
     /// Restore only the keys that match this pattern of SCAN, and change no other key
     #[arg(long, value_name = "PATTERN", value_parser = not_blank, conflicts_with_all = ["undo", "cancel"])]
     keys: Option<String>,
+
+    /// Restore only this database, and change no other one
+    #[arg(long, value_name = "N", conflicts_with_all = ["undo", "cancel"])]
+    db: Option<u32>,
 
     /// Also delete the keys that match now, and did not exist then
     #[arg(long, requires = "keys")]
@@ -141,6 +146,10 @@ async fn run_one(args: RestoreArgs, global: &Global, screen: Screen) -> Result<(
 }
 
 impl RestoreArgs {
+    fn is_by_time(&self) -> bool {
+        self.time().is_some() && self.before.is_none()
+    }
+
     fn time(&self) -> Option<WallTime> {
         match self.at? {
             At::Latest => None,

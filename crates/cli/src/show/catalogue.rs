@@ -20,6 +20,7 @@ pub(crate) struct CatalogueReport {
     branches: Vec<BranchReport>,
     bases: Vec<BaseReport>,
     stored_bytes: u64,
+    unfinished_bytes: u64,
     faults: Vec<String>,
 }
 
@@ -51,6 +52,7 @@ pub(crate) struct BackupSearchReport {
     group: String,
     matches: Vec<BackupMatchReport>,
     omitted: u64,
+    searched_from: Option<Stamp>,
     backup_until: Option<Stamp>,
     gaps: Vec<BackupGapReport>,
     faults: Vec<String>,
@@ -87,6 +89,14 @@ pub(crate) struct PruningReport {
 }
 
 #[derive(Debug, Serialize)]
+pub(crate) struct NewBaseReport {
+    pub(crate) group: String,
+    pub(crate) node_id: u64,
+    /// None in a dry run.
+    pub(crate) at: Option<Stamp>,
+}
+
+#[derive(Debug, Serialize)]
 pub(crate) struct BackupKeyReport {
     pub(crate) file: String,
     pub(crate) created: bool,
@@ -94,7 +104,7 @@ pub(crate) struct BackupKeyReport {
 }
 
 impl CatalogueReport {
-    pub(crate) fn of(group: &GroupName, catalogue: &Catalogue) -> CatalogueReport {
+    pub(crate) fn of(group: &GroupName, catalogue: &Catalogue, unfinished_bytes: u64) -> CatalogueReport {
         let branches = catalogue.branches().into_iter().map(|branch| BranchReport {
             id: branch.end.replid,
             epoch: branch.epoch.0,
@@ -116,6 +126,7 @@ impl CatalogueReport {
             branches: branches.collect(),
             bases: bases.collect(),
             stored_bytes: catalogue.stored_bytes(),
+            unfinished_bytes,
             faults: texts(&catalogue.missing()),
         }
     }
@@ -124,6 +135,13 @@ impl CatalogueReport {
 impl Display for CatalogueReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         writeln!(f, "The backup of {} takes {}.", self.group, bytes(self.stored_bytes))?;
+        if self.unfinished_bytes > 0 {
+            writeln!(
+                f,
+                "Bases that have failed or are under way take {} more.",
+                bytes(self.unfinished_bytes)
+            )?;
+        }
         write_faults(f, &self.faults)?;
         write_windows(f, &self.windows)?;
         let branches =
@@ -161,13 +179,14 @@ impl BackupSearchReport {
             abandoned: found.is_abandoned,
         });
         let is_searched = |gap: &BackupGapReport| {
-            search.since.is_none_or(|since| since.0 < gap.before.0)
+            search.since.or(matches.searched_from).is_none_or(|since| since.0 < gap.before.0)
                 && search.until.is_none_or(|until| gap.after.0 < until.0)
         };
         BackupSearchReport {
             group: group.to_string(),
             matches: found.collect(),
             omitted: matches.omitted,
+            searched_from: matches.searched_from.map(|from| Stamp(from.0)),
             backup_until: catalogue.windows().last().map(|window| Stamp(window.until.0)),
             gaps: gaps(&windows(&catalogue.windows())).filter(is_searched).collect(),
             faults: texts(&matches.unreadable),
@@ -201,6 +220,9 @@ impl Display for BackupSearchReport {
             ]
         });
         write_table(f, [left("TIME"), left("MOMENT BEFORE"), right("DB"), left("COMMAND")], rows)?;
+        if let Some(from) = self.searched_from {
+            writeln!(f, "note: the search went back to {from}; to go on, add --until {from}")?;
+        }
         if let Some(until) = self.backup_until {
             writeln!(f, "note: the backup ends at {until}")?;
         }
@@ -248,6 +270,16 @@ impl Display for PruningReport {
         let verb = if self.dry_run { "Dry run: would delete" } else { "Deleted" };
         let (bases, segments) = (plural(self.bases, "base"), plural(self.segments, "segment"));
         writeln!(f, "{verb} {bases} and {segments} of {}, {}.", self.group, bytes(self.bytes))
+    }
+}
+
+impl Display for NewBaseReport {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let NewBaseReport { group, node_id, at } = self;
+        match at {
+            Some(at) => writeln!(f, "n{node_id} has stored a base of {group} from {at}."),
+            None => writeln!(f, "Dry run: n{node_id} would take a base of {group}."),
+        }
     }
 }
 

@@ -123,6 +123,7 @@ mod tests {
                 at: WallTime(0),
                 anchor,
                 keys: None,
+                database: None,
                 prune: false,
                 allow_data_loss: false,
                 hidden_versions: false,

@@ -1,7 +1,7 @@
 //! What a node reports of the backup of one group.
 
 use crate::{BackupSpec, MemberName, Moment, NodeId, Position, RestoreTest, WallTime};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -61,6 +61,19 @@ pub struct Recording {
     pub has_rival: bool,
     /// What fails, and why.
     pub troubles: BTreeMap<Trouble, String>,
+    /// The last branches whose end the next primary may have lacked.
+    pub abandoned: Vec<AbandonedBranch>,
+}
+
+/// The end of a branch that the backup can restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AbandonedBranch {
+    /// The replication id of the branch.
+    pub replid: String,
+    /// When its last byte arrived.
+    pub until: WallTime,
+    /// How much of it the next primary lacked; none if that is unknown.
+    pub bytes: Option<u64>,
 }
 
 /// What fails in a backup. The smaller one may cause the greater one.
@@ -74,6 +87,8 @@ pub enum Trouble {
     Base,
     /// Old objects cannot be deleted.
     Prune,
+    /// Objects are damaged or missing, or their key is.
+    Damage,
 }
 
 impl BackupReport {
@@ -115,6 +130,8 @@ pub struct BackupView {
     pub(crate) since: Moment,
     /// The last report of each node, and when it arrived.
     pub(crate) reports: BTreeMap<NodeId, (Moment, BackupReport)>,
+    /// For the last reports of each node: its time of day minus the leader's [`Moment`] at their arrival, in microseconds.
+    pub(crate) clocks: BTreeMap<NodeId, VecDeque<i64>>,
     pub(crate) chosen: Option<NodeId>,
     pub(crate) granted: Option<(NodeId, Moment)>,
 }

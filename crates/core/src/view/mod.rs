@@ -28,7 +28,7 @@ mod turns;
 mod unlinked;
 pub mod vouch;
 
-pub use backup::{BackupReport, BackupView, Recording, StoreAccess, StoreView, Trouble};
+pub use backup::{AbandonedBranch, BackupReport, BackupView, Recording, StoreAccess, StoreView, Trouble};
 pub use boot_fault::BootFault;
 pub use busy::BusyReport;
 pub use canary::{CanaryFailure, CanaryMeasure, CanaryPath, CanaryReport};

@@ -54,7 +54,9 @@ impl Scene {
     fn orders(&mut self, at: Moment, reports: [&BackupReport; 3]) -> [Order; 3] {
         let mut round = || {
             [0, 1, 2].map(|n| {
-                backup::order(&self.group, NodeId(n as u64 + 1), reports[n].clone(), &mut self.view, at)
+                let wall = reports[n].at.after(at.since(NOW)).before(NOW.since(at));
+                let report = BackupReport { at: wall, ..reports[n].clone() };
+                backup::order(&self.group, NodeId(n as u64 + 1), report, &mut self.view, at)
             })
         };
         round();
@@ -151,6 +153,47 @@ fn a_node_whose_clock_is_far_ahead_prunes_nothing() {
     let unnamed = &BackupReport { access: StoreAccess::Unnamed, ..idle() };
     assert_eq!(backed_up().orders(NOW, [&idle(), ahead, &idle()]), [Stop, Record, Lease]);
     assert_eq!(backed_up().orders(NOW, [unnamed, ahead, unnamed]), [Stop, Record, Stop]);
+}
+
+#[test]
+fn a_clock_that_is_a_second_off_is_a_finding_and_another_node_records() {
+    let at = |at| BackupReport { at, ..recording(|_| {}) };
+    let (mut scene, behind) = (backed_up(), &at(WALL.before(20 * SECOND)));
+    assert_eq!(scene.orders(NOW, [&idle(), behind, &idle()]), [Stop, Record, Lease]);
+    let said = "A restore to a time may miss it by 20 s: the clock of n2 is 20 s behind";
+    assert!(matches!(&scene.findings(FindingKind::BackupClock)[..], [only] if only.contains(said)));
+    let ahead_ms = |node| backup::clock_ahead_ms(&scene.name(), NodeId(node), &scene.view, NOW);
+    assert_eq!([1, 2].map(ahead_ms), [Some(0), Some(-20_000)]);
+
+    let mut scene = backed_up();
+    assert_eq!(scene.orders(NOW, [&idle(), &at(WALL.after(SECOND * 9 / 10)), &idle()]), [Stop, Lease, Stop]);
+    assert_eq!(
+        scene.orders(NOW, [&idle(), behind, &idle()]),
+        [Stop, Lease, Stop],
+        "two reports may have come late"
+    );
+    assert_eq!(scene.findings(FindingKind::BackupClock), [""; 0]);
+}
+
+#[test]
+fn damage_that_the_recorder_knows_is_a_finding() {
+    let mut scene = backed_up();
+    let damaged = recording(|r| r.troubles = [(Trouble::Damage, "the object x is missing".into())].into());
+    scene.orders(NOW, [&idle(), &damaged, &idle()]);
+    assert!(scene.findings(FindingKind::BackupDamaged).concat().contains("the object x is missing"));
+}
+
+#[test]
+fn a_proven_backup_gives_a_tier_where_no_standby_follows() {
+    use primacy_core::report::record::{Vault, tiers};
+    let of =
+        |behind_ms, vault| tiers(&backed_up().group.spec, behind_ms, vault).map(|it| (it.tier, it.provided));
+    let off_site = Some("the store of the backup is off site");
+    assert_eq!([of(None, Vault::Unproven), of(None, Vault::Proven)], [[(0, None); 2], [(3, off_site); 2]]);
+    assert_eq!(
+        of(Some(0), Vault::None).map(|it| it.1),
+        [None, Some("another program keeps a full backup off site")]
+    );
 }
 
 #[test]

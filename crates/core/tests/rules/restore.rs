@@ -52,6 +52,7 @@ impl World {
             at: WALL,
             anchor: Anchor::Time(None),
             keys: None,
+            database: None,
             prune: false,
             allow_data_loss: false,
             hidden_versions: false,

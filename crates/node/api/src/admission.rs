@@ -59,6 +59,7 @@ fn needs(path: &str) -> Needs {
         "DryRuns/DryRun" => (Operator, Scope::Some, super::admin::DRY_RUN),
         "Admin/ApplyGroups" => (Admin, Scope::Some, "apply"),
         "Backups/ListBackup" | "Backups/ReadBackup" => (Admin, Scope::Some, super::backups::ACTION),
+        "Backups/AskRecorder" => (Operator, Scope::Some, super::backups::BASE_ACTION),
         "Admin/CopyUsers" => (Admin, Scope::Some, "users"),
         "Restores/PlanRestore" | "Restores/StartRestore" | "Restores/CancelRestore" => {
             (Admin, Scope::Some, "restore")

@@ -2,11 +2,13 @@
 
 use super::trail::{Operation, Requester};
 use super::{Api, refuse};
+use futures::future::join_all;
 use parking_lot::Mutex;
 use primacy_backup_store::{Backup, Error, FamilyKey, Versions};
 use primacy_config::NodeConfig;
-use primacy_core::{AccessRole, GroupName, GroupSpec, Moment, Scope};
-use primacy_runtime::{blocking, now};
+use primacy_core::{AccessRole, GroupName, GroupSpec, Moment, NodeId, Scope};
+use primacy_runtime::{blocking, now, timeout};
+use primacy_wire::v1::backups_client::BackupsClient;
 use primacy_wire::v1::backups_server::{Backups, BackupsServer};
 use primacy_wire::{Refusal, v1};
 use std::collections::BTreeMap;
@@ -16,6 +18,8 @@ use tonic::{Request, Response, Status};
 
 /// The name in the audit trail.
 pub(crate) const ACTION: &str = "backup read";
+pub(crate) const BASE_ACTION: &str = "backup base";
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// A restore reads thousands of objects. One entry covers those of one caller for so long.
 const AUDITED_EVERY: Duration = Duration::from_mins(10);
 
@@ -65,6 +69,83 @@ impl Backups for BackupsService {
             Err(error) => return Err(self.unavailable(&error)),
         };
         Ok(Response::new(object))
+    }
+
+    async fn ask_recorder(
+        &self,
+        request: Request<v1::RecorderRequest>,
+    ) -> Result<Response<v1::RecorderState>, Status> {
+        let (metadata, _, request) = request.into_parts();
+        let (requester, name) =
+            (Requester::of(&metadata, &request.requested_by), refuse::name(&request.group, "group")?);
+        self.api.guard.permit(&requester.caller, AccessRole::Operator, Scope::Group(&name), BASE_ACTION)?;
+        self.api.backed_up(&name)?;
+        let operation = Operation::new(BASE_ACTION, vec![name.clone()], "asks for a base".to_owned());
+        if request.take_base && !self.api.trail.note_read(&requester, &operation) {
+            return Err(Refusal::Unavailable {
+                message: "too many entries wait for the audit trail".to_owned(),
+            }
+            .into());
+        }
+        let message = format!(
+            "no node that answers records the backup of {name}, or that node is older than 0.6.0; see `primacy status {name}`"
+        );
+        Ok(Response::new(
+            self.api
+                .ask_recorders(&name, &request)
+                .await
+                .ok_or_else(|| Refusal::rule("no_recorder", message))?,
+        ))
+    }
+
+    async fn ask_recorder_here(
+        &self,
+        request: Request<v1::RecorderRequest>,
+    ) -> Result<Response<v1::RecorderState>, Status> {
+        let request = request.into_inner();
+        let state = self.api.services.ask_recorder(&refuse::name(&request.group, "group")?, request);
+        Ok(Response::new(state.ok_or_else(|| {
+            Refusal::rule("no_recorder", "this node does not record that group".to_owned())
+        })?))
+    }
+}
+
+impl Api {
+    /// Asks every node, because that needs no leader. While two record, both get the task.
+    pub(crate) async fn ask_recorders(
+        &self,
+        group: &GroupName,
+        request: &v1::RecorderRequest,
+    ) -> Option<v1::RecorderState> {
+        let ask = |(id, address): (NodeId, String)| async move {
+            if id == self.services.me {
+                return self.services.ask_recorder(group, request.clone());
+            }
+            let mut client = BackupsClient::new(self.services.peers.channel(&address)?);
+            Some(
+                timeout(ANSWER_WITHIN, client.ask_recorder_here(request.clone()))
+                    .await
+                    .ok()?
+                    .ok()?
+                    .into_inner(),
+            )
+        };
+        let nodes = self.consensus.membership().nodes.into_iter().map(|(id, node)| (id, node.address));
+        join_all(nodes.map(ask)).await.into_iter().flatten().min_by_key(|state| state.trouble.is_some())
+    }
+
+    /// Lets the recorder try the objects that a restore could not read. A hole shows only as a failure.
+    pub(crate) async fn report_damage(&self, backup: &Backup, has_failed: bool) {
+        let (group, suspects) = (backup.group(), backup.take_suspects());
+        if has_failed || !suspects.is_empty() {
+            let request = v1::RecorderRequest {
+                group: group.to_string(),
+                survey: true,
+                suspects,
+                ..Default::default()
+            };
+            self.ask_recorders(group, &request).await;
+        }
     }
 }
 

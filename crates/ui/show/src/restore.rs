@@ -5,6 +5,7 @@ use crate::screen::table::{Cell, Table, Tone, left, right};
 use crate::screen::units::{ago, bytes, count, millis, plural};
 use crate::vocabulary::RestoreOutcome;
 use crate::{Stamp, ms, printable};
+use primacy_core::state::findings::shell_word;
 use primacy_core::{Anchor, Restore};
 use primacy_wire::v1;
 use serde::Serialize;
@@ -23,6 +24,13 @@ pub struct RestorePlanReport {
     pub bytes: u64,
     /// Set if the writes from this time on were recorded late, and are left out.
     pub untimed_from: Option<Stamp>,
+    /// Whether the request names the moment by a time, which the recorder's clock has measured.
+    #[serde(skip)]
+    pub is_by_time: bool,
+    /// How far the recorder's clock was ahead of those of the other nodes. `null` if it was not compared.
+    pub clock_ahead_ms: Option<i64>,
+    /// Set if the search for `before` has not read the commands up to this time.
+    pub searched_from: Option<Stamp>,
     /// Whether nothing was changed.
     pub dry_run: bool,
     /// The keys that come back. `null` if they were not counted.
@@ -49,6 +57,8 @@ pub struct RestoreReport {
     pub undoes: Option<u64>,
     /// The pattern of `--keys`.
     pub pattern: Option<String>,
+    /// The database of `--db`.
+    pub database: Option<u32>,
     /// The operator.
     pub requested_by: String,
     /// The operator's reason.
@@ -94,15 +104,36 @@ impl RestorePlanReport {
             )
         });
         format!(
-            "{} as it was {}at {} (UTC, {})\nfrom the base of {} and the stream, {} in all{}",
+            "{} as it was {}at {} (UTC, {})\nfrom the base of {} and the stream, {} in all{}{}",
             self.group,
             what.unwrap_or_default(),
             self.moment,
             ago(now_us, self.moment.0),
             self.base,
             bytes(self.bytes),
-            late.unwrap_or_default()
+            late.unwrap_or_default(),
+            self.certainty().map(|line| format!("\n{line}")).unwrap_or_default()
         )
+    }
+
+    /// How sure the time is, or how far the search for the command has looked.
+    fn certainty(&self) -> Option<String> {
+        if let Some((command, from)) = self.before.as_ref().zip(self.searched_from) {
+            let (group, command) = (&self.group, shell_word(&printable(command)));
+            return Some(format!(
+                "it is the only one since {from}; to look further back: primacy backup find {group} --command {command} --until {from}"
+            ));
+        }
+        self.is_by_time.then(|| match self.clock_ahead_ms {
+            None => "nothing has checked the clock that gave the writes of that moment their times".to_owned(),
+            Some(-999..1_000) => "the clock that gave the writes their times was within 1 s of the other nodes".to_owned(),
+            Some(ms) => format!(
+                "warning: the clock that gave the writes their times was {} {} the other nodes; by their clocks, give --at {}",
+                millis(ms.unsigned_abs() as f64),
+                if ms > 0 { "ahead of" } else { "behind" },
+                Stamp(self.moment.0.saturating_add_signed(ms.saturating_mul(1_000)))
+            ),
+        })
     }
 
     /// The end of a dry run.
@@ -134,6 +165,7 @@ impl From<&Restore> for RestoreReport {
             before,
             undoes,
             pattern: request.keys.clone(),
+            database: request.database,
             requested_by: restore.requested_by.clone(),
             reason: restore.reason.clone(),
             node_id: restore.node.0,

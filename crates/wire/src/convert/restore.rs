@@ -13,7 +13,7 @@ mirror!(RestoreStage { Running, Cancelling, Tidying, Ended });
 
 impl From<&RestoreRequest> for v1::RestoreRequest {
     fn from(request: &RestoreRequest) -> Self {
-        let RestoreRequest { group, at, anchor, keys, prune, allow_data_loss, hidden_versions } =
+        let RestoreRequest { group, at, anchor, keys, database, prune, allow_data_loss, hidden_versions } =
             request.clone();
         let (branch, before, undoes) = match anchor {
             Anchor::Time(branch) => (branch, None, None),
@@ -26,11 +26,31 @@ impl From<&RestoreRequest> for v1::RestoreRequest {
             branch,
             before,
             undoes,
-            keys,
             prune,
             allow_data_loss,
             hidden_versions,
+            ..Self::choosing(keys, database)
         }
+    }
+}
+
+impl v1::RestoreRequest {
+    /// The pattern beside a database. It matches no key, so a node of 0.5.0 does not restore all databases.
+    const NO_KEYS: &str = "primacy:restore:none";
+
+    /// A request that has only its choice of keys.
+    pub fn choosing(keys: Option<String>, database: Option<u32>) -> Self {
+        let Some(number) = database else { return Self { keys, ..Self::default() } };
+        Self {
+            keys: Some(Self::NO_KEYS.to_owned()),
+            database: Some(v1::RestoredDatabase { number, keys }),
+            ..Self::default()
+        }
+    }
+
+    /// The pattern that the keys must match, with or without a database.
+    pub fn pattern(&self) -> Option<&str> {
+        self.database.as_ref().map_or(&self.keys, |database| &database.keys).as_deref()
     }
 }
 
@@ -48,7 +68,15 @@ impl TryFrom<v1::RestoreRequest> for RestoreRequest {
             prune,
             allow_data_loss,
             hidden_versions,
+            database,
         } = request;
+        if database.is_some() && keys.as_deref() != Some(v1::RestoreRequest::NO_KEYS) {
+            return Err(WireError::new(
+                "keys",
+                format!("beside a database it must be {}", v1::RestoreRequest::NO_KEYS),
+            ));
+        }
+        let (keys, database) = database.map_or((keys, None), |chosen| (chosen.keys, Some(chosen.number)));
         for (field, text) in [("branch", &branch), ("before", &before), ("keys", &keys)] {
             if text.as_ref().is_some_and(|text| text.trim().is_empty() || text.len() > TEXT_BYTES_MAX) {
                 return Err(WireError::new(field, format!("it must have 1 to {TEXT_BYTES_MAX} bytes")));
@@ -69,6 +97,7 @@ impl TryFrom<v1::RestoreRequest> for RestoreRequest {
             at,
             anchor,
             keys,
+            database,
             prune,
             allow_data_loss,
             hidden_versions,

@@ -139,6 +139,7 @@ fn restore(
             at: moment,
             anchor,
             keys: Some("a*".to_owned()),
+            database: at.map(|_| 1),
             prune: at.is_some(),
             allow_data_loss: at.is_none(),
             hidden_versions: words.is_empty(),

@@ -1,5 +1,7 @@
 //! The backup of a group in a directory: its lag, its cost and its gaps. `restore` measures the way back.
 
+pub(crate) mod bad_day;
+mod bucket;
 pub(crate) mod build;
 pub(crate) mod restore;
 

@@ -4,11 +4,12 @@ use std::fmt::Write;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use primacy_testbed::{RedisAddress, RedisOptions, RedisServer, Workdir, wait_for};
 
+use super::bucket::{Bucket, Faults, URL};
 use super::{BackedUp, DEADLINE, MIB, memory, sampling};
 use crate::figure::{Figure, Goal};
 use crate::plan::Plan;
@@ -68,14 +69,16 @@ pub(crate) async fn large(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     let (keys, mut restores, mut loads) = (keys_of(primary).await?, Vec::new(), Vec::new());
     let files = Workdir::create()?;
     ours.run(&["restore", "--at", "latest", "--files", &files.path().display().to_string()]).await?;
+    let (bucket, mut distant) =
+        (Bucket::start(Faults { delay: Duration::from_millis(50), ..Faults::default() }).await?, Vec::new());
+    let (store, login) = (ours.dir.path().join("store"), bucket.credentials_file());
+    bucket.fill_from(&store, &ours.folder())?;
     for _ in 0..plan.rate_rounds {
-        let empty = Workdir::create()?;
-        let (server, began) =
-            (RedisServer::start(RedisOptions::new("restored", empty.path())).await?, Instant::now());
-        ours.run(&["restore", "--at", "latest", "--into", server.address()]).await?;
-        restores.push(began.elapsed().as_secs_f64());
-        ensure!(keys_of(&server).await? == keys, "the restore lacks keys");
-        drop(server);
+        restores.push(time_restore(&ours, &["--store", &store.display().to_string()], keys).await?);
+        distant.push(
+            time_restore(&ours, &["--store", URL, "--credentials-file", &login.display().to_string()], keys)
+                .await?,
+        );
         let options = RedisOptions {
             config: vec!["appendonly yes".to_owned()],
             ..RedisOptions::new("loaded", files.path())
@@ -105,11 +108,40 @@ pub(crate) async fn large(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
             "backup.restore",
             format!("restore of {megabytes} MB"),
             "s",
-            restores,
+            restores.clone(),
             Goal::RatioAtMost(1.25),
         )?
         .beside("append-only file", loads),
+        Figure::of(
+            "backup.restore_distant",
+            format!("restore of {megabytes} MB from a bucket 50 ms away"),
+            "s",
+            distant,
+            Goal::RatioAtMost(1.3),
+        )?
+        .beside("directory", restores),
     ])
+}
+
+/// The seconds for a restore into an empty server.
+async fn time_restore(ours: &BackedUp, store: &[&str], keys: u64) -> Result<f64> {
+    let (empty, key) = (Workdir::create()?, ours.dir.path().join("backup.key").display().to_string());
+    let (server, began) =
+        (RedisServer::start(RedisOptions::new("restored", empty.path())).await?, Instant::now());
+    let words = [
+        "restore",
+        ours.deployment().group.name(),
+        "--at",
+        "latest",
+        "--into",
+        server.address(),
+        "--backup-key-file",
+        &key,
+    ];
+    ours.deployment().cli([&words, store].concat()).await?.success()?;
+    let took = began.elapsed();
+    ensure!(keys_of(&server).await? == keys, "the restore lacks keys");
+    Ok(took.as_secs_f64())
 }
 
 async fn keys_of(server: &RedisServer) -> Result<u64> {

@@ -12,7 +12,7 @@ use crate::uploader::Queue;
 use crate::{Source, Standby, Trouble};
 use anyhow::{Context, Result, anyhow, ensure};
 use follow::{Link, SlowStore, better_standby};
-use primacy_backup_store::{ChainWriter, Malformed, Mark, Timing, stamp};
+use primacy_backup_store::{ChainWriter, Malformed, Mark, ServerVersion, Timing, stamp};
 use primacy_base::{Moment, Position};
 use primacy_runtime::{now, timeout, wall};
 use std::sync::Arc;
@@ -145,7 +145,8 @@ impl Reader {
     async fn attach(&mut self, source: &Source, standby: &Standby, start: Start) -> Result<Option<Link>> {
         let mut session = Session::open(standby).await?;
         let ancestry = source.ancestry(session.standby_of(&source.replid).await?.left());
-        let ping_period = session.ping_period().await?;
+        let (ping_period, version) =
+            (session.ping_period().await?, session.info("server").await?.server_version());
         let end = self.end(&ancestry, start).await?;
         let asked_at = wall();
         // The store may have taken a while, and a request outside the backlog makes the server fork.
@@ -167,7 +168,7 @@ impl Reader {
             .map(|(history, _)| history)
             .filter(|history| history.replid != source.replid)
             .or(ancestry.get(1));
-        self.continue_at(source, fork, offset_bytes, end.map(|(_, mark)| mark)).await;
+        self.continue_at(source, fork, offset_bytes, end.map(|(_, mark)| mark), version).await;
         // An idle backup would otherwise end in the late stretch.
         self.shared.state.lock().flush_through.get_or_insert(present);
         Ok(Some(Link::new(standby.clone(), session, present, asked_at, ping_period)))
@@ -200,6 +201,7 @@ impl Reader {
         fork: Option<&Position>,
         offset_bytes: u64,
         end: Option<Mark>,
+        of_standby: ServerVersion,
     ) {
         let timely = end.filter(|end| end.time.since(wall()) <= CLOCK_STEP_MAX);
         if let Some((replid, cutter)) = &mut self.chain
@@ -220,7 +222,9 @@ impl Reader {
             state.current_at =
                 state.current_at.or(timely.filter(|end| end.timing == Timing::Live).map(|end| end.time));
         }
-        self.queue.begin(ChainWriter::new(source.epoch, source.replid.clone(), fork.cloned(), start));
+        let mut writer = ChainWriter::new(source.epoch, source.replid.clone(), fork.cloned(), start);
+        writer.primary = Some(of_standby);
+        self.queue.begin(writer, source.primary.clone());
         let (_, cutter) = self.chain.insert((source.replid.clone(), Cutter::new(start, now())));
         self.queue.take_from(cutter).await;
     }

@@ -4,6 +4,7 @@
 //! arrives after a client has emptied the database, and the backup tells copies from the writes of applications.
 //! A shard gets a transaction for each slot, and its mark is checked after them.
 
+use super::pace::Pace;
 use crate::batches::Batch;
 use crate::connection::{Connection, Info, cmd, number};
 use crate::error::{Error, Result};
@@ -15,16 +16,17 @@ const UNCONFIRMED_BYTES_MAX: usize = 512 << 10;
 /// The copy ends so far below `maxmemory`, where clients would be refused or keys evicted.
 pub(super) const RESERVE_BYTES: u64 = 4 << 20;
 
-pub(crate) struct Guard {
+pub(crate) struct Guard<'a> {
+    pub(super) pace: Pace<'a>,
     mark: &'static str,
     /// How many replicas the restore waits for. `WAIT` cannot tell a standby from a witness, so both count.
     replicas: u64,
     unconfirmed_bytes: usize,
 }
 
-impl Guard {
-    pub(super) fn new(mark: &'static str, primary: &Info) -> Guard {
-        Guard { mark, replicas: primary.number("connected_slaves"), unconfirmed_bytes: 0 }
+impl<'a> Guard<'a> {
+    pub(super) fn new(mark: &'static str, replicas: u64, pace: Pace<'a>) -> Guard<'a> {
+        Guard { pace, mark, replicas, unconfirmed_bytes: 0 }
     }
 
     /// Selects the database of the next batches, and marks it.
@@ -52,6 +54,6 @@ impl Guard {
                 number(&primary.call(cmd!["WAIT", self.replicas.to_string(), "2000"]).await?).max(1);
             self.unconfirmed_bytes = 0;
         }
-        Ok(())
+        self.pace.note_written(primary, bytes).await
     }
 }

@@ -7,20 +7,22 @@
 //! So it knows whether the restore has happened, on whichever node and at whichever primary it runs.
 
 mod guard;
+mod pace;
 mod session;
 mod swap;
 
 pub(crate) use guard::Guard;
 
-use crate::connection::{Connection, Endpoint, Info, cmd};
+use crate::connection::{Connection, Endpoint, cmd};
 use crate::copy::{self, Census, Copier, KeyCount, Selection};
-use crate::error::{Check, Error, Result};
+use crate::error::{Error, Result};
 use crate::fit::{self, Version};
 use crate::keyspace::{self, Keyspace};
-use crate::later::{LOOK_EVERY, STORED_WITHIN};
+use crate::later::LOOK_EVERY;
 use crate::scratch::ScratchServer;
 use crate::{Existing, Phase, Progress, Recipe, Scratch, marks};
 use futures::future::{BoxFuture, join_all};
+use pace::Pace;
 use primacy_base::WallTime;
 use primacy_runtime::{now, sleep, timeout};
 use session::Session;
@@ -28,6 +30,8 @@ use std::time::Duration;
 use swap::Swap;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+/// How long a member may take to free the copies of an earlier attempt.
+const FREED_WITHIN: Duration = Duration::from_secs(30);
 const ATTEMPTS_MAX: u32 = 30;
 const ATTEMPT_EVERY: Duration = Duration::from_secs(1);
 
@@ -138,8 +142,8 @@ impl<'a> InPlace<'a> {
         Box::pin(async move {
             let (mut source, census) = self.load(members).await?;
             let databases = self.check(&mut source, &census, &members.replicating().await).await?;
-            if *self.selection == Selection::All {
-                Swap::plan(&mut members.primary.connect().await?, &census, databases).await?;
+            if self.selection.pattern.is_none() {
+                Swap::plan(&mut members.primary.connect().await?, self.selection, &census, databases).await?;
             }
             source.erase().await.map(|()| census.count)
         })
@@ -196,7 +200,7 @@ impl<'a> InPlace<'a> {
             return Err(refusal);
         }
         source.load(self.recipe, self.progress).await?;
-        if *self.selection == Selection::All {
+        if self.selection.pattern.is_none() {
             copy::check_no_index(&mut source.connection).await?;
         }
         let census = copy::census(&mut source.connection, self.selection).await?;
@@ -212,10 +216,11 @@ impl<'a> InPlace<'a> {
         for member in members.standbys.iter().chain([&members.primary]) {
             let member = &mut member.connect().await?;
             self.check_member(source, member, Some(census)).await?;
-            let count: u32 =
-                member.setting("databases").await?.and_then(|count| count.parse().ok()).unwrap_or(16);
-            if let Some(database) = census.databases.last().filter(|last| **last >= count) {
-                return Err(fit::no_database(&member.name, *database));
+            let count = keyspace.databases(member).await?;
+            if let Some(database) =
+                census.databases.last().copied().max(self.selection.database).filter(|last| *last >= count)
+            {
+                return Err(fit::no_database(&member.name, database));
             }
             fewest = fewest.min(count);
         }
@@ -234,7 +239,7 @@ impl<'a> InPlace<'a> {
         fit::check_format(&member.name, Version::from_info(&info), version, "the scratch server")?;
         let Some(census) = census else { return Ok(()) };
         // The copies of an earlier attempt may still take memory.
-        let until = now().after(STORED_WITHIN);
+        let until = now().after(FREED_WITHIN);
         loop {
             let fits = fit::check_memory(
                 &member.name,
@@ -266,30 +271,31 @@ impl<'a> InPlace<'a> {
         keyspace::clear_marks(&mut session.writer).await?;
         session.wait_for_standbys().await?;
         let databases = self.check(source, census, members).await?;
-        let swap = match self.selection {
-            Selection::All => Some(Swap::plan(&mut session.control, census, databases).await?),
-            Selection::Matching(_) | Selection::MatchingOnly(_) => None,
+        let swap = match self.selection.pattern {
+            None => Some(Swap::plan(&mut session.control, self.selection, census, databases).await?),
+            Some(_) => None,
         };
         let info = session.writer.info().await?;
-        let evicted = info.number("evicted_keys");
+        let (evicted, replicas) = (info.number("evicted_keys"), info.number("connected_slaves"));
+        let mark = if swap.is_some() { marks::STAGING } else { marks::COPYING };
         let mut copier = Copier {
             source: &mut source.connection,
             target: &mut session.writer,
             selection: self.selection,
             existing: Existing::Overwrite,
             value_bytes_max: copy::value_bytes_max(&mut session.control).await?,
-            guard: Some(Guard::new(if swap.is_some() { marks::STAGING } else { marks::COPYING }, &info)),
+            guard: Some(Guard::new(mark, replicas, Pace::new(self.recipe, self.progress, undo, info))),
             progress: self.progress,
         };
         let keys = if let Some(mut swap) = swap {
             self.progress.begin(Phase::Copying, census.count.restored);
             swap.stage(&mut copier).await?;
-            self.wait_for_backup(copier.target, id, undo).await?;
+            self.wait_for_backup(&mut copier, id, undo).await?;
             cluster.confirm().await;
             copy::check_no_eviction(copier.target, evicted).await?;
             swap.commit(&mut copier, id).await?
         } else {
-            self.wait_for_backup(copier.target, id, undo).await?;
+            self.wait_for_backup(&mut copier, id, undo).await?;
             // Only now the backup is known to have a move that has just ended.
             let keyspace = copier.target.keyspace.clone();
             copier.target.keep_during(keyspace.check_pruning(self.recipe, self.selection)).await?;
@@ -310,36 +316,15 @@ impl<'a> InPlace<'a> {
     }
 
     /// Waits until the backup has the present data.
-    async fn wait_for_backup(&self, primary: &mut Connection, id: RestoreId, undo: Undo) -> Result<()> {
+    async fn wait_for_backup(&self, copier: &mut Copier<'_>, id: RestoreId, undo: Undo) -> Result<()> {
+        let Copier { target: primary, guard: Some(guard), .. } = copier else { return Ok(()) };
         if undo == Undo::Optional {
             return Ok(());
         }
         self.progress.begin(Phase::Confirming, 0);
         let info = primary.info().await?;
         primary.transaction(&id.mark(Mark::Probe, primary)).await?;
-        primary.keep_during(self.stored_beyond(&info)).await
-    }
-
-    async fn stored_beyond(&self, info: &Info) -> Result<()> {
-        let (mut catalogue, mut stored, mut moved_at) = (self.recipe.catalogue().await?, None, now());
-        while now().since(moved_at) < STORED_WITHIN {
-            self.recipe.own_backup().refresh(&mut catalogue).await?;
-            // A new installation may have no base yet.
-            let latest = catalogue.latest().ok().map(|point| point.position);
-            if latest.as_ref().is_some_and(|latest| {
-                info.text("master_replid") == Some(&latest.replid)
-                    && latest.offset_bytes > info.number("master_repl_offset")
-            }) {
-                return Ok(());
-            }
-            if std::mem::replace(&mut stored, latest.clone()) != latest {
-                moved_at = now();
-            }
-            sleep(LOOK_EVERY).await;
-        }
-        Err(Check::Undo.refusal(
-            "the backup lacks the present data, so the restore could not be undone; mend the backup, or add --allow-data-loss",
-        ))
+        primary.keep_during(guard.pace.until_stored_beyond(&info)).await
     }
 }
 

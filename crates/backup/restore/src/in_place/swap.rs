@@ -7,7 +7,7 @@
 
 use super::{Mark, RestoreId};
 use crate::connection::{Connection, cmd, select};
-use crate::copy::{self, Census, Copier};
+use crate::copy::{self, Census, Copier, Selection};
 use crate::error::{Check, Error, Result};
 use crate::{NAME, fit, marks};
 use std::collections::BTreeSet;
@@ -31,7 +31,12 @@ struct Pair {
 
 impl Swap {
     /// A database is spare if it is empty now, was empty then, and no client has selected it. Each member has `count`.
-    pub(super) async fn plan(primary: &mut Connection, census: &Census, count: u32) -> Result<Swap> {
+    pub(super) async fn plan(
+        primary: &mut Connection,
+        selection: &Selection,
+        census: &Census,
+        count: u32,
+    ) -> Result<Swap> {
         check_primary(primary).await?;
         let mut used: BTreeSet<u32> = primary.info().await?.keys().into_keys().collect();
         let clients = primary.clients().await?;
@@ -39,7 +44,8 @@ impl Swap {
             clients.iter().filter(|client| !client.name.starts_with(NAME)).map(|client| client.database),
         );
         // The mark of the restore needs a spare database in any case.
-        let lives = if census.databases.is_empty() { &[0] } else { &census.databases[..] };
+        let only = [selection.database.unwrap_or(0)];
+        let lives = if census.databases.is_empty() { &only } else { &census.databases[..] };
         // A server with the default of 16 can then still take the backup.
         let spares = (1..count.min(16))
             .rev()
@@ -70,7 +76,10 @@ impl Swap {
     /// tells all of them.
     pub(super) async fn commit(&self, copier: &mut Copier<'_>, id: RestoreId) -> Result<u64> {
         let mut commands = id.mark(Mark::Begin, copier.target).to_vec();
-        commands.extend(copier.functions().await?);
+        let is_whole = *copier.selection == Selection::ALL;
+        if is_whole {
+            commands.extend(copier.functions().await?);
+        }
         let primary = &mut *copier.target;
         for pair in &self.pairs {
             if !marks::watch(primary, pair.spare, marks::STAGING).await? {
@@ -84,7 +93,7 @@ impl Swap {
         }
         let mut script = ["EVAL", EMPTY_OTHERS, "0"].map(str::to_owned).to_vec();
         script.extend(self.pairs.iter().map(|pair| pair.live.to_string()));
-        commands.push(primacy_resp::command(&script));
+        commands.extend(is_whole.then(|| primacy_resp::command(&script)));
         let keys = self.pairs.iter().map(|pair| pair.keys).sum();
         commands.extend(id.mark(Mark::End, primary).into_iter().chain([id.done(keys, primary)]));
         primary.transaction(&commands).await.map(|_| keys)

@@ -14,10 +14,12 @@ const FACTOR: f64 = 10.0;
 /// The share of the usual rate that remains after a second.
 const MEMORY: f64 = 0.95;
 
+/// The first deletion of each second that has any, and the keys of that second.
 #[derive(Default)]
-pub(super) struct Bursts {
-    /// The first deletion of the present second, and the keys since.
-    second: Option<(Found, u64)>,
+pub(super) struct Deletions(Vec<(Found, u64)>);
+
+#[derive(Default)]
+struct Bursts {
     previous: Option<(Found, u64)>,
     usual_keys: f64,
     burst: Option<Burst>,
@@ -31,29 +33,36 @@ struct Burst {
     usual_keys: f64,
 }
 
-impl Bursts {
-    /// Counts a deletion. Returns a burst that has ended.
-    pub(super) fn count(
-        &mut self,
-        time: WallTime,
-        keys: u64,
-        found: impl FnOnce() -> Found,
-    ) -> Option<Found> {
-        if let Some((_, sum)) = self.second.as_mut().filter(|(first, _)| time.since(first.time) < SECOND) {
-            *sum += keys;
-            return None;
+impl Deletions {
+    pub(super) fn count(&mut self, time: WallTime, keys: u64, found: impl FnOnce() -> Found) {
+        match self.0.last_mut().filter(|(first, _)| time.since(first.time) < SECOND) {
+            Some((_, sum)) => *sum += keys,
+            None => self.0.push((found(), keys)),
         }
-        let ended = self.end_second();
-        self.second = Some((found(), keys));
-        ended
     }
 
-    pub(super) fn finish(mut self) -> impl Iterator<Item = Found> {
-        self.end_second().into_iter().chain(self.burst.map(Burst::found))
+    pub(super) fn append(&mut self, later: Deletions) {
+        for (first, keys) in later.0 {
+            self.count(first.time, keys, || first);
+        }
     }
 
-    fn end_second(&mut self) -> Option<Found> {
-        let (first, keys) = self.second.take()?;
+    /// `searched_from` is set if earlier seconds were not read. Deletions that go on there then count as usual.
+    pub(super) fn bursts(&self, searched_from: Option<WallTime>) -> Vec<Found> {
+        let goes_on = |(first, _): &&(Found, u64)| {
+            searched_from.is_some_and(|from| first.time.since(from) < 2 * SECOND)
+        };
+        let usual_keys = self.0.iter().take_while(goes_on).map(|(_, keys)| *keys).max().unwrap_or(0) as f64;
+        let mut bursts = Bursts { usual_keys, ..Bursts::default() };
+        let ended: Vec<_> =
+            self.0.iter().filter_map(|(first, keys)| bursts.end_second(first.clone(), *keys)).collect();
+        ended.into_iter().chain(bursts.burst.map(Burst::found)).collect()
+    }
+}
+
+impl Bursts {
+    /// Returns a burst that has ended.
+    fn end_second(&mut self, first: Found, keys: u64) -> Option<Found> {
         let previous = self.previous.replace((first.clone(), keys));
         let passed = previous.as_ref().map_or(SECOND, |(previous, _)| first.time.since(previous.time));
         let adjacent = previous.filter(|_| passed < 2 * SECOND);

@@ -1,6 +1,7 @@
 //! Searches the stream for the moment at which something went wrong. It shows names of commands and keys, never values.
 
 mod bursts;
+mod newest;
 mod subject;
 
 pub use subject::{EMPTY_DUMP_BYTES, Subject};
@@ -8,7 +9,7 @@ pub use subject::{EMPTY_DUMP_BYTES, Subject};
 use crate::catalogue::Span;
 use crate::format::content::Content;
 use crate::{Backup, Catalogue, Command, Commands, Error, Fault, Malformed, Point, Result, Segment, Visitor};
-use bursts::Bursts;
+use bursts::Deletions;
 use futures::future::{BoxFuture, ready};
 use futures::{StreamExt, TryStreamExt};
 use primacy_base::WallTime;
@@ -36,8 +37,10 @@ pub struct Search {
 pub struct Matches {
     /// The newest matches, the oldest of them first.
     pub found: Vec<Found>,
-    /// The number of earlier matches.
+    /// The number of earlier matches in the time that was searched.
     pub omitted: u64,
+    /// Set if the search has stopped early. It has not read the commands up to this time.
+    pub searched_from: Option<WallTime>,
     /// Segments that could not be searched, and may have further matches.
     pub unreadable: Vec<Error>,
 }
@@ -67,61 +70,62 @@ impl Backup {
         search: &'a Search,
     ) -> BoxFuture<'a, Result<Matches>> {
         Box::pin(async move {
-            if let Subject::Command(words) = &search.subject
-                && !(1..=3).contains(&words.split_whitespace().count())
-            {
-                return Err(Error::Config("name a command by its first one to three words".into()));
-            }
-            let (since, until) =
-                (search.since.unwrap_or_default(), search.until.unwrap_or(WallTime(u64::MAX)));
-            let mut results = Results { limit: search.limit, ..Results::default() };
-            let mut unreadable = Vec::new();
-            for (index, span) in catalogue.spans.iter().enumerate() {
-                let earlier = &catalogue.spans[..index];
-                if let Some(before) = earlier.last().filter(|before| before.chain() == span.chain())
-                    && before.last.until <= until
-                    && since <= span.first().from
-                {
-                    unreadable.push(Fault::Missing.of(span.chain().pattern(before.last.number + 1)));
-                }
-                if span.last.until < since || span.first().from > until {
-                    continue;
-                }
-                let mut scan = Scan::new(catalogue, index, &search.subject, since..=until, &mut results);
-                // A large transaction begins in segments that are dated before its arrival.
-                let first = self.walk(span, move |segment| segment.until >= since).try_next().await?;
-                let from = first.map_or(since, |first| first.from);
-                let segments = self.walk(span, move |segment| segment.from >= from);
-                let mut reader =
-                    self.reader(segments.try_take_while(move |next| ready(Ok(next.from <= until))).boxed());
-                let mut commands = None;
-                while let Some((segment, content)) = reader.next().await? {
-                    // A transaction that goes on in later segments has the time at which its end arrived.
-                    if segment.end
-                        < segment.start + content.as_ref().map_or(0, |content| content.payload.len() as u64)
-                        && scan.transaction_time <= segment.until
-                    {
-                        scan.transaction_time =
-                            self.time_after(span, segment.end).await?.unwrap_or(segment.until);
-                    }
-                    let read = content.and_then(|content| {
-                        scan.segment(&segment, &content, commands.take())
-                            .map_err(|_| Fault::Damaged.of(segment.name()))
-                    });
-                    match read {
-                        Ok(next) => commands = next,
-                        Err(error) if unreadable.len() < UNREADABLE_MAX => unreadable.push(error),
-                        Err(error) => return Err(error),
-                    }
-                }
-            }
-            for burst in std::mem::take(&mut results.bursts).finish() {
-                results.add(burst);
-            }
-            let mut found = Vec::from(results.found);
-            self.add_databases(catalogue, &mut found).await;
-            Ok(Matches { found, omitted: results.omitted, unreadable })
+            let (mut results, until) = (Results::new(search)?, search.until.unwrap_or(WallTime(u64::MAX)));
+            self.scan(catalogue, &search.subject, search.since.unwrap_or_default()..=until, &mut results)
+                .await?;
+            let mut matches = results.matches(None);
+            self.add_databases(catalogue, &mut matches.found).await;
+            Ok(matches)
         })
+    }
+
+    async fn scan(
+        &self,
+        catalogue: &Catalogue,
+        subject: &Subject,
+        times: RangeInclusive<WallTime>,
+        results: &mut Results,
+    ) -> Result<()> {
+        let (since, until) = times.into_inner();
+        for (index, span) in catalogue.spans.iter().enumerate() {
+            let earlier = &catalogue.spans[..index];
+            if let Some(before) = earlier.last().filter(|before| before.chain() == span.chain())
+                && before.last.until <= until
+                && since <= span.first().from
+            {
+                results.add_unreadable(Fault::Missing.of(span.chain().pattern(before.last.number + 1)))?;
+            }
+            if span.last.until < since || span.first().from > until {
+                continue;
+            }
+            let mut scan = Scan::new(catalogue, index, subject, since..=until, results);
+            // A large transaction begins in segments that are dated before its arrival.
+            let first = self.walk(span, move |segment| segment.until >= since).try_next().await?;
+            let from = first.map_or(since, |first| first.from);
+            let segments = self.walk(span, move |segment| segment.from >= from);
+            let mut reader =
+                self.reader(segments.try_take_while(move |next| ready(Ok(next.from < until))).boxed());
+            let mut commands = None;
+            while let Some((segment, content)) = reader.next().await? {
+                // A transaction that goes on in later segments has the time at which its end arrived.
+                if segment.end
+                    < segment.start + content.as_ref().map_or(0, |content| content.payload.len() as u64)
+                    && scan.transaction_time <= segment.until
+                {
+                    scan.transaction_time =
+                        self.time_after(span, segment.end).await?.unwrap_or(segment.until);
+                }
+                let read = content.and_then(|content| {
+                    scan.segment(&segment, &content, commands.take())
+                        .map_err(|_| Fault::Damaged.of(segment.name()))
+                });
+                match read {
+                    Ok(next) => commands = next,
+                    Err(error) => scan.results.add_unreadable(error)?,
+                }
+            }
+        }
+        Ok(())
     }
 
     /// The time of the first mark behind an offset, if it can be read.
@@ -151,13 +155,57 @@ impl Backup {
 
 #[derive(Default)]
 struct Results {
+    newest: Newest,
+    deletions: Deletions,
+    /// The deletions after the time that is being read.
+    later_deletions: Deletions,
+    unreadable: Vec<Error>,
+}
+
+/// The newest matches, the oldest of them first.
+#[derive(Clone, Default)]
+struct Newest {
     found: VecDeque<Found>,
     omitted: u64,
     limit: usize,
-    bursts: Bursts,
 }
 
 impl Results {
+    fn new(search: &Search) -> Result<Results> {
+        if let Subject::Command(words) = &search.subject
+            && !(1..=3).contains(&words.split_whitespace().count())
+        {
+            return Err(Error::Config("name a command by its first one to three words".into()));
+        }
+        Ok(Results { newest: Newest { limit: search.limit, ..Newest::default() }, ..Results::default() })
+    }
+
+    fn begin_earlier_step(&mut self) {
+        self.later_deletions = std::mem::take(&mut self.deletions);
+    }
+
+    fn add_unreadable(&mut self, error: Error) -> Result<()> {
+        if self.unreadable.len() >= UNREADABLE_MAX {
+            return Err(error);
+        }
+        self.unreadable.extend((!self.unreadable.contains(&error)).then_some(error));
+        Ok(())
+    }
+
+    fn matches(&mut self, searched_from: Option<WallTime>) -> Matches {
+        self.deletions.append(std::mem::take(&mut self.later_deletions));
+        let mut all = self.newest.clone();
+        self.deletions.bursts(searched_from).into_iter().for_each(|burst| all.add(burst));
+        Matches {
+            found: all.found.into(),
+            omitted: all.omitted,
+            searched_from,
+            unreadable: self.unreadable.clone(),
+        }
+    }
+}
+
+impl Newest {
     fn add(&mut self, found: Found) {
         let order = |found: &Found| (found.time, found.before.position.offset_bytes);
         self.found.insert(self.found.partition_point(|other| order(other) <= order(&found)), found);
@@ -278,12 +326,10 @@ impl Visitor for Scan<'_> {
             is_abandoned,
         };
         if names_key || self.subject.matches(command) {
-            self.results.add(found());
-        } else if *self.subject == Subject::Destructive
-            && matches!(&command.words[0][..], b"DEL" | b"UNLINK")
-            && let Some(ended) = self.results.bursts.count(time, command.word_count - 1, found)
+            self.results.newest.add(found());
+        } else if *self.subject == Subject::Destructive && matches!(&command.words[0][..], b"DEL" | b"UNLINK")
         {
-            self.results.add(ended);
+            self.results.deletions.count(time, command.word_count - 1, found);
         }
     }
 }

@@ -39,6 +39,15 @@ pub enum Timing {
     Late,
 }
 
+/// The program of a server.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServerVersion {
+    /// `redis` or `valkey`.
+    pub server: String,
+    /// The version of the server.
+    pub version: String,
+}
+
 /// What a server needs to load a base.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BaseInfo {
@@ -62,6 +71,9 @@ pub struct BaseInfo {
     pub memory_bytes: u64,
     /// The names of the loaded modules.
     pub modules: Vec<String>,
+    /// How far the recorder's clock was ahead of those of the other nodes. None if it was not compared.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clock_ahead_ms: Option<i64>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -74,6 +86,10 @@ pub(crate) struct Header {
     pub(crate) marks: Vec<Mark>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) base: Option<BaseInfo>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) primary: Option<ServerVersion>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) clock_ahead_ms: Option<i64>,
 }
 
 pub(crate) struct Content {

@@ -11,6 +11,7 @@
 //! | `parts/WRITER/NUMBER` | up to 4 MiB of an RDB file |
 //! | `base/WRITER-EPOCH-ID-OFFSET-LENGTH-PARTS` | completes a base, and is written after its parts |
 //! | `owner/WRITER-OWNER-ID` | empty; says which cluster has written the chain of this `WRITER`, since version 0.6.0 |
+//! | `damage/WRITER` | the names of objects that did not open, one a line; since version 0.6.0 |
 //! | `store-id` | 8 random bytes in plain, by which nodes check that they see the same store |
 //!
 //! | field | meaning |
@@ -52,6 +53,8 @@
 //! |---|---|---|
 //! | `parent` | all | SHA-256 of the frame of the previous object in this chain or base, in hex; null in the first |
 //! | `marks` | a segment | the last mark before the segment, and then its own |
+//! | `primary` | a segment | `server` and `version` of the primary that wrote the stream; since version 0.6.0 |
+//! | `clock_ahead_ms` | a segment, `base` | how far the recorder's clock was ahead of the other nodes, if that was known; since version 0.6.0 |
 //! | `base` | `base/` | `server`, `version`, `rdb_version`, `rdb_bytes`, `databases`, `used_databases`, `keys`, `memory_bytes`, `modules`, and the `database` in which the stream continues |
 //!
 //! A mark is a place between two transactions: `[offset, time, timing, database]`. The time is that of its arrival.
@@ -73,7 +76,7 @@ pub(crate) mod content;
 pub(crate) mod envelope;
 pub(crate) mod names;
 
-pub use content::{BaseInfo, Mark, Timing};
+pub use content::{BaseInfo, Mark, ServerVersion, Timing};
 pub use names::{Base, Segment};
 
 use crate::{Error, Result};

@@ -7,6 +7,7 @@ use std::sync::Arc;
 pub(crate) const CHAINS: &str = "stream/";
 pub(crate) const BASES: &str = "base/";
 pub(crate) const CLAIMS: &str = "owner/";
+pub(crate) const NOTES: &str = "damage/";
 pub(crate) const PARTS: &str = "parts/";
 /// One request lists a folder of S3 with this many names.
 pub(crate) const FOLDER_SEGMENTS: u64 = 1_000;
@@ -74,6 +75,14 @@ impl WriterId {
 
     pub(crate) fn parts_folder(self) -> String {
         format!("{PARTS}{}/", self.text())
+    }
+
+    pub(crate) fn note(self) -> String {
+        format!("{NOTES}{}", self.text())
+    }
+
+    pub(crate) fn from_note(entry: &str) -> Option<WriterId> {
+        Fields::of(entry).writer().filter(|id| id.text() == entry)
     }
 
     pub(crate) fn from_parts_folder(entry: &str) -> Option<WriterId> {

@@ -22,6 +22,8 @@ pub(super) struct CredentialsFile {
     #[serde(default)]
     pub(super) dialect: Dialect,
     pub(super) ca_file: Option<PathBuf>,
+    server_side_encryption: Option<String>,
+    kms_key_id: Option<String>,
     access_key_id: Option<String>,
     secret_access_key: Option<String>,
     session_token: Option<String>,
@@ -63,7 +65,7 @@ impl CredentialsFile {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
             format!(
                 "line {} is not valid; write KEY = \"VALUE\" for endpoint, region, addressing, dialect, ca_file, \
-                 access_key_id, secret_access_key, session_token, role or metadata_endpoint",
+                 server_side_encryption, kms_key_id, access_key_id, secret_access_key, session_token, role or metadata_endpoint",
                 before.split('\n').count()
             )
             .into()
@@ -94,6 +96,20 @@ impl CredentialsFile {
             Addressing::Path => format!("{scheme}://{host}/{bucket}"),
             Addressing::Host => format!("{scheme}://{bucket}.{host}"),
         })
+    }
+
+    /// Adds the headers by which the server encrypts each object once more. The policy of a bucket may demand them.
+    pub(super) fn with_encryption(&self, builder: AmazonS3Builder) -> MediumResult<AmazonS3Builder> {
+        let kind = "aws_server_side_encryption".parse()?;
+        match (self.server_side_encryption.as_deref(), &self.kms_key_id) {
+            (None, None) => Ok(builder),
+            (Some(name @ ("AES256" | "aws:kms")), None) => Ok(builder.with_config(kind, name)),
+            (None | Some("aws:kms"), Some(key)) => Ok(builder.with_sse_kms_encryption(key)),
+            (Some(_), _) => Err(
+                "server_side_encryption is \"AES256\" or \"aws:kms\", and only the latter takes a kms_key_id"
+                    .into(),
+            ),
+        }
     }
 
     /// A builder that logs in as the file at `path` says.

@@ -1,18 +1,24 @@
 //! A store in a directory, which may be on a network and may hang.
+//!
+//! The user of the nodes may have another id on each host. So folders and files get the rights of the store's directory,
+//! whatever the umask is.
 
-use super::{Entry, Medium, MediumResult};
+use super::{Entry, Medium, MediumResult, Passing};
 use crate::OBJECT_BYTES_MAX;
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-const TIME_LIMIT: Duration = Duration::from_mins(1);
+/// What follows a message about missing rights.
+pub const SHARING_HINT: &str = "; give the user of the nodes the same id on every host, or give the store a group that they all \
+                                have, with `chgrp -R` and `chmod -R g+rwXs`";
 /// A volume that hangs takes no more threads than these.
 const THREADS_MAX: usize = 8;
 const PARTIAL: &str = ".partial-";
@@ -22,11 +28,17 @@ const ABANDONED_AFTER: Duration = Duration::from_hours(1);
 pub(super) struct Directory {
     root: PathBuf,
     threads: Arc<Semaphore>,
+    /// The file by which this process tries a folder.
+    trial_name: String,
 }
 
 impl Directory {
     pub(super) fn new(root: &Path) -> Directory {
-        Directory { root: root.to_owned(), threads: Arc::new(Semaphore::new(THREADS_MAX)) }
+        Directory {
+            root: root.to_owned(),
+            threads: Arc::new(Semaphore::new(THREADS_MAX)),
+            trial_name: partial_name(),
+        }
     }
 
     async fn run<T: Send + 'static>(
@@ -34,18 +46,26 @@ impl Directory {
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
     ) -> MediumResult<T> {
         let root = self.root.clone();
-        let done = primacy_runtime::timeout(TIME_LIMIT, async {
-            let thread = self.threads.clone().acquire_owned().await;
-            primacy_runtime::blocking(move || {
-                let _thread = thread;
-                if !root.try_exists()? {
-                    return Err(io::Error::other("the directory does not exist; create or mount it"));
-                }
-                work(&root)
-            })
-            .await
+        let thread = self.threads.clone().acquire_owned().await;
+        let done = primacy_runtime::blocking(move || {
+            let _thread = thread;
+            if !root.try_exists()? {
+                return Err(io::Error::other("the directory does not exist; create or mount it"));
+            }
+            work(&root)
         });
-        Ok(done.await.map_err(|_| format!("no answer within {TIME_LIMIT:?}"))???)
+        done.await?.map_err(|error| match error.kind() {
+            ErrorKind::Other
+            | ErrorKind::PermissionDenied
+            | ErrorKind::ReadOnlyFilesystem
+            | ErrorKind::StorageFull
+            | ErrorKind::QuotaExceeded
+            | ErrorKind::NotADirectory
+            | ErrorKind::IsADirectory
+            | ErrorKind::InvalidFilename => error.into(),
+            // Such as an error of the network, or a stale handle of NFS.
+            _ => Passing::Failed(error.to_string()).into(),
+        })
     }
 }
 
@@ -56,11 +76,26 @@ impl Medium for Directory {
         self.run(move |root| {
             let folder = path.parent().unwrap_or(root);
             create_folder(root, folder)?;
-            let partial = folder.join(format!("{PARTIAL}{:016x}", primacy_runtime::random_u64()));
+            let partial = folder.join(partial_name());
             let written = write(&partial, &path, &bytes);
             // A volume that forbids deletions keeps it, and listings skip it.
             let _ = fs::remove_file(partial);
             written.and_then(|()| File::open(folder)?.sync_all())
+        })
+        .await
+    }
+
+    async fn try_folder(&self, folder: &str) -> MediumResult<()> {
+        let (partial, name) = (self.root.join(folder).join(&self.trial_name), folder.to_owned());
+        self.run(move |_| {
+            match existing(File::create(&partial)) {
+                // A volume that forbids deletions keeps it, and listings skip it.
+                Ok(_) => Ok(fs::remove_file(partial).unwrap_or_default()),
+                Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                    Err(io::Error::other(format!("this user may not write into {name}{SHARING_HINT}")))
+                }
+                Err(error) => Err(error),
+            }
         })
         .await
     }
@@ -113,8 +148,13 @@ impl Medium for Directory {
     }
 }
 
+fn partial_name() -> String {
+    format!("{PARTIAL}{:016x}", primacy_runtime::random_u64())
+}
+
 fn write(partial: &Path, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = File::create_new(partial)?;
+    inherit_rights(partial, 0o664);
     file.write_all(bytes)?;
     file.sync_all()?;
     // A link never replaces a file. Some file systems have no links.
@@ -130,7 +170,17 @@ fn create_folder(root: &Path, folder: &Path) -> io::Result<()> {
     create_folder(root, parent)?;
     match fs::create_dir(folder) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
-        _ => File::open(parent)?.sync_all(),
+        _ => {
+            inherit_rights(folder, 0o2777);
+            File::open(parent)?.sync_all()
+        }
+    }
+}
+
+/// Gives a new file or folder the rights of its parent, as far as `mask` has them. Some file systems have no rights.
+pub fn inherit_rights(path: &Path, mask: u32) {
+    if let Some(parent) = path.parent().and_then(|parent| fs::metadata(parent).ok()) {
+        let _ = fs::set_permissions(path, Permissions::from_mode(parent.permissions().mode() & mask));
     }
 }
 

@@ -1,7 +1,7 @@
-//! HTTP/1.1 for `object_store`, over hyper and rustls. It keeps connections, follows no redirect, and bounds the time
-//! and the size of each answer.
+//! HTTP/1.1 for `object_store`, over hyper and rustls. It keeps connections, follows no redirect, and bounds the size
+//! of each answer. It marks the errors that may pass.
 
-use super::MediumResult;
+use super::{MediumResult, Passing};
 use crate::OBJECT_BYTES_MAX;
 use async_trait::async_trait;
 use http_body_util::BodyExt;
@@ -16,15 +16,15 @@ use object_store::client::{
 };
 use parking_lot::Mutex;
 use primacy_base::Moment;
-use primacy_runtime::{Task, Unsent, now, timeout};
+use primacy_runtime::{Task, Unsent, now};
 use rustls::{ClientConfig, RootCertStore};
 use serde::Deserialize;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-const REQUEST_LIMIT: Duration = Duration::from_mins(1);
 /// Servers close a connection that is idle for longer.
 const IDLE_MAX: Duration = Duration::from_secs(4);
 
@@ -81,7 +81,11 @@ impl Http {
     async fn dial(&self, uri: &Uri) -> MediumResult<Connection> {
         let (host, has_tls) = (uri.host().unwrap_or_default(), uri.scheme_str() != Some("http"));
         let authority = format!("{host}:{}", uri.port_u16().unwrap_or(if has_tls { 443 } else { 80 }));
-        let failed = |error| format!("{authority}: {error}");
+        let failed = |error: io::Error| -> Box<dyn std::error::Error + Send + Sync> {
+            let why = format!("{authority}: {error}");
+            // TLS reports a wrong certificate as invalid data.
+            if error.kind() == ErrorKind::InvalidData { why.into() } else { Passing::Unreached(why).into() }
+        };
         let mut stream =
             primacy_runtime::connect(&authority, CONNECT_LIMIT, Unsent::Forgotten).await.map_err(failed)?;
         if has_tls {
@@ -89,7 +93,8 @@ impl Http {
             let connector = tokio_rustls::TlsConnector::from(self.tls.clone());
             stream = Box::new(connector.connect(name, stream).await.map_err(failed)?);
         }
-        let (sender, driver) = http1::handshake(hyper_util::rt::TokioIo::new(stream)).await?;
+        let (sender, driver) =
+            http1::handshake(hyper_util::rt::TokioIo::new(stream)).await.map_err(broken)?;
         Ok(Connection { uri: uri.clone(), sender, _driver: primacy_runtime::spawn(driver) })
     }
 
@@ -107,19 +112,24 @@ impl Http {
             request.headers_mut().insert(CONTENT_LENGTH, length.into());
         }
         *request.uri_mut() = uri.path_and_query().map(ToString::to_string).unwrap_or_default().parse()?;
-        connection.sender.ready().await?;
-        let (head, mut body) = connection.sender.send_request(request).await?.into_parts();
+        connection.sender.ready().await.map_err(broken)?;
+        let (head, mut body) = connection.sender.send_request(request).await.map_err(broken)?.into_parts();
         let mut bytes = Vec::with_capacity(OBJECT_BYTES_MAX.min(body.size_hint().lower() as usize));
         while bytes.len() <= OBJECT_BYTES_MAX {
             let Some(frame) = body.frame().await else {
                 self.idle.lock().push((now(), connection));
                 break;
             };
-            bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
+            bytes.extend_from_slice(&frame.map_err(broken)?.into_data().unwrap_or_default());
         }
         if !head.status.is_success() {
             let Refusal { code, message } = quick_xml::de::from_reader(&bytes[..]).unwrap_or_default();
-            bytes = format!("{code:.60} {message:.300}").into_bytes();
+            let why = format!("{code:.60} {message:.300}");
+            // 409 means that a conditional write has met another one, which may be an earlier attempt.
+            if matches!(head.status.as_u16(), 408 | 409 | 429 | 500 | 502..=504) || code == "RequestTimeout" {
+                return Err(Passing::Failed(format!("{}: {why}", head.status)).into());
+            }
+            bytes = why.into_bytes();
         }
         Ok(HttpResponse::from_parts(head, bytes.into()))
     }
@@ -128,10 +138,7 @@ impl Http {
 #[async_trait]
 impl HttpService for Http {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let answer = timeout(REQUEST_LIMIT, self.exchange(request)).await;
-        let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {REQUEST_LIMIT:?}").into()));
-        // `object_store` repeats a request after this kind of error. All of ours can be repeated.
-        answer.map_err(|error| HttpError::new_boxed(HttpErrorKind::Request, error))
+        self.exchange(request).await.map_err(|error| HttpError::new_boxed(HttpErrorKind::Unknown, error))
     }
 }
 
@@ -139,4 +146,8 @@ impl HttpConnector for Http {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
         Ok(HttpClient::new(self.clone()))
     }
+}
+
+fn broken(error: hyper::Error) -> Passing {
+    Passing::Failed(std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string))
 }

@@ -1,19 +1,29 @@
 //! Where objects lie. A store knows names and bytes, and nothing of their meaning.
 
+mod attempts;
 mod credentials;
 mod directory;
 mod http;
+mod memory;
 mod s3;
 mod versions;
 
+pub use attempts::{PATIENCE, Passing};
+pub use directory::{SHARING_HINT, inherit_rights};
+pub use memory::Memory;
+
 use crate::{Error, Result};
 use async_trait::async_trait;
+use attempts::Attempts;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
+
+/// A server without bulk deletions needs a request for each name, and all must end within one attempt.
+const DELETIONS_MAX: usize = 100;
 
 /// The address of a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,18 +57,19 @@ pub struct Entry {
     pub bytes: u64,
 }
 
-/// A directory or a bucket. Every request has a time limit.
+/// A directory or a bucket. A request that hangs or fails is repeated, for up to [`PATIENCE`].
 #[derive(Clone)]
 pub struct Store {
     location: Location,
     medium: Arc<dyn Medium>,
+    attempts: Arc<Attempts>,
     is_read_only: bool,
 }
 
 /// The answer of a [`Medium`].
 pub type MediumResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-/// What keeps the objects of a store.
+/// What keeps the objects of a store. Each call is one attempt, without a time limit. Two attempts may run at once.
 #[async_trait]
 pub trait Medium: Send + Sync {
     /// Stores an object durably and whole. If the name exists, that object stays.
@@ -69,6 +80,10 @@ pub trait Medium: Send + Sync {
     async fn list(&self, folder: &str) -> MediumResult<Vec<Entry>>;
     /// Removes objects. A missing one is no error.
     async fn delete(&self, names: Vec<String>) -> MediumResult<()>;
+    /// Fails unless objects can be stored in that folder, if folders have rights of their own. It need not exist.
+    async fn try_folder(&self, _folder: &str) -> MediumResult<()> {
+        Ok(())
+    }
 }
 
 impl Store {
@@ -95,13 +110,18 @@ impl Store {
 
     /// A store in any medium. Messages call it by `location`.
     pub fn over(location: Location, medium: Arc<dyn Medium>) -> Store {
-        Store { location, medium, is_read_only: false }
+        Store { location, medium, attempts: Arc::default(), is_read_only: false }
     }
 
     /// Makes this store refuse every change.
     #[must_use]
     pub fn read_only(self) -> Store {
         Store { is_read_only: true, ..self }
+    }
+
+    /// Why a request has not succeeded for some seconds, while it is repeated.
+    pub(crate) fn trouble(&self) -> Option<String> {
+        self.attempts.trouble()
     }
 
     fn check_change(&self, name: &str) -> Result<()> {
@@ -113,43 +133,50 @@ impl Store {
 
     /// Stores an object durably and whole. If the name exists, that object stays.
     pub(crate) fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<()>> {
-        self.request("write to", self.check_change(name), self.medium.put(name, bytes))
+        self.request("write to", self.check_change(name), move || self.medium.put(name, bytes.clone()))
+    }
+
+    /// Fails if the rights of a folder would refuse an object.
+    pub(crate) fn try_folder<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<()>> {
+        let folder = folder.trim_end_matches('/');
+        self.request("write to", self.check_change(folder), || self.medium.try_folder(folder))
     }
 
     /// An object, if it exists. One that is longer than any of ours is cut.
     pub(crate) fn get<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Bytes>>> {
-        self.request("read from", check(name), self.medium.get(name))
+        self.request("read from", check(name), || self.medium.get(name))
     }
 
     /// What lies directly in a folder, in no order.
     pub(crate) fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<Entry>>> {
         let folder = folder.trim_end_matches('/');
-        self.request("list", check(folder), self.medium.list(folder))
+        self.request("list", check(folder), || self.medium.list(folder))
     }
 
     /// Removes objects. A missing one is no error.
     pub(crate) fn delete(&self, names: Vec<String>) -> BoxFuture<'_, Result<()>> {
-        self.request(
-            "delete from",
-            names.iter().try_for_each(|name| self.check_change(name)),
-            self.medium.delete(names),
-        )
+        Box::pin(async move {
+            for names in names.chunks(DELETIONS_MAX) {
+                let checked = names.iter().try_for_each(|name| self.check_change(name));
+                self.request("delete from", checked, || self.medium.delete(names.to_vec())).await?;
+            }
+            Ok(())
+        })
     }
 
-    fn request<'a, T: 'a>(
+    fn request<'a, T: Send + 'a>(
         &'a self,
         verb: &'static str,
         checked: Result<()>,
-        request: BoxFuture<'a, MediumResult<T>>,
+        attempt: impl Fn() -> BoxFuture<'a, MediumResult<T>> + Send + Sync + 'a,
     ) -> BoxFuture<'a, Result<T>> {
         Box::pin(async move {
             checked?;
-            request.await.map_err(|error| {
-                // The outer errors of S3 only add the address and the number of attempts.
-                let causes = std::iter::successors(error.source(), |cause| cause.source());
-                let reason = causes.last().map_or_else(|| error.to_string(), ToString::to_string);
-                Error::Store { action: format!("{verb} the store {}", self.location), reason }
-            })
+            let action = || format!("{verb} the store {}", self.location);
+            self.attempts
+                .run(&action, &attempt)
+                .await
+                .map_err(|reason| Error::Store { action: action(), reason })
         })
     }
 }

@@ -3,17 +3,13 @@
 use super::credentials::{CredentialsFile, Dialect};
 use super::http::Http;
 use super::versions::FirstVersions;
-use super::{Entry, Medium, MediumResult, Versions};
+use super::{Entry, Medium, MediumResult, Passing, Versions};
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use object_store::aws::{AmazonS3, Checksum};
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, RetryConfig};
-use std::time::Duration;
-
-pub(super) const RETRIES_MAX: usize = 4;
-const RETRY_FOR: Duration = Duration::from_secs(15);
 
 pub(super) struct Bucket {
     client: AmazonS3,
@@ -30,7 +26,7 @@ impl Bucket {
         versions: Versions,
     ) -> MediumResult<Bucket> {
         let file = CredentialsFile::read(path)?;
-        let (login, url) = (file.login(path)?, file.url_of(bucket)?);
+        let (login, url) = (file.with_encryption(file.login(path)?)?, file.url_of(bucket)?);
         let ca_file = file.ca_file.as_ref().map(|ca_file| path.with_file_name(ca_file));
         let http = Http::new(ca_file.as_deref())?;
         let (builder, put_mode) = match file.dialect {
@@ -46,11 +42,7 @@ impl Bucket {
             .with_virtual_hosted_style_request(true)
             .with_endpoint(&url)
             .with_http_connector(http.clone())
-            .with_retry(RetryConfig {
-                max_retries: RETRIES_MAX,
-                retry_timeout: RETRY_FOR,
-                ..RetryConfig::default()
-            })
+            .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
             .build()?;
         let first_versions = (versions == Versions::Hidden).then(|| FirstVersions {
             http,
@@ -71,8 +63,13 @@ impl Medium for Bucket {
     async fn put(&self, name: &str, bytes: Bytes) -> MediumResult<()> {
         let path = self.path(name);
         match self.client.put_opts(&path, bytes.into(), self.put_mode.clone().into()).await {
-            // A conflict with an upload that may still fail gives the same error.
-            Err(Error::AlreadyExists { .. }) => Ok(self.client.head(&path).await.map(drop)?),
+            // An earlier attempt has stored it, and its answer was lost. Or that attempt is under way, and may still fail.
+            Err(Error::AlreadyExists { .. }) => match self.client.head(&path).await {
+                Err(Error::NotFound { .. }) => {
+                    Err(Passing::Failed("another upload has this name".into()).into())
+                }
+                other => Ok(other.map(drop)?),
+            },
             other => Ok(other.map(drop)?),
         }
     }
@@ -104,7 +101,15 @@ impl Medium for Bucket {
 
     async fn delete(&self, names: Vec<String>) -> MediumResult<()> {
         let paths: Vec<_> = names.iter().map(|name| self.path(name)).collect();
-        self.client.delete_stream(stream::iter(paths).map(Ok).boxed()).try_collect::<Vec<_>>().await?;
+        let mut results = self.client.delete_stream(stream::iter(paths).map(Ok).boxed());
+        while let Some(result) = results.next().await {
+            // Unlike S3, Google answers the deletion of a missing object with an error.
+            if let Err(error) = result
+                && !matches!(error, Error::NotFound { .. })
+            {
+                return Err(error.into());
+            }
+        }
         Ok(())
     }
 }

@@ -4,7 +4,6 @@
 //! once, so the first version is the true one. `object_store` cannot list versions, but signs these requests.
 
 use super::http::Http;
-use super::s3::RETRIES_MAX;
 use super::{Entry, MediumResult};
 use bytes::Bytes;
 use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
@@ -12,9 +11,6 @@ use object_store::client::{HttpRequestBody, HttpService};
 use percent_encoding::{NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde::Deserialize;
 use std::collections::BTreeMap;
-use std::time::Duration;
-
-const RETRY_AFTER: Duration = Duration::from_millis(200);
 
 pub(super) struct FirstVersions {
     pub(super) http: Http,
@@ -82,16 +78,6 @@ impl FirstVersions {
     }
 
     async fn fetch(&self, target: &str) -> MediumResult<Bytes> {
-        for _ in 0..RETRIES_MAX {
-            if let Ok(body) = self.fetch_once(target).await {
-                return Ok(body);
-            }
-            primacy_runtime::sleep(RETRY_AFTER).await;
-        }
-        self.fetch_once(target).await
-    }
-
-    async fn fetch_once(&self, target: &str) -> MediumResult<Bytes> {
         let mut request =
             hyper::Request::get(format!("{}{target}", self.url)).body(HttpRequestBody::empty())?;
         let credential = self.credentials.get_credential().await?;

@@ -8,13 +8,14 @@ use crate::screen::Screen;
 use bytes::Bytes;
 use clap::Args;
 use futures::future::BoxFuture;
-use primacy_backup_store::{Backup, Entry, Error, FamilyKey, Fault, Keys, Objects, Versions};
+use primacy_backup_store::{Backup, Entry, Error, FamilyKey, Fault, Keys, Objects, PATIENCE, Versions};
 use primacy_client::{Client, ClientError};
 use primacy_config::{BackupConfig, BackupStore, NodeConfig, Pruner};
 use primacy_core::{GroupName, WallTime};
 use primacy_wire::v1;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Instant;
 
 const WITHOUT_NODE: &str = "give --store with --backup-key-file, or --config with a node.toml that has them";
 
@@ -104,24 +105,27 @@ impl StoreArgs {
             group: group.clone(),
         };
         // A refusal of this first request keeps its exit code.
-        let listing =
-            node.client.admin().list_backup(node.request("")).await.map_err(|error| match error {
-                ClientError::Unreachable { .. } | ClientError::NoLeader { .. } => {
-                    Failure { message: reason(&error), ..failure_of(&error) }
-                        .remedy(format!("name a node that has the store by --endpoints, or {WITHOUT_NODE}"))
-                }
-                _ => failure_of(&error),
-            })?;
+        let listing = node.listing("").await.map_err(|error| match error {
+            ClientError::Unreachable { .. } | ClientError::NoLeader { .. } => {
+                Failure { message: reason(&error), ..failure_of(&error) }
+                    .remedy(format!("name a node that has the store by --endpoints, or {WITHOUT_NODE}"))
+            }
+            _ => failure_of(&error),
+        })?;
         let (backup, v1::BackupListing { owner, replids, .. }) =
             (Backup::remote(group.clone(), Arc::new(node)), listing);
         Ok(if owner.is_some() { backup.for_family(FamilyKey { owner, replids }) } else { backup })
     }
 
-    pub(super) fn needs_node(&self) -> bool {
+    pub(crate) fn needs_node(&self) -> bool {
         matches!(
             self,
             StoreArgs { config: None, store: None, credentials_file: None, hidden_versions: false, .. }
         ) && self.backup_key_file.is_empty()
+    }
+
+    pub(super) fn is_named_alone(&self) -> bool {
+        self.store.is_some() && self.config.is_none()
     }
 
     fn direct(&self, purpose: Purpose, group: &GroupName) -> Result<Backup, Failure> {
@@ -209,17 +213,41 @@ impl ThroughNode {
     fn request(&self, name: &str) -> v1::BackupObjectRequest {
         v1::BackupObjectRequest { group: self.group.to_string(), name: name.to_owned() }
     }
+
+    async fn listing(&self, folder: &str) -> Result<v1::BackupListing, ClientError> {
+        self.patiently(|| async { self.client.admin().list_backup(self.request(folder)).await }).await
+    }
+
+    /// A node is silent while it repeats a request to its store, and that may outlast the timeout of this command.
+    async fn patiently<T, F: Future<Output = Result<T, ClientError>>>(
+        &self,
+        call: impl Fn() -> F,
+    ) -> Result<T, ClientError> {
+        let (began, is_silence) =
+            (Instant::now(), |error: &ClientError| matches!(error, ClientError::Unreachable { .. }));
+        loop {
+            let result = call().await;
+            if !result.as_ref().is_err_and(is_silence)
+                || began.elapsed() > PATIENCE
+                || self
+                    .client
+                    .admin()
+                    .cluster_status(v1::ClusterStatusRequest::default())
+                    .await
+                    .as_ref()
+                    .is_err_and(is_silence)
+            {
+                return result;
+            }
+            tracing::warn!("the node gets no answer from the store; the request is repeated");
+        }
+    }
 }
 
 impl Objects for ThroughNode {
     fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<Entry>, Error>> {
         Box::pin(async move {
-            let listing = self
-                .client
-                .admin()
-                .list_backup(self.request(folder))
-                .await
-                .map_err(|error| unread(&error))?;
+            let listing = self.listing(folder).await.map_err(|error| unread(&error))?;
             Ok(listing
                 .entries
                 .into_iter()
@@ -230,8 +258,10 @@ impl Objects for ThroughNode {
 
     fn read<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Bytes, Error>> {
         Box::pin(async move {
-            let object =
-                self.client.admin().read_backup(self.request(name)).await.map_err(|error| unread(&error))?;
+            let object = self
+                .patiently(|| async { self.client.admin().read_backup(self.request(name)).await })
+                .await
+                .map_err(|error| unread(&error))?;
             object.fault.map_or(Ok(object.content.into()), |fault| Err(Fault::Reported(fault).of(name)))
         })
     }

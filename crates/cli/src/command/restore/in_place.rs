@@ -37,7 +37,9 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
     if reach == Reach::Behind && untimed_command.is_some() {
         reach = catch_up(ask, &args.group, None).await?;
     }
-    let plan = plan(request(&args, reach, ask).await?, &args, ask).await?;
+    let request = request(&args, reach, ask).await?;
+    let plan = plan(request.clone(), &args, ask).await?;
+    check_database(&request, plan.request.as_ref())?;
     if let (Reach::Behind, Some(command)) = (reach, untimed_command) {
         let message = format!("the backup is behind, so it may lack the {command} that you mean");
         let remedy = format!(
@@ -49,6 +51,9 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
     let report = RestorePlanReport {
         group: args.group.to_string(),
         moment: Stamp(plan.moment_us),
+        is_by_time: args.is_by_time(),
+        clock_ahead_ms: plan.clock_ahead_ms,
+        searched_from: plan.searched_from_us.map(Stamp),
         before: args.before,
         base: Stamp(plan.base_us),
         bytes: plan.bytes,
@@ -58,15 +63,20 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
         expired_keys: plan.expired_keys,
         set_aside: plan.later,
     };
-    let pattern = plan.request.as_ref().and_then(|request| request.keys.as_deref());
+    let pattern = plan.request.as_ref().and_then(v1::RestoreRequest::pattern);
     let later = set_aside_words(report.set_aside.as_ref(), pattern);
     say(
         screen,
         &format!("{}\nthis sets aside what came later, so far {later}", report.moment_text(now_us())),
     )?;
-    let (request, node_id, reason) = (plan.request, plan.node_id, args.asked.reason);
-    let start =
-        v1::StartRestoreRequest { request, node_id, again: args.again, requested_by: requested_by(), reason };
+    let (node_id, reason) = (plan.node_id, args.asked.reason);
+    let start = v1::StartRestoreRequest {
+        request: plan.request,
+        node_id,
+        again: args.again,
+        requested_by: requested_by(),
+        reason,
+    };
     if args.dry_run {
         say(screen, &dry_run::foresee(Request::StartRestore(start), &args.emergency, ask).await?.join("\n"))?;
         if args.precedes_restore {
@@ -75,6 +85,7 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
         return if screen.json() { Ok(screen.object(&report)?) } else { say(screen, &report.dry_run_text()) };
     }
     let started = admin.start_restore(start).await.map_err(|error| failure_of(&error))?;
+    check_database(&request, started.request.as_ref())?;
     let (id, node, group) = (started.id, started.node_id, args.group);
     say(
         screen,
@@ -93,10 +104,10 @@ async fn request(args: &RestoreArgs, reach: Reach, ask: &Ask) -> Result<v1::Rest
         branch: args.branch.clone(),
         before: args.before.clone(),
         undoes: args.undo,
-        keys: args.keys.clone(),
         prune: args.prune,
         allow_data_loss: args.allow_data_loss,
         hidden_versions: args.store.hidden_versions,
+        ..v1::RestoreRequest::choosing(args.keys.clone(), args.db)
     };
     let Some(id) = args.undo else {
         return Ok(request);
@@ -106,8 +117,18 @@ async fn request(args: &RestoreArgs, reach: Reach, ask: &Ask) -> Result<v1::Rest
     if undone.request.group != args.group {
         return Err(Failure::usage(format!("restore {id} is one of {}", undone.request.group)));
     }
-    let keys = undone.request.keys;
-    Ok(v1::RestoreRequest { at_us: Some(undone.started_at.0), prune: keys.is_some(), keys, ..request })
+    let prune = undone.request.keys.is_some();
+    let v1::RestoreRequest { keys, database, .. } = (&undone.request).into();
+    Ok(v1::RestoreRequest { at_us: Some(undone.started_at.0), prune, keys, database, ..request })
+}
+
+/// A node of 0.5.0 drops the database, and then restores no key.
+fn check_database(asked: &v1::RestoreRequest, answered: Option<&v1::RestoreRequest>) -> Result<(), Failure> {
+    if answered.is_some_and(|answered| answered.database == asked.database) {
+        return Ok(());
+    }
+    Err(Failure::refused("old_node", "a node cannot restore one database; no key is changed")
+        .remedy("upgrade all nodes to 0.6.0"))
 }
 
 async fn plan(

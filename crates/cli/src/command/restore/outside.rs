@@ -3,6 +3,7 @@
 use super::{RestoreArgs, say};
 use crate::args::Global;
 use crate::command::backup::others::Use;
+use crate::command::backup::report_damage;
 use crate::command::bar::Bar;
 use crate::command::{invalid_file, now_us};
 use crate::exit::Failure;
@@ -16,6 +17,7 @@ use primacy_backup_restore::{
     Check, Endpoint, Error, Existing, IntoOptions, KeyCount, Moment, Phase, Progress, Recipe, Scratch,
     Selection, check_directory, into_files, into_server, rehearse, rehearse_into,
 };
+use primacy_backup_store::Backup;
 use primacy_config::{Secret, TlsFiles};
 use primacy_core::Address;
 use std::path::PathBuf;
@@ -57,13 +59,34 @@ pub(super) struct ServerArgs {
 }
 
 pub(super) async fn run(args: &RestoreArgs, global: &Global, screen: Screen) -> Result<(), Failure> {
-    let (options, progress) = (&options(args), &Progress::default());
+    let options = options(args);
     let endpoint = args.into.as_ref().map(|address| args.server.endpoint(address)).transpose()?;
     args.files
         .iter()
         .try_for_each(|directory| check_directory(directory, options.existing))
         .map_err(failure)?;
-    let recipe = &recipe(args, global, screen).await?;
+    let (backup, moment) = open(args, global, screen).await?;
+    let found = shown(Recipe::find(&backup, &moment), &Progress::default()).await;
+    let may_have_hole = found.as_ref().is_err_and(Error::may_show_damage);
+    let restored = match found {
+        Ok(recipe) => restore(args, &recipe, endpoint, &options, screen).await,
+        Err(error) => Err(failure(error)),
+    };
+    let suspects = backup.take_suspects();
+    if !suspects.is_empty() || (may_have_hole && args.store.needs_node()) {
+        report_damage(&args.group, suspects, &args.store, global).await;
+    }
+    restored
+}
+
+async fn restore(
+    args: &RestoreArgs,
+    recipe: &Recipe,
+    endpoint: Option<Endpoint>,
+    options: &IntoOptions,
+    screen: Screen,
+) -> Result<(), Failure> {
+    let progress = &Progress::default();
     let mut report = report(args, recipe);
     say(screen, &report.moment_text(now_us()))?;
     if args.dry_run {
@@ -95,14 +118,19 @@ pub(super) async fn run(args: &RestoreArgs, global: &Global, screen: Screen) -> 
 }
 
 pub(super) async fn recipe(args: &RestoreArgs, global: &Global, screen: Screen) -> Result<Recipe, Failure> {
+    let (backup, moment) = open(args, global, screen).await?;
+    shown(Recipe::find(&backup, &moment), &Progress::default()).await.map_err(failure)
+}
+
+async fn open(args: &RestoreArgs, global: &Global, screen: Screen) -> Result<(Backup, Moment), Failure> {
     let backup = args.store.open(global, &args.group, args.branch.as_deref(), Use::Restore).await?;
     let stored = args.store.catch_up(global, &args.group, args.time()).await?;
     let moment = match (args.before.clone(), args.stored_time(stored, screen)?) {
-        (Some(command), time) => Moment::Before(command, time),
+        (Some(command), time) => Moment::Before(command, time, args.db),
         (None, Some(time)) => Moment::At(time, args.branch.clone()),
         (None, None) => Moment::Latest,
     };
-    shown(Recipe::find(&backup, &moment), &Progress::default()).await.map_err(failure)
+    Ok((backup, moment))
 }
 
 impl ServerArgs {
@@ -124,11 +152,10 @@ impl ServerArgs {
 }
 
 fn options(args: &RestoreArgs) -> IntoOptions {
-    let matching = if args.prune { Selection::MatchingOnly } else { Selection::Matching };
     // The scratch server has another working directory.
     let modules = args.server.scratch_module.iter().flat_map(std::path::absolute);
     IntoOptions {
-        selection: args.keys.clone().map_or(Selection::All, matching),
+        selection: Selection { pattern: args.keys.clone(), prunes: args.prune, database: args.db },
         existing: if args.overwrite { Existing::Overwrite } else { Existing::Keep },
         always_copies: args.server.copy,
         scratch: Scratch::Program {
@@ -149,6 +176,9 @@ fn report(args: &RestoreArgs, recipe: &Recipe) -> RestorePlanReport {
         base: Stamp(recipe.plan.base.time.0),
         bytes: recipe.bytes(),
         untimed_from: recipe.untimed_from.map(|from| Stamp(from.0)),
+        is_by_time: args.is_by_time(),
+        clock_ahead_ms: recipe.base.clock_ahead_ms,
+        searched_from: recipe.searched_from.map(|from| Stamp(from.0)),
         dry_run: args.dry_run,
         keys: None,
         expired_keys: None,
@@ -171,7 +201,7 @@ async fn count(
         Err(Error::Refused {
             check: Check::Scratch | Check::Format | Check::Modules | Check::Memory,
             message,
-        }) if options.selection == Selection::All => {
+        }) if options.selection == Selection::ALL => {
             tracing::warn!("the keys are not counted: {message}");
             Ok(None)
         }

@@ -2,15 +2,20 @@
 
 use super::Surroundings;
 use crate::state::findings::{Finding, FindingKind, Remedy};
-use crate::upkeep::backup::{GroupBackup, Pace};
+use crate::upkeep::backup::{CLOCK_OFF_MS, GroupBackup, Pace};
 use crate::view::{StoreAccess, Trouble};
-use crate::{NodeId, TestOutcome, WallTime};
+use crate::{Group, NodeId, TestOutcome, Transition, WallTime};
 use std::time::Duration;
 
-/// A gap is a finding for so long. After that only the windows and the report show it.
+/// A gap or a loss is a finding for so long. After that only the windows and the report show it.
 const GAP_SHOWN: Duration = Duration::from_hours(24);
 
-pub(super) fn findings(backup: &GroupBackup<'_>, around: &Surroundings, at: WallTime) -> Vec<Finding> {
+pub(super) fn findings(
+    group: &Group,
+    backup: &GroupBackup<'_>,
+    around: &Surroundings,
+    at: WallTime,
+) -> Vec<Finding> {
     let mut found = match backup.pace() {
         Pace::Behind { cause, detail } => {
             let slow = || Remedy::repair("check the speed of the store, and the lag of the standby");
@@ -32,17 +37,79 @@ pub(super) fn findings(backup: &GroupBackup<'_>, around: &Surroundings, at: Wall
         Finding::new(FindingKind::BackupShared, detail).remedy(Remedy::repair(remedy))
     }));
     found.extend(differences(backup, around).into_iter().chain(test(backup, around, at)));
-    // A later test compares newer bases, and so says nothing about that damage.
-    if let Some(at) =
-        backup.failed_at.filter(|_| found.iter().all(|one| one.kind != FindingKind::RestoreTestFailed))
-    {
-        let detail = format!(
-            "Some earlier moments may not be restorable: a restore test failed at {at}. This warning ends when that time is pruned"
-        );
-        let remedy = Remedy::repair("find the damaged objects with `primacy backup verify`");
-        found.push(Finding::new(FindingKind::BackupDamaged, detail).remedy(remedy));
-    }
+    found.extend(damage(group, backup, around, &found));
+    found.extend(clocks(backup, around));
+    found.extend(
+        group.newest_first().filter(|t| at.since(t.started_at) < GAP_SHOWN).filter_map(|t| loss(backup, t)),
+    );
     found
+}
+
+fn damage(
+    group: &Group,
+    backup: &GroupBackup<'_>,
+    around: &Surroundings,
+    found: &[Finding],
+) -> Option<Finding> {
+    let verify = |purpose| Remedy::run(purpose, format!("backup verify {}", group.spec.name));
+    if let Some(why) = backup.damage() {
+        let detail = format!(
+            "A part of the backup cannot be restored: {why}. This warning ends when that time is pruned"
+        );
+        let remedies =
+            [remedy(backup, around, Trouble::Damage), verify("list all such objects, and try them again")];
+        return Some(Finding::new(FindingKind::BackupDamaged, detail).remedies(remedies));
+    }
+    // A later test compares newer bases, and so says nothing about that damage.
+    let at =
+        backup.failed_at.filter(|_| found.iter().all(|one| one.kind != FindingKind::RestoreTestFailed))?;
+    let detail = format!(
+        "Some earlier moments may not be restorable: a restore test failed at {at}. This warning ends when that time is pruned"
+    );
+    Some(Finding::new(FindingKind::BackupDamaged, detail).remedy(verify("find the damaged objects")))
+}
+
+fn clocks(backup: &GroupBackup<'_>, around: &Surroundings) -> impl Iterator<Item = Finding> {
+    backup.clocks.iter().filter(|(_, ms)| ms.unsigned_abs() >= CLOCK_OFF_MS).map(move |&(node, ms)| {
+        let (seconds, way) = ((ms.unsigned_abs() + 500) / 1_000, if ms > 0 { "ahead of" } else { "behind" });
+        let effect = if backup.recorder.is_some_and(|(recorder, _)| recorder == node) {
+            format!("A restore to a time may miss it by {seconds} s")
+        } else {
+            format!("The backup would get wrong times if n{node} recorded it")
+        };
+        Finding::new(
+            FindingKind::BackupClock,
+            format!("{effect}: the clock of n{node} is {seconds} s {way} those of the other nodes"),
+        )
+        .remedy(Remedy::repair(format!("correct the clock of {}", around.host(node))))
+    })
+}
+
+/// The finding for a reported loss whose writes the backup has.
+fn loss(backup: &GroupBackup<'_>, t: &Transition) -> Option<Finding> {
+    let replaced = t.replaced.as_ref().filter(|_| !t.lost.is_nothing())?;
+    let branch = backup.recorder?.1.abandoned.iter().find(|branch| branch.replid == replaced.start.replid)?;
+    let detail = match branch.bytes {
+        Some(bytes) => format!(
+            "The backup has {bytes} bytes of writes that were lost when {} became the primary on {}",
+            t.to, t.started_at
+        ),
+        None => format!(
+            "The backup has the writes up to {}, which {} may have lost when it became the primary on {}",
+            branch.until, t.to, t.started_at
+        ),
+    };
+    let restore = format!("restore {} --at {} --branch {:.12}", t.group, branch.until, branch.replid);
+    Some(Finding::new(FindingKind::LossInBackup, detail).remedies([
+        Remedy::run(
+            "write the data of that moment into files for another server",
+            format!("{restore} --files {}-lost", t.group),
+        ),
+        Remedy::run(
+            "see which later writes it would cost to go back to that moment",
+            format!("{restore} --in-place --dry-run"),
+        ),
+    ]))
 }
 
 fn remedy(backup: &GroupBackup<'_>, around: &Surroundings, trouble: Trouble) -> Remedy {
@@ -59,6 +126,9 @@ fn remedy(backup: &GroupBackup<'_>, around: &Surroundings, trouble: Trouble) -> 
         Trouble::Standby => Remedy::repair("bring back a standby: a backup never reads the primary"),
         Trouble::Base => Remedy::repair(format!(
             "check that the standby can save a snapshot, and that {host} can write it into the store {store}"
+        )),
+        Trouble::Damage => Remedy::repair(format!(
+            "copy the objects back into the store {store}, or add their key to node.toml on {host} and reload the node"
         )),
         Trouble::Prune => Remedy::edit_node(format!(
             "in [backup.stores.{store}] on {host}, set prune_credentials_file or prune = false"

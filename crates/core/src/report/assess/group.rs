@@ -77,7 +77,7 @@ pub(super) fn assemble(
     let (shard, of_shard) = shard::assess(facts, group);
     findings.extend(of_shard);
     let backup = GroupBackup::of(facts, group);
-    findings.extend(backup.iter().flat_map(|one| backup::findings(one, around, facts.wall)));
+    findings.extend(backup.iter().flat_map(|one| backup::findings(group, one, around, facts.wall)));
     let backup = backup.map(|backup| backup.status(facts.wall));
     findings.extend(outlook.iter().flat_map(|outlook| objectives::findings(group, outlook, writes)));
     if findings.iter().any(|finding| finding.kind == FindingKind::ServesAlone) {

@@ -22,5 +22,5 @@ pub use leaderless::OwnRecord;
 pub use outage::PresentOutage;
 pub use outlook::{AtRisk, ClusterTimes, LinkDelay, Outlook, SiteDelay, Trends};
 pub use recorder::Recorder;
-pub use tiers::{Tier, tiers};
+pub use tiers::{Tier, Vault, tiers};
 pub use trend::Trend;

@@ -96,7 +96,9 @@ kinds! {
     MinorDifference = "minor_difference", Warning, "A standby admits more than the primary, persists less, or has an earlier module.";
     BackupShared = "backup_shared", Warning, "Another cluster writes a group of the same name into the store.";
     BackupGap = "backup_gap", Warning, "A gap in the backup has ended in the last day.";
-    BackupDamaged = "backup_damaged", Warning, "An earlier restore test has failed, and its time is not pruned yet.";
+    BackupDamaged = "backup_damaged", Warning, "Objects of the backup are damaged, missing or without their key, or an earlier restore test has failed.";
+    BackupClock = "backup_clock", Warning, "The clock of a node that records, or could, differs from the others by a second or more.";
+    LossInBackup = "loss_in_backup", Warning, "The backup has writes that a change of the primary has lost in the last day.";
     RestoreUnproven = "restore_unproven", Warning, "The last restore test could compare nothing, or the next one is overdue.";
     BackupUpkeepFails = "backup_upkeep_fails", Warning, "The backup gets no new base, or is not pruned.";
     BackupNodeUnfit = "backup_node_unfit", Warning, "A node could not take over the backup.";

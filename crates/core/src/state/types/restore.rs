@@ -16,6 +16,8 @@ pub struct RestoreRequest {
     pub anchor: Anchor,
     /// Only the keys that match this pattern.
     pub keys: Option<String>,
+    /// Only the keys of this database.
+    pub database: Option<u32>,
     /// Whether newer keys that match are deleted.
     pub prune: bool,
     /// Whether the restore goes on although the backup lacks the data that it replaces.
@@ -155,8 +157,10 @@ impl Restore {
 /// All that a second person approves.
 impl fmt::Display for RestoreRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let RestoreRequest { group, at, anchor, keys, prune, allow_data_loss, hidden_versions } = self;
+        let RestoreRequest { group, at, anchor, keys, database, prune, allow_data_loss, hidden_versions } =
+            self;
         keys.iter().try_for_each(|keys| write!(f, "the keys {keys:?} of "))?;
+        database.iter().try_for_each(|number| write!(f, "database {number} of "))?;
         match anchor {
             Anchor::Time(None) => write!(f, "{group} to {at}"),
             Anchor::Time(Some(branch)) => write!(f, "{group} to {at} on branch {}", branch.escape_debug()),

@@ -1,5 +1,6 @@
 //! Chooses the node that records, and gives it the lease.
 
+use super::CLOCK_OFF_MS;
 use crate::view::View;
 use crate::view::{BackupReport, BackupView, Recording, StoreAccess};
 use crate::{Group, MemberSpec, Moment, NodeId};
@@ -35,12 +36,14 @@ pub fn order(group: &Group, node: NodeId, mut report: BackupReport, view: &mut V
     if known.reporting(view, now).next().is_none() {
         known.since = now;
     }
-    let is_on_time = known.confirms_clock(node, &report, view, now);
+    known.read_clock(node, report.at, now);
+    let is_on_time = Duration::from_millis(known.off_ms(node, view, now)) <= CLOCKS_DIFFER_MAX;
     if !is_on_time && report.store().is_some() {
         report.access = StoreAccess::Fails("its clock differs from those of the other nodes".to_owned());
     }
     known.reports.insert(node, (now, report));
     known.reports.retain(|id, _| view.nodes.contains_key(id) || view.learners.contains_key(id));
+    known.clocks.retain(|id, _| known.reports.contains_key(id));
     let order = if known.is_complete(view, now) {
         known.chosen = known.best(group, view, now);
         let is_over = |at| now >= view.times.lease_over(at);
@@ -82,14 +85,6 @@ impl BackupView {
             || now >= view.times.lease_over(self.since)
     }
 
-    /// Whether most of the nodes that report have the time of this one.
-    fn confirms_clock(&self, node: NodeId, own: &BackupReport, view: &View, now: Moment) -> bool {
-        let others =
-            || self.reporting(view, now).filter(|(other, _)| *other != node).map(|(_, report)| report.at);
-        2 * others().filter(|at| at.since(own.at).max(own.at.since(*at)) <= CLOCKS_DIFFER_MAX).count()
-            >= others().count()
-    }
-
     fn has_taken_over(&self, node: NodeId) -> bool {
         self.reports
             .get(&node)
@@ -113,8 +108,18 @@ impl BackupView {
             let site = view.nodes.get(&node).or(view.learners.get(&node));
             let is_placed = (is_present && has_moved) || standbys().any(|member| Some(&member.site) == site);
             let is_unfit = (report.store().is_none(), view.leaving.contains(&node), reaches_none);
+            // With one bound for both, a clock near it would move the recorder back and forth.
+            let is_off =
+                self.off_ms(node, view, now) >= if is_present { CLOCK_OFF_MS } else { CLOCK_OFF_MS / 2 };
             // A move into another store would split the backup.
-            (is_unfit, Reverse(agreeing), !is_placed && agreeing > 1, !is_present, node)
+            (
+                is_unfit,
+                Reverse(agreeing),
+                is_off && agreeing > 1,
+                !is_placed && agreeing > 1,
+                !is_present,
+                node,
+            )
         };
         // While the store fails for every node, the recorder keeps what it has read.
         let able = self.reporting(view, now).filter(|(_, report)| match report.access {

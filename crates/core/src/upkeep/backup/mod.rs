@@ -6,11 +6,14 @@
 //!
 //! No rule about the primary may depend on this module.
 
+mod clock;
 mod lease;
 mod record;
 mod source;
 mod status;
 
+pub(crate) use clock::CLOCK_OFF_MS;
+pub use clock::clock_ahead_ms;
 pub use lease::{Order, order};
 pub(crate) use record::record;
 pub use source::{lineages, sources};

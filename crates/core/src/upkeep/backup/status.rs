@@ -42,6 +42,8 @@ pub(crate) struct GroupBackup<'a> {
     pub(crate) last_test: Option<&'a RestoreTest>,
     pub(crate) failed_at: Option<WallTime>,
     pub(crate) last_gap: Option<Range<WallTime>>,
+    /// How far the clock of each node that could record is ahead, in milliseconds.
+    pub(crate) clocks: Vec<(NodeId, i64)>,
     lag: Option<Duration>,
     is_complete: bool,
 }
@@ -133,7 +135,10 @@ impl<'a> GroupBackup<'a> {
             .flat_map(|(_, recording)| recording.gaps())
             .chain(recorded)
             .max_by_key(|gap| gap.end);
+        let able = reports.iter().filter(|(_, report)| report.store().is_some());
+        let clocks = able.filter_map(|(node, _)| Some((*node, known?.ahead_ms(*node, view, now)?))).collect();
         Some(GroupBackup {
+            clocks,
             spec,
             reports,
             recorder,
@@ -186,6 +191,11 @@ impl<'a> GroupBackup<'a> {
         })
     }
 
+    /// Which objects the recorder cannot use.
+    pub(crate) fn damage(&self) -> Option<&str> {
+        self.recorder?.1.troubles.get(&Trouble::Damage).map(String::as_str)
+    }
+
     pub(crate) fn is_test_overdue(&self, at: WallTime) -> bool {
         let began_at = self.recorder.and_then(|(_, recording)| Some(recording.windows.first()?.start));
         let since = self.last_test.map(|test| test.at).or(began_at);
@@ -206,6 +216,7 @@ impl<'a> GroupBackup<'a> {
             last_test: self.last_test.cloned(),
             is_proven: is_tested
                 && self.failed_at.is_none()
+                && self.damage().is_none()
                 && !self.is_test_overdue(at)
                 && self.pace() == Pace::KeepsUp,
         }

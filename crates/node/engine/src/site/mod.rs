@@ -114,6 +114,8 @@ pub struct SiteServices {
     transaction_listers: transactions::Listers,
     /// Locked last.
     kafka_spares: spares::KafkaSpares,
+    /// Locked alone.
+    recorders: backup::Recorders,
     /// The groups whose witnesses or gates have news. `wake` is notified of them.
     told: Mutex<BTreeSet<GroupName>>,
     /// The groups whose gates a reload has changed, likewise.
@@ -185,6 +187,7 @@ impl SiteServices {
             mirrors: Mirrors::default(),
             transaction_listers: Mutex::default(),
             kafka_spares: Mutex::default(),
+            recorders: Mutex::default(),
             told: Mutex::default(),
             regated: Mutex::default(),
             wake: Notify::new(),

@@ -27,7 +27,7 @@ use super::{Stamp, ms};
 use crate::assessment::{AssessmentReport, FindingReport};
 use crate::backup::BackupStatusReport;
 use crate::vocabulary::{AffectedClients, SpanKind};
-use primacy_core::report::record::{self, Availability, ClientLoss, Incident, Outage, Tier};
+use primacy_core::report::record::{self, Availability, ClientLoss, Incident, Outage, Tier, Vault};
 use primacy_core::{GroupName, GroupSpec, Period, PeriodKind, Policy, Restore, Rpo, Transition, WallTime};
 use primacy_wire::WireError;
 use primacy_wire::v1;
@@ -129,6 +129,8 @@ pub struct TierReport {
     pub tier: u32,
     /// Why not the next higher one. `null` for the highest.
     pub why_not_higher: Option<&'static str>,
+    /// What the tier needs besides, and Primacy does not see. `null` if that is nothing.
+    pub provided: Option<&'static str>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -444,8 +446,21 @@ impl GroupRecords {
             tiers: spec
                 .iter()
                 .zip(&outlook)
-                .flat_map(|(spec, outlook)| record::tiers(spec, outlook.at_risk.map(|risk| risk.ms)))
-                .map(|Tier { standard, tier, why_not_higher }| TierReport { standard, tier, why_not_higher })
+                .flat_map(|(spec, outlook)| {
+                    record::tiers(
+                        spec,
+                        outlook.at_risk.map(|risk| risk.ms),
+                        self.backup.as_ref().map_or(Vault::None, |it| {
+                            if it.proven { Vault::Proven } else { Vault::Unproven }
+                        }),
+                    )
+                })
+                .map(|Tier { standard, tier, why_not_higher, provided }| TierReport {
+                    standard,
+                    tier,
+                    why_not_higher,
+                    provided,
+                })
                 .collect(),
             outlook,
             managed: self.periods.iter().filter(|p| p.kind == PeriodKind::Managed).map(span).collect(),

@@ -117,7 +117,7 @@ fn present_sections(report: &RecoveryReport) -> [Section; 6] {
         },
         Section {
             title: "Tiers",
-            remark: "Technically capable of, not certified: the standards also ask for backups, people, premises and procedures.",
+            remark: "Technically capable of, not certified: the standards also ask for people, premises and procedures.",
             columns: "STANDARD,TIER,WHY NOT HIGHER",
             rows: tiers(report),
         },
@@ -342,11 +342,15 @@ fn tiers(report: &RecoveryReport) -> Vec<Row> {
     let mut all = BTreeMap::<_, Vec<&str>>::new();
     for group in &report.groups {
         for tier in &group.tiers {
-            all.entry((tier.standard, tier.tier, tier.why_not_higher)).or_default().push(&group.group);
+            all.entry((tier.standard, tier.tier, tier.why_not_higher, tier.provided))
+                .or_default()
+                .push(&group.group);
         }
     }
-    let rows = all.into_iter().map(|((standard, tier, why), groups)| {
-        row![standard, tier.to_string(), why.unwrap_or("it is the highest")].noting([groups.join(", ")])
+    let rows = all.into_iter().map(|((standard, tier, why, provided), groups)| {
+        let provided = provided.map(|provided| format!(", provided that {provided}")).unwrap_or_default();
+        row![standard, tier.to_string(), why.unwrap_or("it is the highest")]
+            .noting([groups.join(", ") + &provided])
     });
     rows.collect()
 }

@@ -54,7 +54,7 @@ impl Restores for RestoreService {
         &self,
         request: Request<v1::PlanRestoreRequest>,
     ) -> Result<Response<plan::News>, Status> {
-        plan::here(&self.0, request.get_ref()).map(Response::new)
+        plan::here(&self.0, request.get_ref()).await.map(Response::new)
     }
 
     async fn start_restore(&self, request: Request<v1::StartRestoreRequest>) -> Answer {
@@ -114,6 +114,9 @@ impl Api {
         let mut operation = Operation::new(ACTION, vec![request.group.clone()], detail);
         self.guard.permit_all(&requester.caller, AccessRole::Admin, &operation.groups, ACTION)?;
         self.versions.require_audit(requester.within).await?;
+        if request.database.is_some() {
+            self.versions.check_restore_of_database()?;
+        }
         let turn = self.turn(self.read_as_leader(requester).await?, requester).await?;
         let spec = self.backed_up(&request.group)?;
         let (_writing, mut draft) = self.recovery.draft().await;
@@ -234,7 +237,7 @@ impl Api {
     }
 
     /// No group has a backup before every node knows restores.
-    fn backed_up(&self, group: &GroupName) -> Result<GroupSpec, Refusal> {
+    pub(crate) fn backed_up(&self, group: &GroupName) -> Result<GroupSpec, Refusal> {
         let spec = self.consensus.read(|state| Some(state.groups.get(group)?.spec.clone()));
         let spec = spec.ok_or_else(|| refuse::unknown_group(group))?;
         if spec.backup().is_none() {

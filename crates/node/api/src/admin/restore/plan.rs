@@ -49,7 +49,7 @@ pub(super) async fn on_any_node(
     let mut reasons = Vec::new();
     for (id, node) in nodes {
         let news = if id == api.config.node.id {
-            here(api, &message)
+            here(api, &message).await
         } else {
             at(api, &node.address, message.clone()).await
         };
@@ -63,39 +63,29 @@ pub(super) async fn on_any_node(
 }
 
 /// The work ends when its caller leaves.
-pub(super) fn here(api: &Arc<Api>, message: &v1::PlanRestoreRequest) -> Result<News, Status> {
-    let (mut request, moment) = request_of(message)?;
+pub(super) async fn here(api: &Arc<Api>, message: &v1::PlanRestoreRequest) -> Result<News, Status> {
+    let (request, moment) = request_of(message)?;
     let (backup, scratch) = api.means_to_restore(&request).map_err(refusal)?;
+    scratch.check().await.map_err(|why| refusal(Error::Failed(why)))?;
     let no_primary =
         || Refusal::rule(Rule::NoPrimary.word(), format!("{} has no primary to check", request.group));
     let rehearsal = message.rehearse.then(|| api.members_to_restore(&request.group).ok_or_else(no_primary));
     let (node_id, progress) = (api.config.node.id.0, Progress::default());
     let (shown, others) = (progress.clone(), Arc::new(Mutex::new(Vec::new())));
     let found = others.clone();
+    let api = api.clone();
     let planning = spawn(async move {
-        let histories = backup.other_histories().await.map_err(|error| refusal(error.into()))?;
-        *found.lock() = histories.into_iter().map(other_to_wire).collect();
-        let recipe = &Recipe::find(&backup, &moment).await.map_err(refusal)?;
-        let work =
-            InPlace { recipe, selection: &selection(&request), scratch: &scratch, progress: &progress };
-        let count = match rehearsal {
-            Some(members) => Some(work.rehearse(&members?).await.map_err(refusal)?),
-            None => None,
+        let members = rehearsal.transpose()?;
+        let planned = async {
+            *found.lock() = backup.other_histories().await?.into_iter().map(other_to_wire).collect();
+            let recipe = &Recipe::find(&backup, &moment).await?;
+            let work =
+                InPlace { recipe, selection: &selection(&request), scratch: &scratch, progress: &progress };
+            plan(&work, request, members, node_id).await
         };
-        if !matches!(request.anchor, Anchor::Restore(_)) {
-            request.at = recipe.time;
-        }
-        Ok::<_, Refusal>(v1::RestorePlan {
-            request: Some((&request).into()),
-            node_id,
-            moment_us: recipe.time.0,
-            base_us: recipe.plan.base.time.0,
-            bytes: recipe.bytes(),
-            untimed_from_us: recipe.untimed_from.map(|from| from.0),
-            later: later_writes(recipe, work.selection).await.ok().map(|later| summary(later).into()),
-            keys: count.map(|count| count.restored),
-            expired_keys: count.map(|count| count.expired),
-        })
+        let planned = planned.await;
+        api.report_damage(&backup, planned.as_ref().is_err_and(Error::may_show_damage)).await;
+        planned.map_err(refusal)
     });
     let news = futures::stream::unfold(Some((planning, shown)), |state| async move {
         let (mut planning, shown) = state?;
@@ -121,6 +111,36 @@ pub(super) fn here(api: &Arc<Api>, message: &v1::PlanRestoreRequest) -> Result<N
     Ok(with_others.boxed())
 }
 
+/// With `members` the restore is rehearsed.
+async fn plan(
+    work: &InPlace<'_>,
+    mut request: RestoreRequest,
+    members: Option<Members>,
+    node_id: u64,
+) -> Result<v1::RestorePlan, Error> {
+    let recipe = work.recipe;
+    let count = match &members {
+        Some(members) => Some(work.rehearse(members).await?),
+        None => None,
+    };
+    if !matches!(request.anchor, Anchor::Restore(_)) {
+        request.at = recipe.time;
+    }
+    Ok(v1::RestorePlan {
+        request: Some((&request).into()),
+        node_id,
+        moment_us: recipe.time.0,
+        base_us: recipe.plan.base.time.0,
+        bytes: recipe.bytes(),
+        untimed_from_us: recipe.untimed_from.map(|from| from.0),
+        clock_ahead_ms: recipe.base.clock_ahead_ms,
+        searched_from_us: recipe.searched_from.map(|from| from.0),
+        later: later_writes(recipe, work.selection).await.ok().map(|later| summary(later).into()),
+        keys: count.map(|count| count.restored),
+        expired_keys: count.map(|count| count.expired),
+    })
+}
+
 fn other_to_wire(OtherHistory { began, end }: OtherHistory) -> v1::OtherHistory {
     v1::OtherHistory { began_us: began.0, end_us: end.time.0, branch: end.position.replid }
 }
@@ -131,10 +151,6 @@ impl Api {
         let config = self.services.latest();
         let versions = if request.hidden_versions { Versions::Hidden } else { Versions::Current };
         let backup = config.backup.open(&spec, versions).map_err(Error::Failed)?;
-        if !config.backup.scratch.is_available() {
-            let message = "it has no scratch server; install the server of the group there, or name one in [backup] of node.toml";
-            return Err(Error::Failed(message.to_owned()));
-        }
         Ok((backup.for_family(self.services.backup_family(&request.group)), config.backup.scratch.clone()))
     }
 
@@ -167,14 +183,13 @@ impl Api {
 pub(super) fn moment(request: &RestoreRequest) -> Moment {
     match request.anchor.clone() {
         Anchor::Time(branch) => Moment::At(request.at, branch),
-        Anchor::Command(command) => Moment::Before(command, Some(request.at)),
+        Anchor::Command(command) => Moment::Before(command, Some(request.at), request.database),
         Anchor::Restore(_) => Moment::BeforeRestore(RestoreId(request.at)),
     }
 }
 
 pub(super) fn selection(request: &RestoreRequest) -> Selection {
-    let matching = if request.prune { Selection::MatchingOnly } else { Selection::Matching };
-    request.keys.clone().map_or(Selection::All, matching)
+    Selection { pattern: request.keys.clone(), prunes: request.prune, database: request.database }
 }
 
 pub(super) fn step(progress: &Progress) -> v1::RestoreStep {
@@ -204,7 +219,7 @@ fn request_of(message: &v1::PlanRestoreRequest) -> Result<(RestoreRequest, Momen
     let moment = match (at_us, &request.anchor) {
         (Some(_), _) => moment(&request),
         (None, Anchor::Time(_)) => Moment::Latest,
-        (None, Anchor::Command(command)) => Moment::Before(command.clone(), None),
+        (None, Anchor::Command(command)) => Moment::Before(command.clone(), None, request.database),
         (None, Anchor::Restore(_)) => return Err(WireError::missing("at_us")),
     };
     Ok((request, moment))

@@ -7,8 +7,9 @@ use primacy_backup_restore::{
     Cluster, Endpoint, Error, InPlace, Members, Progress, Recipe, RestoreId, RestoreOutcome, Undo, abandon,
     forget, set_aside, shared_database,
 };
+use primacy_backup_store::{Backup, PATIENCE};
 use primacy_core::{Restore, RestoreStage, RestoredData};
-use primacy_runtime::{Task, sleep, sleep_until, slot_within, spawn, timeout, wall};
+use primacy_runtime::{Task, now, sleep, sleep_until, slot_within, spawn, timeout, wall};
 use primacy_wire::v1;
 use primacy_wire::v1::restores_server::Restores;
 use std::sync::Arc;
@@ -51,10 +52,7 @@ impl Work {
     async fn run(self) {
         let (restore, group) = (&self.restore, &self.restore.request.group);
         let may_move_on = restore.stage == RestoreStage::Running && restore.attempt < ATTEMPTS_MAX;
-        if may_move_on
-            && self.api.backed_up(group).is_ok()
-            && self.api.means_to_restore(&restore.request).is_err()
-        {
+        if may_move_on && self.api.backed_up(group).is_ok() && !self.has_means().await {
             return;
         }
         // A node that has restarted may know only an earlier state.
@@ -72,6 +70,11 @@ impl Work {
         };
         let restore = Some((&Restore { result, ..restore.clone() }).into());
         self.report(v1::ReportRestoreRequest { restore, completes: true }).await;
+    }
+
+    async fn has_means(&self) -> bool {
+        let Ok((_, scratch)) = self.api.means_to_restore(&self.restore.request) else { return false };
+        scratch.check().await.is_ok()
     }
 
     async fn complete_stage(&self) -> Option<Result<RestoredData, String>> {
@@ -103,14 +106,16 @@ impl Work {
 
     async fn restore_keys(&self) -> Result<u64, Error> {
         let request = &self.restore.request;
-        let (recipe, (_, scratch)) = (&self.recipe().await?, self.api.means_to_restore(request)?);
-        let work = InPlace {
-            recipe,
-            selection: &plan::selection(request),
-            scratch: &scratch,
-            progress: &self.progress,
+        let (backup, scratch) = self.api.means_to_restore(request)?;
+        let restored = async {
+            let (recipe, selection) = (&self.recipe(&backup).await?, &plan::selection(request));
+            let work = InPlace { recipe, selection, scratch: &scratch, progress: &self.progress };
+            work.run(self.id(), if request.allow_data_loss { Undo::Optional } else { Undo::Required }, self)
+                .await
         };
-        work.run(self.id(), if request.allow_data_loss { Undo::Optional } else { Undo::Required }, self).await
+        let restored = restored.await;
+        self.api.report_damage(&backup, restored.as_ref().is_err_and(Error::may_show_damage)).await;
+        restored
     }
 
     /// No failure is reported before the primary has said that the restore has not happened.
@@ -136,9 +141,9 @@ impl Work {
         let mut data =
             RestoredData { moment: self.restore.request.at, at: wall(), keys, set_aside: None, flaw };
         let counted = async {
-            let recipe = self.recipe().await?;
+            let recipe = self.recipe(&self.api.means_to_restore(&self.restore.request)?.0).await?;
             data.moment = recipe.untimed_from.unwrap_or(recipe.time);
-            set_aside(&recipe, &plan::selection(&self.restore.request), self.id()).await
+            set_aside(&recipe, &plan::selection(&self.restore.request), self.id(), &self.progress).await
         };
         let shared = match counted.await {
             Ok(later) => {
@@ -171,9 +176,15 @@ impl Work {
         shared_database(&backup, self.id(), outcome).await
     }
 
-    async fn recipe(&self) -> Result<Recipe, Error> {
-        let (backup, _) = self.api.means_to_restore(&self.restore.request)?;
-        Recipe::find(&backup, &plan::moment(&self.restore.request)).await
+    /// A store that was just opened gives up soon if it takes no connection.
+    async fn recipe(&self, backup: &Backup) -> Result<Recipe, Error> {
+        let (moment, until) = (plan::moment(&self.restore.request), now().after(PATIENCE));
+        loop {
+            match Recipe::find(backup, &moment).await {
+                Err(error) if error.may_pass() && now() < until => sleep(LOOK_EVERY).await,
+                found => return found,
+            }
+        }
     }
 
     fn id(&self) -> RestoreId {

@@ -28,6 +28,8 @@ impl ClusterView {
                     Some(Order::Record) => orders.recorded.push(name.to_string()),
                     Some(Order::Stop) | None => {}
                 }
+                orders.clock_ahead_ms =
+                    orders.clock_ahead_ms.or(backup::clock_ahead_ms(&name, from, view, at));
             }
             orders
         }))

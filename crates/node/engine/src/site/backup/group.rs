@@ -1,26 +1,28 @@
-//! The recorder of one group on this node, and its pruning.
+//! The recorder of one group on this node.
 
+use super::pruning::Pruning;
 use super::restore_test::Tests;
 use super::store::{self, StoreCheck};
-use super::take_result;
 use crate::site::SiteServices;
 use futures::FutureExt;
 use primacy_backup_recorder::{self as recorder, Connection, Options, Recorder, Source, Standby, Status};
-use primacy_backup_store::FamilyKey;
+use primacy_backup_store::{Branch, FamilyKey, KeyId};
 use primacy_config::NodeConfig;
 use primacy_core::upkeep::backup::{self, Order};
-use primacy_core::view::{BackupReport, Recording, StoreAccess, StoreView, Trouble};
-use primacy_core::{BackupSpec, Execution, Group, GroupSpec, MemberName, MemberSpec, Moment};
-use primacy_runtime::{Task, blocking, now, spawn, timeout, wall};
+use primacy_core::view::{AbandonedBranch, BackupReport, Recording, StoreAccess, StoreView, Trouble};
+use primacy_core::{BackupSpec, Group, MemberName, MemberSpec, Moment};
+use primacy_runtime::{now, spawn, timeout, wall};
 use std::sync::Arc;
 use std::time::Duration;
-use tracing::{debug, info, warn};
+use tracing::{debug, info};
 
 const DIAL_WITHIN: Duration = Duration::from_secs(2);
 /// A recorder that stops may take so long to store what it has read.
 const STOP_WITHIN: Duration = Duration::from_secs(10);
-/// A short retention is pruned four times in its length.
-const PRUNE_EVERY: Duration = Duration::from_hours(1);
+/// A comparison of this node's clock holds for so long.
+const COMPARED_WITHIN: Duration = Duration::from_mins(1);
+/// A report names only so many abandoned branches, the newest.
+const ABANDONED_MAX: usize = 4;
 
 /// One group with one store.
 pub(super) struct GroupWork {
@@ -30,17 +32,18 @@ pub(super) struct GroupWork {
     store: StoreCheck,
     running: Option<RunningRecorder>,
     lease_until: Moment,
-    pruning: Option<Task<Result<(), String>>>,
-    pruned_at: Moment,
-    prune_failure: Option<String>,
+    /// When the leader has last said how far this clock is ahead, in milliseconds.
+    clock: Option<(Moment, i64)>,
+    pruning: Pruning,
     pub(super) tests: Tests,
 }
 
 struct RunningRecorder {
-    recorder: Recorder,
+    recorder: Arc<Recorder>,
     since: Moment,
-    /// The store and the key of its start.
+    /// The store and the keys of its start.
     view: StoreView,
+    key_ids: Vec<KeyId>,
     /// The standbys that it knows, the best first.
     standbys: Vec<MemberName>,
 }
@@ -55,9 +58,8 @@ impl GroupWork {
             store: StoreCheck::default(),
             running: None,
             lease_until: Moment(0),
-            pruning: None,
-            pruned_at: Moment(0),
-            prune_failure: None,
+            clock: None,
+            pruning: Pruning::default(),
         }
     }
 
@@ -67,7 +69,7 @@ impl GroupWork {
 
     /// A test would take an object that is pruned under it for damage.
     pub(super) fn prunes(&self) -> bool {
-        self.pruning.is_some()
+        self.pruning.is_running()
     }
 
     pub(super) fn has_store_of(&self, spec: &BackupSpec) -> bool {
@@ -78,7 +80,8 @@ impl GroupWork {
     pub(super) fn follow(&mut self, spec: BackupSpec, group: Group) {
         if self.spec != spec {
             // The pruning under way goes by the former retention.
-            (self.pruning, self.pruned_at) = (None, Moment(0));
+            self.pruning.cancel();
+            self.pruning.make_due();
         }
         (self.spec, self.group) = (spec, group);
         self.pass_source_on();
@@ -87,12 +90,13 @@ impl GroupWork {
     /// The node has read its node.toml again, so what has failed may work now.
     pub(super) fn reload(&mut self) {
         self.tests.note_reload();
-        if self.prune_failure.is_some() {
-            self.pruned_at = Moment(0);
+        if self.pruning.failure.is_some() {
+            self.pruning.make_due();
         }
     }
 
-    pub(super) fn obey(&mut self, order: Order, lease_until: Moment) {
+    pub(super) fn obey(&mut self, order: Order, lease_until: Moment, clock_ahead_ms: Option<i64>) {
+        self.clock = clock_ahead_ms.map(|ms| (now(), ms)).or(self.clock);
         match order {
             Order::Stop => self.stop(),
             Order::Record => self.start(),
@@ -101,12 +105,14 @@ impl GroupWork {
                 self.lease_until = lease_until;
             }
         }
+        self.pass_clock_on();
     }
 
     /// Takes in the work that has ended, and begins what is due. There is no report before the store was checked.
     pub(super) fn advance(&mut self) -> Option<BackupReport> {
         let config = self.services.latest();
         self.follow_store(&config);
+        self.pass_clock_on();
         if self
             .running
             .as_ref()
@@ -132,8 +138,12 @@ impl GroupWork {
     }
 
     pub(super) fn start_test(&mut self) {
-        if let Some((backup, _)) = &self.store.opened {
-            self.tests.start(backup.for_family(self.family()), self.services.latest().backup.scratch.clone());
+        if let Some(((backup, _), running)) = self.store.opened.as_ref().zip(self.running.as_ref()) {
+            self.tests.start(
+                backup.for_family(self.family()),
+                running.recorder.status().unusable,
+                self.services.latest().backup.scratch.clone(),
+            );
         }
     }
 
@@ -146,7 +156,11 @@ impl GroupWork {
         let Some(running) = &self.running else { return };
         let is_same =
             |view: &StoreView| (&view.mark, &view.key_id) == (&running.view.mark, &running.view.key_id);
-        let is_outdated = self.store.opened.as_ref().is_none_or(|(_, view)| !is_same(view))
+        let is_outdated = self
+            .store
+            .opened
+            .as_ref()
+            .is_none_or(|(backup, view)| !is_same(view) || backup.key_ids() != running.key_ids)
             || (is_reopened && self.store.is_in_doubt);
         if is_outdated || store::refusal(config, &self.group.spec).is_some() {
             self.stop();
@@ -161,8 +175,16 @@ impl GroupWork {
         let Some(((backup, view), source)) = self.store.opened.clone().zip(self.source()) else { return };
         info!(group = %self.group.spec.name, store = self.spec.store, "this node records the backup");
         let standbys = source.standbys.iter().map(|standby| standby.name.clone()).collect();
-        let recorder = Recorder::start(backup.for_family(self.family()), Options::default(), source);
-        self.running = Some(RunningRecorder { recorder, since: now(), view, standbys });
+        let recorder =
+            Arc::new(Recorder::start(backup.for_family(self.family()), Options::default(), source));
+        self.services.recorders.lock().insert(self.group.spec.name.clone(), recorder.clone());
+        self.running =
+            Some(RunningRecorder { recorder, since: now(), view, key_ids: backup.key_ids(), standbys });
+    }
+
+    fn pass_clock_on(&self) {
+        let clock = self.clock.filter(|(at, _)| now().since(*at) < COMPARED_WITHIN);
+        self.running.iter().for_each(|running| running.recorder.note_clock(clock.map(|(_, ms)| ms)));
     }
 
     fn family(&self) -> FamilyKey {
@@ -172,8 +194,12 @@ impl GroupWork {
     fn stop(&mut self) {
         let Some(RunningRecorder { recorder, .. }) = self.running.take() else { return };
         info!(group = %self.group.spec.name, "this node stops recording the backup");
-        (self.lease_until, self.pruning, self.prune_failure) = (Moment(0), None, None);
+        (self.lease_until, self.pruning.failure) = (Moment(0), None);
+        self.pruning.cancel();
         self.tests.cancel();
+        // The recorder of another store may have taken its place.
+        self.services.recorders.lock().retain(|_, listed| !Arc::ptr_eq(listed, &recorder));
+        let Some(recorder) = Arc::into_inner(recorder) else { return };
         let stopping = async move {
             if timeout(STOP_WITHIN, recorder.stop()).await.is_err() {
                 debug!("a recorder has not stored its last writes");
@@ -204,6 +230,7 @@ impl GroupWork {
             epoch: primary.epoch,
             replid: primary.lineage.start.replid.clone(),
             lineages: backup::lineages(&self.group),
+            primary: self.group.primary_member().map(standby),
             standbys: self.standbys().into_iter().map(standby).collect(),
         })
     }
@@ -217,12 +244,22 @@ impl GroupWork {
     }
 
     fn recording(&self, running: &RunningRecorder) -> Recording {
-        let Status { reading, stored, complete_until, windows, stored_bytes, has_rival, troubles, .. } =
-            running.recorder.status();
+        let Status {
+            reading,
+            stored,
+            complete_until,
+            windows,
+            stored_bytes,
+            has_rival,
+            troubles,
+            abandoned,
+            ..
+        } = running.recorder.status();
         let troubles = troubles.into_iter().map(|(trouble, why)| match trouble {
             recorder::Trouble::NoStandby | recorder::Trouble::Standby => (Trouble::Standby, why),
             recorder::Trouble::Store => (Trouble::Store, why),
             recorder::Trouble::Base => (Trouble::Base, why),
+            recorder::Trouble::Damage => (Trouble::Damage, why),
         });
         // A recorder that hangs in a lost mount reports nothing.
         let of_check = self.store.access.iter().filter_map(|access| match access {
@@ -239,33 +276,25 @@ impl GroupWork {
             windows: newest.iter().map(|window| window.from..window.until).collect(),
             stored_bytes,
             has_rival,
-            troubles: troubles.chain(self.prune_failure.clone().map(|why| (Trouble::Prune, why))).collect(),
+            troubles: troubles.chain(self.pruning.failure.clone().map(|why| (Trouble::Prune, why))).collect(),
+            abandoned: abandoned.into_iter().rev().take(ABANDONED_MAX).map(abandoned_end).collect(),
         }
     }
 
     /// Pruning also runs while the backup is behind: the store may be full.
     fn prune(&mut self, config: Arc<NodeConfig>) {
-        let may_prune = now() < self.lease_until
-            && self.services.consensus.read(|state| backup::may_prune(state, &self.group, wall()));
-        let Some(running) = self.running.as_ref().filter(|_| may_prune) else {
-            self.pruning = None;
-            return;
+        let Some(running) = self.running.as_ref().filter(|_| now() < self.lease_until) else {
+            return self.pruning.cancel();
         };
-        if let Some(ended) = take_result(&mut self.pruning) {
-            (self.prune_failure, self.pruned_at) =
-                (ended.map_or_else(|error| Some(error.to_string()), Result::err), now());
-            if let Some(error) = &self.prune_failure {
-                warn!(group = %self.group.spec.name, error, "cannot prune the backup");
-            }
-            running.recorder.relist();
+        let may_prune = self.services.consensus.read(|state| backup::may_prune(state, &self.group, wall()));
+        if !may_prune {
+            self.pruning.keep_old_objects();
         }
-        let retention = Duration::from_millis(self.spec.retention_ms);
-        let pause = if self.prune_failure.is_some() { PRUNE_EVERY / 12 } else { PRUNE_EVERY };
-        if self.pruning.is_none()
-            && now().since(self.pruned_at) >= pause.min(retention / 4)
-            && !self.tests.needs_bases()
-        {
-            self.pruning = Some(spawn(prune(config, self.group.spec.clone(), self.family(), retention)));
+        self.pruning.take_in(&self.group.spec.name, &running.recorder);
+        let retention =
+            (may_prune && !self.tests.needs_bases()).then(|| Duration::from_millis(self.spec.retention_ms));
+        if let Some(deletion) = self.pruning.due(retention, running.recorder.leftovers()) {
+            self.pruning.start(config, self.group.spec.clone(), self.family(), deletion);
         }
     }
 }
@@ -276,18 +305,6 @@ impl Drop for GroupWork {
     }
 }
 
-async fn prune(
-    config: Arc<NodeConfig>,
-    group: GroupSpec,
-    family: FamilyKey,
-    retention: Duration,
-) -> Result<(), String> {
-    let opened = blocking(move || config.backup.open_to_prune(&group)).await;
-    let Some(backup) = opened.map_err(|error| error.to_string())?? else { return Ok(()) };
-    backup
-        .for_family(family)
-        .prune(retention, wall(), Execution::Real)
-        .await
-        .map(drop)
-        .map_err(|error| error.to_string())
+fn abandoned_end(Branch { end, until, abandoned_bytes, is_continued, .. }: Branch) -> AbandonedBranch {
+    AbandonedBranch { replid: end.replid, until, bytes: is_continued.then_some(abandoned_bytes) }
 }

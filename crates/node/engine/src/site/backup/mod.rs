@@ -6,6 +6,7 @@
 //! Nothing else in the node waits for this module.
 
 mod group;
+mod pruning;
 mod restore_test;
 mod store;
 
@@ -14,18 +15,23 @@ use crate::changes::Changes;
 use futures::FutureExt;
 use futures::future::OptionFuture;
 use group::GroupWork;
+use parking_lot::Mutex;
+use primacy_backup_recorder::{Recorder, Status, Trouble};
 use primacy_backup_store::FamilyKey;
 use primacy_core::upkeep::backup::Order;
 use primacy_core::view::BackupReport;
 use primacy_core::{GroupName, Lineage, Moment};
-use primacy_runtime::{Cancelled, Task, interval, now, spawn, timeout};
+use primacy_runtime::{Cancelled, Task, interval, now, spawn, timeout, wall};
 use primacy_wire::v1;
 use primacy_wire::v1::site_client::SiteClient;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The order for each reported group, and when the leases end.
-type Answer = (Vec<(GroupName, Order)>, Moment);
+/// The recorders that run on this node.
+pub(super) type Recorders = Mutex<BTreeMap<GroupName, Arc<Recorder>>>;
+
+/// The order for each reported group, when the leases end, and how far this node's clock is ahead in milliseconds.
+type Answer = (Vec<(GroupName, Order)>, Moment, Option<i64>);
 
 /// Runs until it is dropped.
 pub(crate) async fn run(services: Arc<SiteServices>) {
@@ -38,9 +44,9 @@ pub(crate) async fn run(services: Arc<SiteServices>) {
             biased;
             Some(answer) = OptionFuture::from(asking.as_mut()) => {
                 asking = None;
-                let (orders, until) = answer.ok().flatten().unwrap_or_default();
+                let (orders, until, clock_ahead_ms) = answer.ok().flatten().unwrap_or_default();
                 for (name, order) in orders {
-                    groups.entry(name).and_modify(|work: &mut GroupWork| work.obey(order, until));
+                    groups.entry(name).and_modify(|work: &mut GroupWork| work.obey(order, until, clock_ahead_ms));
                 }
             }
             Ok(()) = reloads.changed() => groups.values_mut().for_each(GroupWork::reload),
@@ -64,6 +70,22 @@ pub(crate) async fn run(services: Arc<SiteServices>) {
 }
 
 impl SiteServices {
+    /// Gives a task to this node's recorder of a group. None if this node does not record it.
+    pub fn ask_recorder(&self, group: &GroupName, request: v1::RecorderRequest) -> Option<v1::RecorderState> {
+        let (recorders, at) = (self.recorders.lock(), wall());
+        let recorder = recorders.get(group)?;
+        if request.take_base {
+            recorder.take_base();
+        }
+        if request.survey {
+            recorder.survey(request.suspects);
+        }
+        let Status { last_base, mut troubles, .. } = recorder.status();
+        troubles.remove(&Trouble::Damage);
+        let (last_base_us, trouble) = (last_base.map(|at| at.0), troubles.into_values().next());
+        Some(v1::RecorderState { node_id: self.me.0, at_us: at.0, last_base_us, trouble })
+    }
+
     /// What finds the history of a group in its store.
     pub fn backup_family(&self, group: &GroupName) -> FamilyKey {
         let lineages =
@@ -125,7 +147,11 @@ async fn ask(services: Arc<SiteServices>, reports: Vec<(GroupName, BackupReport)
         leased.chain(orders.recorded.iter().map(|name| (name.as_str(), Order::Record))).collect();
     let all =
         names.iter().map(|name| (name.clone(), given.get(name.as_str()).copied().unwrap_or(Order::Stop)));
-    Some((all.collect(), asked_at.after(std::time::Duration::from_micros(orders.ttl_us))))
+    Some((
+        all.collect(),
+        asked_at.after(std::time::Duration::from_micros(orders.ttl_us)),
+        orders.clock_ahead_ms,
+    ))
 }
 
 /// The result of a task that has ended. Its place is free again then.

@@ -10,8 +10,10 @@ use primacy_runtime::{Task, now, spawn, wall};
 use std::time::Duration;
 use tracing::{info, warn};
 
-/// The pause when a restore has the scratch server.
+/// The pause when a restore has the scratch server, or when that server or the store does not answer.
 const BUSY_PAUSE: Duration = Duration::from_secs(10);
+/// After so many such attempts without an answer, the test has proven nothing.
+const INTERRUPTIONS_MAX: u32 = 18;
 /// A test compares two bases. After a gap both must be new.
 const OWN_BASES_MAX: u32 = 2;
 
@@ -23,6 +25,7 @@ pub(super) struct Tests {
     stage: Stage,
     /// How many bases were requested for the present test.
     own_bases: u32,
+    interruptions: u32,
     running: Option<Task<Result<Option<Proof>, Error>>>,
 }
 
@@ -37,7 +40,15 @@ enum Stage {
 
 impl Tests {
     pub(super) fn new(me: NodeId) -> Tests {
-        Tests { me, last: None, loaded_at: wall(), stage: Stage::Idle, own_bases: 0, running: None }
+        Tests {
+            me,
+            last: None,
+            loaded_at: wall(),
+            stage: Stage::Idle,
+            own_bases: 0,
+            interruptions: 0,
+            running: None,
+        }
     }
 
     pub(super) fn note_reload(&mut self) {
@@ -45,7 +56,7 @@ impl Tests {
     }
 
     pub(super) fn cancel(&mut self) {
-        (self.stage, self.own_bases, self.running) = (Stage::Idle, 0, None);
+        (self.stage, self.own_bases, self.interruptions, self.running) = (Stage::Idle, 0, 0, None);
     }
 
     pub(super) fn is_running(&self) -> bool {
@@ -84,8 +95,8 @@ impl Tests {
         }
     }
 
-    pub(super) fn start(&mut self, backup: Backup, scratch: Scratch) {
-        self.running = Some(spawn(async move { prove(&backup, &scratch).await }));
+    pub(super) fn start(&mut self, backup: Backup, unusable: Vec<String>, scratch: Scratch) {
+        self.running = Some(spawn(async move { prove(&backup, &unusable, &scratch).await }));
     }
 
     /// Takes in a new base, or the end of a test.
@@ -106,7 +117,18 @@ impl Tests {
                 self.stage = Stage::Turn(now().after(BUSY_PAUSE));
                 return;
             }
-            Ok(Err(error)) if error.is_of_the_backup() => TestOutcome::Failed(error.to_string()),
+            Ok(Err(error)) if error.may_pass() && self.interruptions < INTERRUPTIONS_MAX => {
+                info!(%group, %error, "the restore test will be repeated");
+                (self.stage, self.interruptions) =
+                    (Stage::Turn(now().after(BUSY_PAUSE)), self.interruptions + 1);
+                return;
+            }
+            Ok(Err(error)) if error.is_of_the_backup() => {
+                if let Error::Backup(cause) = &error {
+                    recorder.survey(cause.object().map(str::to_owned).into_iter().collect());
+                }
+                TestOutcome::Failed(error.to_string())
+            }
             Ok(Err(error)) => TestOutcome::Unproven(error.to_string()),
             Err(cancelled) => TestOutcome::Unproven(cancelled.to_string()),
         };

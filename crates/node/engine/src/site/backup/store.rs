@@ -5,7 +5,7 @@
 
 use super::take_result;
 use crate::credentials::access_for;
-use primacy_backup_store::{Backup, Location, Versions};
+use primacy_backup_store::{Backup, Location, Versions, inherit_rights};
 use primacy_config::NodeConfig;
 use primacy_core::view::{StoreAccess, StoreView};
 use primacy_core::{GroupName, GroupSpec, Moment};
@@ -68,7 +68,10 @@ impl StoreCheck {
             }
             Some(Err(why)) => self.access = Some(StoreAccess::Fails(why)),
             None if self.running.is_some() && waited > ANSWER_WITHIN => {
-                self.access = Some(StoreAccess::Fails(format!("{} does not answer", store.location)));
+                let trouble = self.opened.as_ref().and_then(|(backup, _)| backup.trouble());
+                self.access = Some(StoreAccess::Fails(
+                    trouble.unwrap_or_else(|| format!("{} does not answer", store.location)),
+                ));
             }
             None => {}
         }
@@ -124,7 +127,9 @@ async fn check(
     });
     let (backup, marks, key_id) = on_disk.await.map_err(|error| error.to_string())??;
     let id = backup.store_id().await.map_err(|error| error.to_string())?;
-    if marks.is_none() && probe == Probe::Write {
+    if marks.is_some() {
+        backup.check_folders().await.map_err(|error| error.to_string())?;
+    } else if probe == Probe::Write {
         backup.check_writing().await.map_err(|error| error.to_string())?;
     }
     let (mark, marks) = marks.unwrap_or_else(|| (String::new(), vec![String::new()]));
@@ -133,9 +138,14 @@ async fn check(
 }
 
 fn unwritable(root: &Path, error: &io::Error) -> String {
-    let hint = (error.kind() == io::ErrorKind::ReadOnlyFilesystem)
-        .then_some("; under systemd, name it in ReadWritePaths and restart the node");
-    format!("cannot write into {}: {error}{}", root.display(), hint.unwrap_or_default())
+    let hint = match error.kind() {
+        io::ErrorKind::ReadOnlyFilesystem => {
+            "; under systemd, name it in ReadWritePaths and restart the node"
+        }
+        io::ErrorKind::PermissionDenied => primacy_backup_store::SHARING_HINT,
+        _ => "",
+    };
+    format!("cannot write into {}: {error}{hint}", root.display())
 }
 
 /// Returns the mark of this node, and those of all nodes. The store's own directory is never created.
@@ -148,7 +158,8 @@ fn exchange_marks(
     let mut directory = root.to_owned();
     for name in [".nodes", group.as_str()] {
         directory.push(name);
-        fs::create_dir(&directory).or_else(|error| if directory.is_dir() { Ok(()) } else { Err(error) })?;
+        let created = fs::create_dir(&directory).map(|()| inherit_rights(&directory, 0o2777));
+        created.or_else(|error| if directory.is_dir() { Ok(()) } else { Err(error) })?;
     }
     let read = |file: &Path| fs::read_to_string(file).ok().filter(|mark| mark.len() == MARK_DIGITS);
     let file = directory.join(format!("{me:016x}"));
@@ -157,6 +168,7 @@ fn exchange_marks(
     // Written each time, which finds a store that is full or read-only.
     let next = file.with_extension("new");
     fs::write(&next, &mark)?;
+    inherit_rights(&next, 0o664);
     fs::rename(next, file)?;
     Ok((mark, fs::read_dir(directory)?.filter_map(|entry| read(&entry.ok()?.path())).collect()))
 }
