@@ -25,8 +25,11 @@ fn long_more_seeds_violate_no_invariant() {
 #[test]
 fn long_staged_incidents_violate_no_invariant() {
     for incident in Incident::value_variants() {
-        let progress =
-            if *incident == Incident::KeyRestored { "keys_restored" } else { "writes_acknowledged" };
+        let progress = match incident {
+            Incident::KeyRestored => "keys_restored",
+            Incident::ObjectsDamaged => "damages_mended",
+            _ => "writes_acknowledged",
+        };
         check(ClusterSimulator { incident: Some(*incident), ..WHOLE }, SEEDS_OF_AN_INCIDENT, progress);
     }
 }

@@ -25,6 +25,9 @@ pub(crate) async fn run(scene: Scene, plan: Plan) {
         return converges::check(&scene).await;
     }
     let report = status_is_true::after_rest(&scene).await;
+    if let Some(report) = report.as_ref().filter(|_| plan.faults.len() == 1) {
+        restorable_is_true::under_one_fault(&scene, report);
+    }
     let has_changed = match (plan.trial, report) {
         (Trial::Forecast(target, kind), Some(report)) => {
             forecast_holds::check(&scene, &report, target, kind).await
@@ -42,6 +45,9 @@ pub(crate) async fn run(scene: Scene, plan: Plan) {
     // A record has the times of the leader's clock, and a backup those of its recorder's.
     if !plan.faults.iter().any(|(_, fault)| matches!(fault.kind, Kind::ClockOff(_))) {
         history_is_true::check(&scene).await;
+        if plan.faults.iter().any(|(_, fault)| matches!(fault.kind, Kind::ObjectDamaged(_))) {
+            restorable_is_true::after_damage(&scene).await;
+        }
         restorable_is_true::check(&scene).await;
     }
 }

@@ -74,6 +74,8 @@ pub(super) enum Kind {
     /// The node's time of day is ahead by so many seconds.
     ClockOff(i64),
     Store(StoreFault),
+    /// One object of the backup is damaged for good. The number picks it.
+    ObjectDamaged(u64),
     /// An operator makes a change, and nothing waits for it.
     Routine(Routine),
 }
@@ -123,6 +125,7 @@ impl Kind {
             Kind::HostDisk => "host_disk",
             Kind::ClockOff(_) => "clock_off",
             Kind::Store(_) => "store",
+            Kind::ObjectDamaged(_) => "object_damaged",
             Kind::Routine(_) => "routine",
         }
     }
@@ -208,6 +211,7 @@ fn begin(scene: &Scene, kind: Kind, sites: &[u64]) {
         }
         Kind::ClockOff(seconds) => cluster.executor().set_wall_ahead(site, seconds * 1_000_000),
         Kind::Store(fault) => scene.store.fault.send(Some(fault)),
+        Kind::ObjectDamaged(number) => scene.store.spoil(number),
     }
 }
 
@@ -218,7 +222,7 @@ async fn end(scene: &Scene, kind: Kind, sites: &[u64]) {
         servers.start(cluster, site);
     };
     match kind {
-        Kind::Node(_) | Kind::Routine(_) => {}
+        Kind::Node(_) | Kind::Routine(_) | Kind::ObjectDamaged(_) => {}
         Kind::Line { one_way, .. } => {
             ways(sites, one_way).for_each(|(from, to)| cluster.net().mend(from, to));
         }

@@ -5,6 +5,7 @@ use super::files::{Entrance, Layout};
 use super::plan::{Plan, START_US, Trial};
 use super::redis::DiskFault;
 use super::routine::Routine;
+use super::store::StoreFault;
 use primacy_core::Durability;
 
 /// A staged incident at three sites. The seed draws only delays and the order of tasks.
@@ -72,6 +73,12 @@ pub enum Incident {
     LeaderReplaced,
     /// An operator replaces the only node that reaches the primary.
     LastGateReplaced,
+    /// The store refuses some requests, and never answers others.
+    FlakyStore,
+    /// The clock of the node that records is two seconds ahead.
+    RecordersClockOff,
+    /// Several objects of the backup are damaged, and an operator verifies it.
+    ObjectsDamaged,
 }
 
 impl Incident {
@@ -221,6 +228,23 @@ impl Incident {
                 (
                     vec![lasting(Target::Primary, Kind::ServerPort), restart],
                     Trial::Routine(Target::Primary, Routine::MoveNode, None),
+                )
+            }
+            Incident::FlakyStore => {
+                layout.has_backup = true;
+                (vec![lasting(first, Kind::Store(StoreFault::Flaky))], Trial::None)
+            }
+            Incident::RecordersClockOff => {
+                layout.has_backup = true;
+                (vec![fault(5_000, Lasts::UntilRepaired, first, Kind::ClockOff(2))], Trial::None)
+            }
+            Incident::ObjectsDamaged => {
+                layout.has_backup = true;
+                (
+                    [1, 9, 14]
+                        .map(|number| fault(15_000, Lasts::Us(0), first, Kind::ObjectDamaged(number)))
+                        .into(),
+                    Trial::None,
                 )
             }
             Incident::BackupBehindLine => {

@@ -153,7 +153,12 @@ fn steady_kind(dice: &mut Dice) -> Kind {
         Kind::ServerDisk(dice.pick(&[DiskFault::Full, DiskFault::SaveFails])),
         Kind::HostDisk,
         Kind::ClockOff(dice.pick(&[-30, 2, 30])),
-        Kind::Store(dice.pick(&[StoreFault::Slow(3_000), StoreFault::Refuses, StoreFault::Hangs])),
+        Kind::Store(dice.pick(&[
+            StoreFault::Slow(3_000),
+            StoreFault::Refuses,
+            StoreFault::Hangs,
+            StoreFault::Flaky,
+        ])),
     ];
     dice.pick(&kinds)
 }
@@ -164,6 +169,7 @@ fn passing_kind(dice: &mut Dice) -> Kind {
         5..=7 => Kind::Routine(Routine::draw(dice)),
         8 | 9 => Kind::AllNodes,
         10 => Kind::PowerCut,
+        11 => Kind::ObjectDamaged(dice.below(1 << 16)),
         _ => steady_kind(dice),
     }
 }

@@ -1,20 +1,17 @@
-//! The bucket of the backup, in memory. It can be slow, refuse requests, or leave them unanswered.
+//! The bucket of the backup, in memory. It can be slow, refuse requests, leave them unanswered, or damage an object.
 
 use crate::defect::Defect;
 use async_trait::async_trait;
 use bytes::Bytes;
-use parking_lot::Mutex;
-use primacy_backup_store::{Entry, Medium, MediumResult};
-use primacy_runtime::{random_u64, sleep, timeout, watch};
-use std::collections::{BTreeMap, BTreeSet};
+use primacy_backup_store::{Entry, Medium, MediumResult, Memory, Passing};
+use primacy_runtime::{random_u64, sleep, watch};
 use std::time::Duration;
 
 /// The longest time that a request takes without a fault.
 const USUAL_MS: u64 = 40;
-/// The client of S3 gives a silent request up after this time.
-const SILENCE_MAX: Duration = Duration::from_mins(1);
 /// With the defect `StoreSpoils`, one in so many objects is damaged.
 const SPOILS_EVERY: usize = 5;
+const SPOILT: &[u8] = b"damaged";
 
 /// What is wrong with the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,27 +20,52 @@ pub(super) enum StoreFault {
     Slow(u64),
     Refuses,
     Hangs,
+    /// One request in ten is refused, and one is never answered.
+    Flaky,
 }
 
 pub(super) struct MemoryStore {
-    objects: Mutex<BTreeMap<String, Bytes>>,
+    objects: Memory,
     pub(super) fault: watch::Sender<Option<StoreFault>>,
     defect: Option<Defect>,
 }
 
 impl MemoryStore {
     pub(super) fn new(defect: Option<Defect>) -> MemoryStore {
-        MemoryStore { objects: Mutex::default(), fault: watch::channel(None).0, defect }
+        MemoryStore { objects: Memory::default(), fault: watch::channel(None).0, defect }
+    }
+
+    /// Damages the segment, part or base that `number` picks.
+    pub(super) fn spoil(&self, number: u64) {
+        let mut objects = self.objects.0.lock();
+        let has_data =
+            |name: &str| ["/stream/", "/parts/", "/base/"].iter().any(|folder| name.contains(folder));
+        let mut all: Vec<_> = objects.iter_mut().filter(|(name, _)| has_data(name)).collect();
+        if let Some(at) = number.checked_rem(all.len() as u64) {
+            *all.swap_remove(at as usize).1 = Bytes::from_static(SPOILT);
+        }
+    }
+
+    pub(super) fn is_spoilt(&self) -> bool {
+        self.objects.0.lock().values().any(|bytes| bytes == SPOILT)
     }
 
     /// Waits until the store takes the request.
     async fn admit(&self) -> MediumResult<()> {
-        let mut fault = self.fault.subscribe();
-        timeout(SILENCE_MAX, fault.wait_for(|fault| *fault != Some(StoreFault::Hangs))).await??;
-        let fault = *fault.borrow();
+        let fault = {
+            let mut fault = self.fault.subscribe();
+            fault.wait_for(|fault| *fault != Some(StoreFault::Hangs)).await?;
+            *fault.borrow()
+        };
         let ms_max = if let Some(StoreFault::Slow(ms)) = fault { ms } else { USUAL_MS };
         sleep(Duration::from_millis(1 + random_u64() % ms_max)).await;
-        if fault == Some(StoreFault::Refuses) { Err("503 Service Unavailable".into()) } else { Ok(()) }
+        match (fault, random_u64() % 10) {
+            (Some(StoreFault::Refuses), _) | (Some(StoreFault::Flaky), 0) => {
+                Err(Passing::Failed("503 SlowDown".to_owned()).into())
+            }
+            (Some(StoreFault::Flaky), 1) => std::future::pending().await,
+            _ => Ok(()),
+        }
     }
 }
 
@@ -51,34 +73,23 @@ impl MemoryStore {
 impl Medium for MemoryStore {
     async fn put(&self, name: &str, bytes: Bytes) -> MediumResult<()> {
         self.admit().await?;
-        let mut objects = self.objects.lock();
-        let spoils =
-            self.defect == Some(Defect::StoreSpoils) && (objects.len() + 1).is_multiple_of(SPOILS_EVERY);
-        objects.entry(name.to_owned()).or_insert(if spoils { vec![0; bytes.len()].into() } else { bytes });
-        Ok(())
+        let count = self.objects.0.lock().len() + 1;
+        let spoils = self.defect == Some(Defect::StoreSpoils) && count.is_multiple_of(SPOILS_EVERY);
+        self.objects.put(name, if spoils { vec![0; bytes.len()].into() } else { bytes }).await
     }
 
     async fn get(&self, name: &str) -> MediumResult<Option<Bytes>> {
         self.admit().await?;
-        Ok(self.objects.lock().get(name).cloned())
+        self.objects.get(name).await
     }
 
     async fn list(&self, folder: &str) -> MediumResult<Vec<Entry>> {
         self.admit().await?;
-        let (objects, folder) = (self.objects.lock(), format!("{folder}/"));
-        let below = objects
-            .range(folder.clone()..)
-            .map_while(|(name, bytes)| Some((name.strip_prefix(&folder)?, bytes)));
-        let entries = below.map(|(rest, bytes)| match rest.find('/') {
-            Some(end) => Entry { name: rest[..=end].to_owned(), bytes: 0 },
-            None => Entry { name: rest.to_owned(), bytes: bytes.len() as u64 },
-        });
-        Ok(entries.collect::<BTreeSet<_>>().into_iter().collect())
+        self.objects.list(folder).await
     }
 
     async fn delete(&self, names: Vec<String>) -> MediumResult<()> {
         self.admit().await?;
-        self.objects.lock().retain(|name, _| !names.contains(name));
-        Ok(())
+        self.objects.delete(names).await
     }
 }

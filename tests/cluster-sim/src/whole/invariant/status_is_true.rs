@@ -21,7 +21,7 @@ const REST: Duration = Duration::from_secs(12);
 const AROUND_US: u64 = 2 * SECOND_US;
 
 /// The findings that stay for a while after their cause, or follow from the layout or from a routine change.
-const LASTING: &str = "backup_gap drill_failed failover_pauses majority_at_risk open_cluster primary_keeps_failing \
+const LASTING: &str = "loss_in_backup backup_gap drill_failed failover_pauses majority_at_risk open_cluster primary_keeps_failing \
     site_keeps_failing standby_keeps_failing would_block would_miss writes_saved";
 
 /// Lets the run rest, and compares. Returns the answer of `status`, if a node gave one.
@@ -108,9 +108,14 @@ fn without_cause(scene: &Scene, report: &Report) -> Option<String> {
     let is_removed = |node: &u64| report.cluster.nodes.iter().all(|member| member.id != *node);
     let may_have_stray_gate =
         scene.cluster.checker().truth.removed.iter().any(|node| known.contains(node) && is_removed(node));
+    let is_of_damage =
+        |code: &str| matches!(code, "backup_damaged" | "restore_test_failed") && scene.store.is_spoilt();
     let lacks_cause = |code: &str, severity: &str| {
         (code == "direct_client" && !may_have_stray_gate)
-            || (is_calm && severity != "note" && !LASTING.split_whitespace().any(|known| known == code))
+            || (is_calm
+                && severity != "note"
+                && !is_of_damage(code)
+                && !LASTING.split_whitespace().any(|known| known == code))
     };
     // A group that waits for an operator has further findings.
     let found = report.findings().find(|finding| lacks_cause(&finding.code, &finding.severity));
