@@ -80,6 +80,8 @@ pub(crate) async fn take(shared: &Shared, standby: &Standby) -> Result<Base> {
     };
     // Without the stream, the base still holds its own moment.
     timeout(STREAM_WAIT, arrival).await.unwrap_or_default();
+    // A manifest whose answer is lost may still arrive, so its parts are not removed at once.
+    shared.state.lock().base_folder = None;
     Ok(writer.finish(backup, info).await?)
 }
 

@@ -6,7 +6,7 @@
 use crate::leftovers::Unfinished;
 use crate::shared::{Job, Shared};
 use crate::{Options, Standby, Trouble, base};
-use primacy_backup_store::{Base, Damage, Result};
+use primacy_backup_store::{Base, Catalogue, Damage, Result};
 use primacy_base::{Moment, WallTime};
 use primacy_runtime::{now, timeout, wall};
 use std::sync::Arc;
@@ -156,7 +156,11 @@ impl Keeper {
     }
 
     async fn look_for_leftovers(&mut self) -> Result<()> {
-        let own = self.shared.state.lock().base_folder.clone();
+        let own = {
+            let state = self.shared.state.lock();
+            self.unfinished.keep(state.catalogue.iter().flat_map(Catalogue::bases));
+            state.base_folder.clone()
+        };
         self.unfinished.look(&self.shared.backup, own).await?;
         let mut state = self.shared.state.lock();
         (state.unfinished_bytes, state.leftovers) = (self.unfinished.bytes(), self.unfinished.failed());
@@ -219,9 +223,12 @@ impl Keeper {
                 let (group, member) = (self.shared.backup.group(), &standby.name);
                 tracing::info!(%group, %member, bytes = base.rdb_bytes, "the backup has a new base");
                 self.shared.works(Job::TakeBase);
-                if let Some(catalogue) = &mut self.shared.state.lock().catalogue {
+                let mut state = self.shared.state.lock();
+                if let Some(catalogue) = &mut state.catalogue {
                     catalogue.add_base(base);
                 }
+                // Another recorder may have removed the parts while this process was frozen.
+                state.listed_at = None;
                 (self.served_requests, self.pause) = (self.attempted_requests, Duration::ZERO);
             }
             Err(why) => {

@@ -1,9 +1,9 @@
 //! Tells the parts of a failed base from those of a base that another recorder is taking.
 
-use primacy_backup_store::{Backup, PATIENCE, Result};
+use primacy_backup_store::{Backup, Base, PATIENCE, Result};
 use primacy_base::Moment;
 use primacy_runtime::now;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A recorder gives a base up long before this time without a new part.
@@ -15,11 +15,19 @@ pub(crate) struct Unfinished {
     /// The size of each, and from when it counts as failed if it stays so.
     bases: BTreeMap<String, (u64, Moment)>,
     looked_at: Moment,
+    /// The bases that were complete. If one loses its manifest, an operator may copy that back.
+    kept: BTreeSet<String>,
 }
 
 impl Unfinished {
     pub(crate) fn is_due(&self) -> bool {
         self.bases.values().any(|(_, ended_at)| (self.looked_at..now()).contains(ended_at))
+    }
+
+    /// Leaves the parts of these bases to the pruning.
+    pub(crate) fn keep<'a>(&mut self, complete: impl Iterator<Item = &'a Base>) {
+        self.kept.retain(|folder| self.bases.contains_key(folder));
+        self.kept.extend(complete.map(Base::folder));
     }
 
     /// Lists them again. `own` is a base that this recorder no longer writes.
@@ -46,7 +54,7 @@ impl Unfinished {
     pub(crate) fn failed(&self) -> Vec<String> {
         self.bases
             .iter()
-            .filter(|(_, (_, at))| *at < self.looked_at)
+            .filter(|(folder, (_, at))| *at < self.looked_at && !self.kept.contains(*folder))
             .map(|(folder, _)| folder.clone())
             .collect()
     }

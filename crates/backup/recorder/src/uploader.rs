@@ -5,7 +5,7 @@ use crate::session::Session;
 use crate::shared::{Job, Shared};
 use crate::{Standby, Trouble};
 use primacy_backup_store::{ChainWriter, Cut, Error, Mark, Segment, ServerVersion, Timing};
-use primacy_runtime::{now, sleep, timeout};
+use primacy_runtime::{Task, now, sleep, spawn, timeout};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -64,16 +64,19 @@ impl Queue {
 }
 
 async fn run(shared: Arc<Shared>, mut uploads: mpsc::UnboundedReceiver<Upload>) {
-    let mut chain = None;
+    let (mut chain, mut version) = (None, None);
     while let Some(upload) = uploads.recv().await {
         match upload {
             Upload::Chain(mut writer, primary) => {
-                writer.primary =
-                    timeout(VERSION_WITHIN, version_of(primary)).await.ok().flatten().or(writer.primary);
+                version = primary.map(|primary| spawn(version_of(primary)));
+                take_version(&mut writer, &mut version).await;
                 chain = Some(writer);
             }
             Upload::Cut(cut, _room) => {
                 let Some(writer) = &mut chain else { continue };
+                if version.as_ref().is_some_and(Task::is_finished) {
+                    take_version(writer, &mut version).await;
+                }
                 writer.clock_ahead_ms = shared.state.lock().clock_ahead_ms;
                 let live = cut.marks.iter().rfind(|mark| mark.timing == Timing::Live).copied();
                 let segment = store(&shared, writer, cut).await;
@@ -83,8 +86,24 @@ async fn run(shared: Arc<Shared>, mut uploads: mpsc::UnboundedReceiver<Upload>) 
     }
 }
 
-async fn version_of(member: Option<Standby>) -> Option<ServerVersion> {
-    Some(Session::log_in(&member?).await.ok()?.info("server").await.ok()?.server_version())
+/// Until the primary has answered, the segments have the version of the standby.
+async fn take_version(writer: &mut ChainWriter, asked: &mut Option<Task<ServerVersion>>) {
+    if let Some(task) = asked
+        && let Ok(answer) = timeout(VERSION_WITHIN, task).await
+    {
+        (writer.primary, *asked) = (answer.ok().or(writer.primary.take()), None);
+    }
+}
+
+async fn version_of(member: Standby) -> ServerVersion {
+    loop {
+        if let Ok(mut session) = Session::log_in(&member).await
+            && let Ok(info) = session.info("server").await
+        {
+            return info.server_version();
+        }
+        sleep(VERSION_WITHIN).await;
+    }
 }
 
 async fn store(shared: &Shared, writer: &mut ChainWriter, cut: Cut) -> Segment {

@@ -110,7 +110,11 @@ impl<'a> Command<'a> {
     }
 
     pub(crate) fn is(self, name: &str) -> bool {
-        self.word(0).eq_ignore_ascii_case(name.as_bytes())
+        self.has(0, name)
+    }
+
+    fn has(self, index: usize, word: &str) -> bool {
+        self.word(index).eq_ignore_ascii_case(word.as_bytes())
     }
 
     pub(crate) fn name(self) -> String {
@@ -119,8 +123,13 @@ impl<'a> Command<'a> {
 
     /// Whether the command brings a key of a moving slot, or announces such keys.
     pub(crate) fn imports(self) -> bool {
-        let has = |index, word: &str| self.word(index).eq_ignore_ascii_case(word.as_bytes());
-        self.is("RESTORE-ASKING") || (self.is("CLUSTER") && (!has(1, "SETSLOT") || has(3, "IMPORTING")))
+        self.is("RESTORE-ASKING")
+            || (self.moves_slots() && (!self.has(1, "SETSLOT") || self.has(3, "IMPORTING")))
+    }
+
+    /// Whether the command only changes the owner of slots. Valkey replicates such commands.
+    pub(crate) fn moves_slots(self) -> bool {
+        self.is("CLUSTER") && (self.has(1, "SETSLOT") || self.has(1, "SYNCSLOTS"))
     }
 
     /// The database of a `SELECT`.
@@ -130,8 +139,8 @@ impl<'a> Command<'a> {
 
     /// Redis skips a field in `HPERSIST` if its time has passed meanwhile, but not in `HPEXPIREAT`.
     fn write_for_replay(self, out: &mut Vec<u8>) {
-        // Valkey replicates the moves of slots, which a plain server would count as errors.
-        if self.is("CLUSTER") {
+        // A plain server would count it as an error.
+        if self.moves_slots() {
             return;
         }
         if self.is("HPERSIST") {
@@ -189,6 +198,8 @@ mod tests {
 
     #[test]
     fn only_a_slot_that_arrives_is_an_import() {
+        let flush = cmd!["cluster", "flushslot", "7"];
+        assert!(!Command(&flush).imports() && !Command(&flush).moves_slots());
         let imports = |state| Command(&cmd!["cluster", "setslot", "7", state, "id"]).imports();
         assert_eq!(["importing", "MIGRATING", "NODE"].map(imports), [true, false, false]);
     }

@@ -4,16 +4,13 @@
 //! standby. So a different digest proves nothing yet. Each key is kept as eight bytes, so the names of those that differ
 //! need one more load.
 
-use crate::connection::{Connection, bytes, cmd, items, number};
+use crate::connection::{Connection, bytes, cmd, items};
 use crate::copy::Scan;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::fit::Version;
 use crate::{Progress, Recipe, feed};
-use primacy_base::WallTime;
-use primacy_runtime::wall;
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::time::Duration;
 
 const NAMES_MAX: usize = 5;
 
@@ -26,37 +23,25 @@ struct Keys {
     strangers: BTreeSet<String>,
 }
 
-/// Names some keys that differ; none if all are equal. One load took `took`.
+/// Names some keys that differ; none if all are equal. Each state is compared with one that was loaded before it, because
+/// keys expire meanwhile.
 pub(crate) async fn differing_keys(
     server: &mut Connection,
     [one, other]: [&Recipe; 2],
-    took: Duration,
 ) -> Result<Vec<String>> {
-    // A key that expires between two loads would be listed in only one of them.
-    let alive_until = wall().after(Duration::from_mins(1) + 50 * took);
-    let first = read(server, one, None, alive_until).await?;
-    let mut second = read(server, other, Some(&first), alive_until).await?;
+    let first = read(server, one, None).await?;
+    let mut second = read(server, other, Some(&first)).await?;
     if first.hashes != second.hashes {
-        let again = read(server, one, Some(&second), alive_until).await?;
+        let again = read(server, one, Some(&second)).await?;
         second.strangers.extend(again.strangers);
-    }
-    if wall() > alive_until {
-        return Err(Error::Failed(
-            "the digests differ, and keys have expired while they were compared".to_owned(),
-        ));
     }
     Ok(second.strangers.into_iter().take(NAMES_MAX).collect())
 }
 
-async fn read(
-    server: &mut Connection,
-    recipe: &Recipe,
-    other: Option<&Keys>,
-    alive_until: WallTime,
-) -> Result<Keys> {
+async fn read(server: &mut Connection, recipe: &Recipe, other: Option<&Keys>) -> Result<Keys> {
     feed::erase(server).await?;
     let _feed = feed::feed(server, recipe, &Progress::default()).await?;
-    with_expired_fields(server, async |server| list(server, other, alive_until).await).await
+    with_expired_fields(server, async |server| list(server, other).await).await
 }
 
 /// Valkey's digest skips the hash fields that have expired by now, except for the source of an import.
@@ -75,7 +60,7 @@ pub(crate) async fn with_expired_fields<T>(
     found
 }
 
-async fn list(server: &mut Connection, other: Option<&Keys>, alive_until: WallTime) -> Result<Keys> {
+async fn list(server: &mut Connection, other: Option<&Keys>) -> Result<Keys> {
     let mut found = Keys::default();
     for database in server.info().await?.keys().into_keys() {
         server.select(database).await?;
@@ -86,13 +71,12 @@ async fn list(server: &mut Connection, other: Option<&Keys>, alive_until: WallTi
                 keys.iter().flat_map(|key| [cmd!["DEBUG", "DIGEST-VALUE", key], cmd!["PEXPIRETIME", key]]);
             let answers = server.pipeline(&questions.collect::<Vec<_>>()).await?;
             for (key, answer) in keys.iter().zip(answers.chunks_exact(2)) {
-                let is_lasting = answer[1] == primacy_resp::Value::Number(-1)
-                    || number(&answer[1]) > alive_until.0 / 1_000;
+                let is_alive = answer[1] != primacy_resp::Value::Number(-2);
                 let mut hasher = DefaultHasher::new();
                 (database, key, items(&answer[0]).first().map(bytes)).hash(&mut hasher);
                 let hash = hasher.finish();
-                found.hashes.extend(is_lasting.then_some(hash));
-                if is_lasting
+                found.hashes.push(hash);
+                if is_alive
                     && found.strangers.len() < NAMES_MAX
                     && other.is_some_and(|it| it.hashes.binary_search(&hash).is_err())
                 {

@@ -40,6 +40,11 @@ impl Version {
             (Redis(own), Valkey(other)) => own >= [7, 2] && other < [9, 0],
         }
     }
+
+    /// Whether this version also knows the commands of `writer`. Valkey has its own from 8 on.
+    pub(crate) fn runs(self, writer: Version) -> bool {
+        self.loads(writer) && !matches!((self, writer), (Version::Redis(_), Version::Valkey([(8..), _])))
+    }
 }
 
 impl fmt::Display for Version {

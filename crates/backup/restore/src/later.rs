@@ -132,7 +132,7 @@ impl Counter<'_> {
         let name = command.name();
         self.later.has_imports |= command.imports();
         match name.as_str() {
-            "CLUSTER" => {}
+            "CLUSTER" if command.moves_slots() => {}
             "SELECT" => self.database = command.selects().unwrap_or(0),
             "MULTI" => self.author = Author::Undecided,
             "EXEC" => self.author = Author::Application,

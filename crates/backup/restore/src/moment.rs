@@ -125,7 +125,7 @@ async fn matches_of(
     let since = time.map(|time| WallTime(time.0 / 1_000 * 1_000));
     let until = since.map(|since| since.after(Duration::from_micros(999)));
     // If several commands match in one millisecond, `time` means the first one.
-    let limit = if time.is_some() { 100_000 } else { LISTED_MAX };
+    let limit = if time.is_some() || database.is_some() { 100_000 } else { LISTED_MAX };
     let mut search = Search { subject: Subject::Command(command.to_owned()), since, until, limit };
     let has_changed_it = |found: &Found| {
         database.zip(found.database).is_none_or(|(wanted, selected)| wanted == selected)
@@ -135,7 +135,12 @@ async fn matches_of(
     loop {
         let (catalogue, mut matches) = backup.find_newest(&search).await?;
         unreadable.append(&mut matches.unreadable);
-        for found in std::mem::take(&mut matches.found).into_iter().filter(has_changed_it) {
+        matches.found.retain(has_changed_it);
+        if time.is_none() {
+            matches.omitted +=
+                matches.found.drain(..matches.found.len().saturating_sub(LISTED_MAX)).len() as u64;
+        }
+        for found in std::mem::take(&mut matches.found) {
             if time.is_some() || matches.omitted > 0 || !is_own(backup, &catalogue, &found).await? {
                 matches.found.push(found);
             }
@@ -163,7 +168,7 @@ async fn only_match(
         let Found { time, before, .. } = matches.found.swap_remove(0);
         return Ok(Located { catalogue, point: before, time, searched_from: matches.searched_from });
     }
-    if matches.found.is_empty() {
+    if matches.found.is_empty() && matches.omitted == 0 {
         let (group, at) = (backup.group(), time.map(|time| format!(" at {time}")).unwrap_or_default());
         let message =
             format!("the backup has no {command}{at}; `primacy backup find {group}` lists what it has");

@@ -47,7 +47,7 @@ pub fn prove<'a>(
         let (wanted_counts, wanted) = (server.info().await?.keys(), contents(server).await?);
         let mut differences = Vec::new();
         if digest != wanted.1 {
-            differences = differing_keys(server, [&alone, &replayed], now().since(began)).await?;
+            differences = differing_keys(server, [&alone, &replayed]).await?;
         }
         differences.extend((counts != wanted_counts).then(|| "the number of keys".to_owned()));
         differences.extend((libraries != wanted.0).then(|| "the functions".to_owned()));

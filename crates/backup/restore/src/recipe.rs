@@ -70,7 +70,7 @@ impl Recipe {
             (backup.base_info(&plan.base).await?, backup.provenance(catalogue, &plan).await?);
         // An older server would skip the commands of a newer primary.
         for ServerVersion { server, version } in provenance.primaries {
-            if !Version::named(&base.server, &base.version).loads(Version::named(&server, &version)) {
+            if !Version::named(&base.server, &base.version).runs(Version::named(&server, &version)) {
                 (base.server, base.version) = (server, version);
             }
         }

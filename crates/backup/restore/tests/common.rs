@@ -169,15 +169,19 @@ impl Recorded {
 
     /// With a line of redis.conf for each server.
     pub async fn start_with(kind: Kind, primary: &str, standby: &str) -> Recorded {
+        Recorded::start_over(None, kind, primary, standby).await
+    }
+
+    pub async fn start_over(store: Option<Store>, kind: Kind, primary: &str, standby: &str) -> Recorded {
         let backlog = "repl-backlog-size 16mb";
         let (primary, standby) =
             (kind.server(&[backlog, primary]).await, kind.server(&[backlog, standby]).await);
         standby.follow(&primary).await;
         let directory = Workdir::create().unwrap();
-        let store =
-            Store::open(&Location::Directory(directory.subdir("store").unwrap()), None, Versions::Current);
+        let location = Location::Directory(directory.subdir("store").unwrap());
+        let store = store.unwrap_or_else(|| Store::open(&location, None, Versions::Current).unwrap());
         let keys = Keys::parse(&Keys::new_line().unwrap()).unwrap();
-        let backup = Backup::new(store.unwrap(), "features".parse().unwrap(), keys);
+        let backup = Backup::new(store, "features".parse().unwrap(), keys);
         let source = Recorded::source(&primary, &standby).await;
         let recorder = Recorder::start(backup.clone(), Options::default(), source);
         let recorded = Recorded { recorder, backup, kind, primary, standby, directory };

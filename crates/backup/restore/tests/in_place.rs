@@ -12,7 +12,7 @@ use std::task::Poll;
 use tokio::sync::{Barrier, watch};
 
 /// Can stop a restore between its copy and its swap, as a freeze of its node would.
-struct Node {
+pub struct Node {
     members: watch::Sender<Members>,
     confirmations: AtomicU32,
     /// Is passed at the begin and at the end of the stop.
@@ -40,7 +40,7 @@ impl Cluster for Node {
 }
 
 impl Node {
-    fn of(group: &Recorded) -> Node {
+    pub fn of(group: &Recorded) -> Node {
         let members = watch::Sender::new(members(&group.primary, &group.standby));
         Node { members, confirmations: AtomicU32::new(0), stop: None }
     }
@@ -57,7 +57,7 @@ impl Node {
         }
     }
 
-    async fn restore(
+    pub async fn restore(
         &self,
         group: &Recorded,
         recipe: &Recipe,
@@ -78,7 +78,7 @@ fn members(primary: &Server, standby: &Server) -> Members {
     Members { primary: login(primary), standbys: vec![login(standby)] }
 }
 
-fn new_id() -> RestoreId {
+pub fn new_id() -> RestoreId {
     RestoreId(primacy_runtime::wall())
 }
 

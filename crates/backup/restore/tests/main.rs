@@ -6,4 +6,5 @@ mod common;
 mod in_place;
 mod into;
 mod large;
+mod slow_store;
 mod traps;

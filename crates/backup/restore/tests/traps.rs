@@ -127,7 +127,7 @@ async fn long_functions_groups_vectors_and_databases_come_back_and_are_proven() 
 
         group
             .standby
-            .run("CONFIG SET replica-read-only no; SET not-in-the-stream 1; PFADD visitors eve")
+            .run("CONFIG SET replica-read-only no; SET not-in-the-stream 1 EX 60; PFADD visitors eve")
             .await;
         group.base().await;
         group.latest().await;
@@ -195,4 +195,18 @@ async fn long_a_moment_needs_the_version_of_the_primary_that_wrote_its_stream() 
     assert!(new.plan.base == old.plan.base && new.base.version.starts_with("8."), "{:?}", new.base);
     refusal(server.restore(&new, &overwriting()).await, Check::Format);
     server.restore(&old, &overwriting()).await.unwrap();
+}
+
+#[tokio::test]
+async fn long_a_scratch_server_that_is_not_up_is_no_fault_of_the_backup() {
+    let group = Recorded::start(Kind::Redis7).await;
+    group.base().await;
+    group.latest().await;
+    let server = group.kind.server(&[]).await;
+    let scratch = Scratch::Server(server.endpoint());
+    scratch.check().await.unwrap();
+    server.inner.process().kill().unwrap();
+    assert!(scratch.check().await.unwrap_err().contains("is not up"));
+    let error = prove(&group.backup, &[], &scratch).await.unwrap_err();
+    assert!(error.may_pass() && !error.is_of_the_backup(), "{error}");
 }

@@ -11,6 +11,10 @@ use primacy_base::GroupName;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a store may take to show that it gives other objects.
+const OTHER_WITHIN: Duration = Duration::from_secs(3);
 
 /// How many folders are listed at once.
 pub(crate) const LISTINGS_MAX: usize = 8;
@@ -47,6 +51,8 @@ pub(crate) struct GroupFolder {
     pub(crate) store: Store,
     pub(crate) keys: Keys,
     group: GroupName,
+    /// The path of the object that was read last.
+    readable: Mutex<Option<String>>,
 }
 
 impl Backup {
@@ -54,7 +60,7 @@ impl Backup {
     pub fn new(store: Store, group: GroupName, keys: Keys) -> Backup {
         Backup {
             group: group.clone(),
-            access: Access::Direct(Arc::new(GroupFolder { store, keys, group })),
+            access: Access::Direct(Arc::new(GroupFolder { store, keys, group, readable: Mutex::default() })),
             family: None,
             suspects: Arc::default(),
         }
@@ -225,9 +231,30 @@ impl Objects for GroupFolder {
     fn read<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Bytes>> {
         Box::pin(async move {
             let (path, keys) = (self.path(name), self.keys.clone());
-            let object = self.store.get(&path).await?.ok_or_else(|| Fault::Missing.of(name))?;
+            let object = self.get(name).await?.ok_or_else(|| Fault::Missing.of(name))?;
             compute(move || envelope::open(&keys, &path, object)).await?.map_err(|fault| fault.of(name))
         })
+    }
+}
+
+impl GroupFolder {
+    /// An object is at fault if the store gives another one, and still not this one. It may have gone into an archive.
+    async fn get(&self, name: &str) -> Result<Option<Bytes>> {
+        let (path, other) = (self.path(name), self.readable.lock().clone());
+        let mut answer = self.store.get(&path).await;
+        if answer.is_err()
+            && let Some(other) = other.filter(|other| *other != path)
+            && let Ok(Ok(Some(_))) = primacy_runtime::timeout(OTHER_WITHIN, self.store.get(&other)).await
+        {
+            answer = self.store.get(&path).await.map_err(|error| match error {
+                Error::Store { reason, .. } => Fault::Reported(format!("cannot be read: {reason}")).of(name),
+                error => error,
+            });
+        }
+        if let Ok(Some(_)) = answer {
+            *self.readable.lock() = Some(path);
+        }
+        answer
     }
 }
 

@@ -28,9 +28,15 @@ pub struct Damage {
 impl Damage {
     /// The names of the objects and chains that a catalogue must leave out.
     pub fn unusable(&self) -> Vec<String> {
-        let name = |(name, fault): (&String, &Fault)| match fault {
-            Fault::UnknownKey(_) if name.starts_with(CHAINS) => name.split_inclusive('/').take(2).collect(),
-            _ => name.clone(),
+        let name = |(name, fault): (&String, &Fault)| {
+            let chain: String = name.split_inclusive('/').take(2).collect();
+            let of_chain =
+                self.faults.range(chain.clone()..).take_while(|(other, _)| other.starts_with(&chain));
+            // One segment alone may name an unknown key because it is damaged.
+            let lacks_key = matches!(fault, Fault::UnknownKey(_))
+                && name.starts_with(CHAINS)
+                && of_chain.filter(|(_, other)| *other == fault).nth(1).is_some();
+            if lacks_key { chain } else { name.clone() }
         };
         self.faults.iter().map(name).collect()
     }
@@ -68,7 +74,10 @@ impl Backup {
                 let catalogue = self.catalogue_without(&damage.unusable()).await?;
                 let firsts = catalogue.spans.iter().map(|span| Span::first(span).name());
                 let samples: BTreeSet<_> = firsts.chain(catalogue.bases.iter().map(Base::name)).collect();
-                let mut found = self.faults_among(&(&samples - &damage.sound)).await?;
+                // The newest object comes first. It shows that the store works, if that refuses old ones.
+                let newest = catalogue.spans.iter().map(|span| &span.last).max_by_key(|last| last.until);
+                let mut found = self.faults_among(&newest.iter().map(|last| last.name()).collect()).await?;
+                found.append(&mut self.faults_among(&(&samples - &damage.sound)).await?);
                 damage.sound = samples.into_iter().filter(|name| !found.contains_key(name)).collect();
                 if found.is_empty() {
                     self.write_note(damage).await;

@@ -88,7 +88,7 @@ pub enum Fault {
     /// The object names another parent than the object before it.
     #[error("does not continue the object before it")]
     Unlinked,
-    /// One of the above, in the words of the node that read it.
+    /// The words of a store that refuses only this object, or of the node that read it.
     #[error("{0}")]
     Reported(String),
 }

@@ -113,7 +113,7 @@ impl BaseWriter {
 
     /// The name of the base among the [unfinished](Backup::unfinished_bases) ones.
     pub fn folder(&self) -> String {
-        self.base.id().parts_folder()
+        self.base.folder()
     }
 
     /// Makes the next part, from at most [`crate::PAYLOAD_BYTES_MAX`].

@@ -95,6 +95,19 @@ async fn long_a_base_that_has_shrunk_leads_to_the_first_command_of_an_incident()
 }
 
 #[tokio::test]
+async fn long_a_base_between_two_deletions_of_a_key_does_not_hide_the_first() {
+    let backup = in_medium(Arc::new(Memory::default()), "a");
+    let mut chain = Recording::start(&backup).await;
+    chain.write(&[(1_000, "DEL orders")]).await;
+    for ms in 2_000..4_000 {
+        chain.write(&[(ms, "INCR n")]).await;
+    }
+    chain.base(4_000).await;
+    chain.write(&[(5_000, "DEL orders")]).await;
+    assert_eq!(seconds(&search(&backup, Subject::Command("DEL orders".into()), None).await), [1, 5]);
+}
+
+#[tokio::test]
 async fn long_steady_deletions_are_no_burst_where_the_search_stops() {
     let backup = in_medium(Arc::new(Memory::default()), "a");
     let (mut chain, steady) = (Recording::start(&backup).await, format!("DEL{}", " k".repeat(120)));

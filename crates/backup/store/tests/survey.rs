@@ -1,7 +1,9 @@
 //! What a recorder finds out about its store: damage, lost keys, failed bases, and the rights of folders.
 
 use crate::history::{Recording, in_directory, in_medium, ms};
-use primacy_backup_store::{Backup, Damage, Memory};
+use async_trait::async_trait;
+use bytes::Bytes;
+use primacy_backup_store::{Backup, Damage, Entry, Medium, MediumResult, Memory};
 use primacy_testbed::Workdir;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -50,7 +52,7 @@ async fn a_key_that_is_gone_takes_its_chains_and_bases_out_of_the_window() {
     new.write(&[(40, "SET a 3")]).await;
     assert_eq!(survey(&new.backup, &mut Damage::default(), &[]).await, (vec![[1, 40]], String::new()));
     let (windows, said) = survey(&in_medium(store, "b"), &mut Damage::default(), &[]).await;
-    assert!(windows == [[30, 40]] && said.matches("needs the key").count() == 2, "{windows:?} {said}");
+    assert!(windows == [[30, 40]] && said.matches("needs the key").count() == 3, "{windows:?} {said}");
 }
 
 #[tokio::test]
@@ -105,4 +107,72 @@ async fn folders_and_files_get_the_rights_of_the_store() {
         .collect();
     assert_eq!(modes, [0o660, 0o2770, 0o2770, 0o2770, 0o2770]);
     backup.check_folders().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_changed_byte_anywhere_costs_only_the_time_up_to_the_next_base() {
+    let store = Arc::new(Memory::default());
+    let backup = in_medium(store.clone(), "a");
+    let mut chain = Recording::start(&backup).await;
+    chain.write(&[(10, "SET a 1")]).await;
+    let spoilt = chain.write(&[(20, "SET a 2")]).await;
+    chain.write(&[(30, "SET a 3")]).await;
+    chain.base(30).await;
+    chain.write(&[(40, "SET a 4")]).await;
+    let path = format!("features/{spoilt}");
+    let intact = store.0.lock()[&path].clone();
+    for at in 0..intact.len() {
+        let mut changed = intact.to_vec();
+        changed[at] ^= 1;
+        store.0.lock().insert(path.clone(), changed.into());
+        assert_eq!(survey(&backup, &mut Damage::default(), &[&spoilt]).await.0, [[1, 10], [30, 40]], "{at}");
+    }
+}
+
+/// Refuses the objects whose names contain a text.
+#[derive(Default)]
+struct Archiving(Memory, std::sync::OnceLock<String>);
+
+#[async_trait]
+impl Medium for Archiving {
+    async fn put(&self, name: &str, bytes: Bytes) -> MediumResult<()> {
+        self.0.put(name, bytes).await
+    }
+
+    async fn get(&self, name: &str) -> MediumResult<Option<Bytes>> {
+        if self.1.get().is_some_and(|text| name.contains(text)) {
+            return Err("InvalidObjectState".into());
+        }
+        self.0.get(name).await
+    }
+
+    async fn list(&self, folder: &str) -> MediumResult<Vec<Entry>> {
+        self.0.list(folder).await
+    }
+
+    async fn delete(&self, names: Vec<String>) -> MediumResult<()> {
+        self.0.delete(names).await
+    }
+}
+
+#[tokio::test]
+async fn an_object_that_the_store_refuses_is_damage_unless_it_refuses_all() {
+    for refuses_all in [false, true] {
+        let store = Arc::new(Archiving::default());
+        let backup = in_medium(store.clone(), "a");
+        let mut chain = Recording::start(&backup).await;
+        chain.write(&[(10, "SET a 1")]).await;
+        let oldest = backup.catalogue().await.unwrap().bases()[0].name();
+        chain.base(10).await;
+        chain.write(&[(20, "SET a 2")]).await;
+        store.1.set(if refuses_all { "/".into() } else { oldest }).unwrap();
+        // A new process has read nothing yet.
+        let (backup, damage) = (in_medium(store, "a"), &mut Damage::default());
+        if refuses_all {
+            backup.survey(damage, &[].into()).await.unwrap_err();
+        } else {
+            let (windows, said) = survey(&backup, damage, &[]).await;
+            assert!(windows == [[10, 20]] && said.ends_with("InvalidObjectState"), "{windows:?} {said}");
+        }
+    }
 }

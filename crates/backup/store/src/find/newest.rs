@@ -2,10 +2,10 @@
 //!
 //! The problem: a week has 600,000 objects, and the wanted command is mostly minutes old. But an incident may have two
 //! commands, and the moment before the second one has no data. The idea: go on behind the earliest match, for a quarter of
-//! an hour or back to its base, which a restore reads anyway. A base that has shrunk shows that the incident began earlier.
+//! an hour. A base that has shrunk shows that the incident began earlier, and one of the usual size that no `FLUSHALL` came before.
 
 use super::Results;
-use crate::{Backup, Catalogue, Matches, Result, Search};
+use crate::{Backup, Catalogue, Matches, Result, Search, Subject};
 use futures::future::BoxFuture;
 use primacy_base::WallTime;
 use std::time::Duration;
@@ -49,7 +49,7 @@ impl Backup {
                 (until, step_bytes) = (from, step_bytes.saturating_mul(2));
                 let so_far = results.matches(Some(until));
                 let Some(earliest) = so_far.found.first().map(|found| found.time) else { continue };
-                goal = incident_began(&catalogue, earliest);
+                goal = incident_began(&catalogue, &search.subject, earliest);
                 let before_bytes: u64 =
                     read.iter().filter(|(_, end, _)| *end < earliest).map(|it| it.2).sum();
                 if so_far.omitted > 0 || (until <= goal && before_bytes >= MARGIN_BYTES) {
@@ -102,12 +102,15 @@ impl Backup {
 }
 
 /// The earliest time at which an incident may have begun that has a command at `time`.
-fn incident_began(catalogue: &Catalogue, time: WallTime) -> WallTime {
+fn incident_began(catalogue: &Catalogue, subject: &Subject, time: WallTime) -> WallTime {
     let bases: Vec<_> =
         catalogue.earlier_bases.iter().chain(&catalogue.bases).filter(|base| base.time <= time).collect();
-    match bases[..] {
-        [.., before, last] if 2 * last.rdb_bytes < before.rdb_bytes => before.time,
-        [.., last] => last.time.max(time.before(INCIDENT)),
-        [] => time.before(INCIDENT),
-    }
+    let (since, last) = (time.before(INCIDENT), bases.last().map(|base| base.time).unwrap_or_default());
+    let recent = bases.windows(2).filter(|pair| pair[1].time >= since.min(last));
+    let before_loss =
+        recent.filter(|pair| 2 * pair[1].rdb_bytes < pair[0].rdb_bytes).map(|pair| pair[0].time);
+    // The size of a base shows the loss of all data, but not that of one key or database.
+    let is_small =
+        matches!(subject, Subject::Command(words) if !words.trim().eq_ignore_ascii_case("FLUSHALL"));
+    before_loss.fold(if is_small { since } else { since.max(last) }, WallTime::min)
 }

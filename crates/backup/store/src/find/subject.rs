@@ -42,6 +42,7 @@ impl Subject {
                 let is_empty_write = first == b"RESTORE" && second.len() == EMPTY_DUMP_BYTES;
                 !first.eq_ignore_ascii_case(b"LOAD") && !is_own(command) && !is_empty_write
             }
+            Subject::Destructive if name == b"CLUSTER" => first.eq_ignore_ascii_case(b"FLUSHSLOT"),
             Subject::Destructive => {
                 replaces_database(name) || name.starts_with(b"FT.DROP") || name.starts_with(b"FT._DROP")
             }

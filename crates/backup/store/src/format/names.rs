@@ -159,6 +159,11 @@ impl Base {
         format!("{BASES}{}-{}-{replid}-{offset_bytes}-{rdb_bytes}-{parts}", self.id().text(), epoch.0)
     }
 
+    /// The folder of its parts.
+    pub fn folder(&self) -> String {
+        self.id().parts_folder()
+    }
+
     pub(crate) fn id(&self) -> WriterId {
         WriterId { time: self.time, random: self.random }
     }

@@ -94,6 +94,7 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
         ),
     )?;
     let ended = follow(started, ask).await?;
+    check_database(&request, ended.request.as_ref())?;
     if ended.failure.is_some() { Err(Failure::failed(ended.summary)) } else { Ok(()) }
 }
 
