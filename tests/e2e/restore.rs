@@ -128,6 +128,9 @@ async fn a_restore_that_has_failed_midway_is_shown_until_it_is_undone_or_repeate
     remedy::gone(d, "restore_unfinished").await;
     assert_eq!(values(gate(d), "MGET orders").await, "1");
 
+    refused(d, &format!("{by_keys} --db 1"), 1).await;
+    assert!(remedy::command(d, "restore_unfinished").await.contains(" --db 1 "));
+
     refused(d, &by_keys, 1).await;
     limit("512mb").await;
     remedy::follow(d, "restore_unfinished").await;

@@ -23,9 +23,11 @@ async fn verify_cuts_the_window_and_one_database_comes_back_from_the_new_base() 
     fs::write(file, "damaged").unwrap();
     assert!(d.cli(["backup", "verify", GROUP]).await.unwrap().success().is_err());
     b.wait("a second window", |backup| windows(backup).len() == 2 && backup["proven"] == false).await;
+    assert!(harness::ok(d, &format!("backup list {GROUP}")).await.contains("is damaged"));
     fs::write(file, intact).unwrap();
     remedy::follow(d, "backup_damaged").await;
     b.wait("one window", |backup| windows(backup).len() == 1 && backup["proven"] == true).await;
+    remedy::gone(d, "backup_gap").await;
 
     let script = |lua: &str| format!("EVAL redis.call('SELECT',1)return(redis.call({lua})) 0");
     b.write(&script("'SET','cart','book'")).await;
@@ -67,4 +69,17 @@ async fn status_names_the_restore_that_has_the_writes_which_a_power_cut_has_lost
     let orders =
         async || RedisAddress::new(d.primary().await?.address.unwrap()).query_once::<u32>("GET orders").await;
     assert_eq!(eventually("the primary", orders).await, 300);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_passes_over_a_node_without_the_store_and_one_without_a_scratch_server() {
+    let b = BackedUp::start().await;
+    for words in ["SET orders 100", "FLUSHALL"] {
+        b.write(words).await;
+    }
+    b.edit_node(1, "/store'", "/unmounted'").await;
+    b.edit_node(2, "[backup.keys.", "[backup.scratch]\nprogram = 'false'\n[backup.keys.").await;
+    b.wait_stored().await;
+    let said = harness::ok(&b.deployment, &format!("restore {GROUP} --before FLUSHALL --in-place")).await;
+    assert!(said.contains("runs on n3"), "{said}");
 }

@@ -23,6 +23,20 @@ pub(crate) struct Commands {
     pub(crate) fields: FieldUse,
 }
 
+/// What `CLUSTER FLUSHSLOT` of Valkey does, for a server that knows no slots. The checksum is the CRC16 of Redis Cluster.
+const FLUSH_SLOT: &str = "
+for database in redis.call('INFO', 'keyspace'):gmatch('db(%d+):') do
+  redis.call('SELECT', database)
+  for _, key in ipairs(redis.call('KEYS', '*')) do
+    local text, sum = key:match('^[^{]*{([^}]+)}') or key, 0
+    for at = 1, #text do
+      sum = bit.bxor(sum, 256 * text:byte(at))
+      for _ = 1, 8 do sum = sum < 0x8000 and 2 * sum or bit.bxor(2 * sum, 0x11021) end
+    end
+    if sum % 16384 == tonumber(ARGV[1]) then redis.call('DEL', key) end
+  end
+end";
+
 /// While Redis loads an append-only file, it takes a hash field whose time has passed for missing. A replica does not.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FieldUse {
@@ -143,6 +157,9 @@ impl<'a> Command<'a> {
         if self.moves_slots() {
             return;
         }
+        if self.is("CLUSTER") && self.has(1, "FLUSHSLOT") {
+            return out.extend(primacy_resp::command(&[b"EVAL", FLUSH_SLOT.as_bytes(), b"0", self.word(2)]));
+        }
         if self.is("HPERSIST") {
             let words = [b"HPEXPIREAT", self.word(1), FAR].into_iter().chain(self.words().skip(2));
             out.extend(primacy_resp::command(&words.collect::<Vec<_>>()));
@@ -194,6 +211,35 @@ mod tests {
             assert_eq!(replayed(stream.split_at(at).into()).await.ok().as_ref(), Some(&wanted), "{at}");
         }
         assert!(replayed([&stream, b"*1\r\n"]).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_plain_server_loses_the_keys_of_a_slot_that_was_flushed() {
+        let directory = primacy_testbed::Workdir::create().unwrap();
+        let options = primacy_testbed::RedisOptions::new("plain", directory.path());
+        let server = primacy_testbed::RedisServer::start(options).await.unwrap();
+        let address = primacy_testbed::on_loopback(server.address()).parse().unwrap();
+        let mut server = crate::Endpoint::plain(address).connect().await.unwrap();
+        // The slot of `foo` is 12182. An empty tag is none.
+        let keys = cmd!["MSET", "foo", "1", "a{foo}{b}", "1", "{}{foo}", "1"];
+        let flush = replayed([&cmd!["cluster", "flushslot", "12182"], b""]).await.unwrap();
+        let [.., own, _, other] = &server
+            .pipeline(&[
+                keys.clone(),
+                cmd!["SELECT", "3"],
+                keys,
+                flush,
+                cmd!["KEYS", "*"],
+                cmd!["SELECT", "0"],
+                cmd!["KEYS", "*"],
+            ])
+            .await
+            .unwrap()[..]
+        else {
+            panic!("answers are missing")
+        };
+        let left = primacy_resp::Value::Array(vec![primacy_resp::Value::Bulk(b"{}{foo}".to_vec().into())]);
+        assert_eq!([own, other], [&left; 2]);
     }
 
     #[test]

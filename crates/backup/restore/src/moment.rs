@@ -170,8 +170,10 @@ async fn only_match(
     }
     if matches.found.is_empty() && matches.omitted == 0 {
         let (group, at) = (backup.group(), time.map(|time| format!(" at {time}")).unwrap_or_default());
-        let message =
-            format!("the backup has no {command}{at}; `primacy backup find {group}` lists what it has");
+        let place = database.map(|number| format!(" in database {number}")).unwrap_or_default();
+        let message = format!(
+            "the backup has no {command}{place}{at}; `primacy backup find {group}` lists what it has"
+        );
         return Err(matches.unreadable.pop().map_or_else(|| Check::Moment.refusal(message), Error::Backup));
     }
     let mut lines = vec![format!("which {command}? Add one of these:")];

@@ -89,11 +89,22 @@ impl Scratch {
     pub fn check(&self) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             match self {
-                Scratch::Program { program, .. } => locate(program.as_deref(), "redis-server").map(drop).ok_or_else(|| {
-                    "it has no scratch server; install the server of the group there, or name one in [backup] of node.toml".to_owned()
-                }),
+                Scratch::Program { program, arguments, directory } => {
+                    let program = locate(program.as_deref(), "redis-server").ok_or(
+                        "it has no scratch server; install the server of the group there, or name one in [backup] of node.toml",
+                    )?;
+                    // A server that starts slowly may still do.
+                    match timeout(ANSWER_WITHIN, start(&program, arguments, directory, 16)).await {
+                        Ok(Err(error)) => {
+                            Err(format!("{} does not start as a scratch server: {error}", program.display()))
+                        }
+                        Ok(Ok(_)) | Err(_) => Ok(()),
+                    }
+                }
                 Scratch::Server(endpoint) => match timeout(ANSWER_WITHIN, endpoint.connect()).await {
-                    Ok(connected) => connected.map(drop).map_err(|error| format!("its scratch server is not up: {error}")),
+                    Ok(connected) => {
+                        connected.map(drop).map_err(|error| format!("its scratch server is not up: {error}"))
+                    }
                     Err(_) => Err(format!("its scratch server {} does not answer", endpoint.address)),
                 },
             }

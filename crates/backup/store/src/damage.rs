@@ -43,22 +43,37 @@ impl Damage {
 
     /// Each object that is damaged, and each that is missing behind a moment that can be restored.
     pub fn faults(&self, catalogue: &Catalogue) -> Vec<Error> {
+        let matters = |error: &Error| !matches!(error, Error::Object { name, fault: Fault::Missing, reachable: None } if name.starts_with(CHAINS));
+        self.all_faults(catalogue).into_iter().filter(matters).map(|error| error.reaching(None)).collect()
+    }
+
+    /// Each object that is damaged or missing.
+    pub fn all_faults(&self, catalogue: &Catalogue) -> Vec<Error> {
         let known = self.faults.iter().map(|(name, fault)| fault.clone().of(name));
         let is_news = |error: &Error| {
-            let Error::Object { name, reachable, .. } = error else { return false };
-            let start = name.trim_end_matches('*');
-            (reachable.is_some() || !name.starts_with(CHAINS))
-                && !self.faults.keys().any(|it| it.starts_with(start))
+            let start = error.object().map(|name| name.trim_end_matches('*'));
+            start.is_some_and(|start| !self.faults.keys().any(|it| it.starts_with(start)))
         };
-        known
-            .chain(catalogue.missing().into_iter().filter(is_news).map(|error| error.reaching(None)))
-            .collect()
+        known.chain(catalogue.missing().into_iter().filter(is_news)).collect()
     }
 }
 
 impl Backup {
-    /// Lists the store without what cannot be used. Tries the `suspects`, and all that has failed before.
+    /// Like [`Backup::inspect`], and notes new damage in the store.
     pub fn survey<'a>(
+        &'a self,
+        damage: &'a mut Damage,
+        suspects: &'a BTreeSet<String>,
+    ) -> BoxFuture<'a, Result<Catalogue>> {
+        Box::pin(async move {
+            let catalogue = self.inspect(damage, suspects).await?;
+            self.write_note(damage).await;
+            Ok(catalogue)
+        })
+    }
+
+    /// Lists the store without what cannot be used. Tries the `suspects`, and all that has failed before.
+    pub fn inspect<'a>(
         &'a self,
         damage: &'a mut Damage,
         suspects: &'a BTreeSet<String>,
@@ -80,7 +95,6 @@ impl Backup {
                 found.append(&mut self.faults_among(&(&samples - &damage.sound)).await?);
                 damage.sound = samples.into_iter().filter(|name| !found.contains_key(name)).collect();
                 if found.is_empty() {
-                    self.write_note(damage).await;
                     return Ok(catalogue);
                 }
                 damage.faults.append(&mut found);

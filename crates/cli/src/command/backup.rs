@@ -20,9 +20,10 @@ use crate::show::catalogue::{
 };
 use clap::{Args, Subcommand};
 use others::Use;
-use primacy_backup_store::{Keys, Search, Subject};
+use primacy_backup_store::{Damage, Keys, Search, Subject};
 use primacy_core::{Execution, GroupName, WallTime};
 use serde::Serialize;
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fmt::Display;
 use std::os::unix::ffi::OsStringExt;
@@ -197,9 +198,16 @@ async fn list(
     if branch.is_none() {
         backup = backup.with_former_families().await.map_err(failure)?;
     }
-    let catalogue = backup.catalogue().await.map_err(failure)?;
+    let mut damage = Damage::default();
+    let catalogue = backup.inspect(&mut damage, &BTreeSet::new()).await.map_err(failure)?;
     let unfinished_bytes = backup.unfinished_bases().await.map_err(failure)?.into_values().sum();
-    print(screen, &CatalogueReport::of(&group, &catalogue, unfinished_bytes))?;
+    print(
+        screen,
+        &CatalogueReport::of(&group, &catalogue, &damage.all_faults(&catalogue), unfinished_bytes),
+    )?;
+    if store.needs_node() && !damage.faults(&catalogue).is_empty() {
+        report_damage(&group, backup.take_suspects(), &store, global).await;
+    }
     catalogue.latest().map(drop).map_err(failure)
 }
 

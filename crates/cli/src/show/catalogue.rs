@@ -104,7 +104,12 @@ pub(crate) struct BackupKeyReport {
 }
 
 impl CatalogueReport {
-    pub(crate) fn of(group: &GroupName, catalogue: &Catalogue, unfinished_bytes: u64) -> CatalogueReport {
+    pub(crate) fn of(
+        group: &GroupName,
+        catalogue: &Catalogue,
+        faults: &[Error],
+        unfinished_bytes: u64,
+    ) -> CatalogueReport {
         let branches = catalogue.branches().into_iter().map(|branch| BranchReport {
             id: branch.end.replid,
             epoch: branch.epoch.0,
@@ -127,7 +132,7 @@ impl CatalogueReport {
             bases: bases.collect(),
             stored_bytes: catalogue.stored_bytes(),
             unfinished_bytes,
-            faults: texts(&catalogue.missing()),
+            faults: texts(faults),
         }
     }
 }

@@ -128,10 +128,10 @@ impl RestorePlanReport {
             None => "nothing has checked the clock that gave the writes of that moment their times".to_owned(),
             Some(-999..1_000) => "the clock that gave the writes their times was within 1 s of the other nodes".to_owned(),
             Some(ms) => format!(
-                "warning: the clock that gave the writes their times was {} {} the other nodes; by their clocks, give --at {}",
+                "warning: the clock that gave the writes their times was {} {} the other nodes; by their clocks, this moment was {}",
                 millis(ms.unsigned_abs() as f64),
                 if ms > 0 { "ahead of" } else { "behind" },
-                Stamp(self.moment.0.saturating_add_signed(ms.saturating_mul(1_000)))
+                Stamp(self.moment.0.saturating_add_signed(ms.saturating_mul(-1_000)))
             ),
         })
     }

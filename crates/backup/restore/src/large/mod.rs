@@ -71,7 +71,8 @@ impl LargeKey {
             b"zset" => ("ZCARD", scan(Collection::SortedSet)),
             b"hash" => ("HLEN", scan(Collection::Hash)),
             b"stream" if memory_bytes > WHOLE_STREAM_BYTES_MAX => {
-                ("XLEN", Place::Stream(stream::Place::read(source, key).await?))
+                let Some(place) = stream::Place::read(source, key).await? else { return Ok(None) };
+                ("XLEN", Place::Stream(place))
             }
             _ => return Ok(None),
         };

@@ -22,10 +22,19 @@ pub(super) struct Place {
 }
 
 impl Place {
-    pub(super) async fn read(source: &mut Connection, key: &[u8]) -> Result<Place> {
+    /// None if no command can set a part of its state: the ids of idempotent producers, or a pending entry without a consumer.
+    pub(super) async fn read(source: &mut Connection, key: &[u8]) -> Result<Option<Place>> {
         let info = source.try_call(cmd!["XINFO", "STREAM", key]).await?.unwrap_or(Value::Nil);
         let groups = source.try_call(cmd!["XINFO", "GROUPS", key]).await?.unwrap_or(Value::Nil);
-        Ok(Place { info, groups, copied: None })
+        for group in items(&groups) {
+            let consumers =
+                source.try_call(cmd!["XINFO", "CONSUMERS", key, bytes(field(group, "name"))]).await?;
+            let owned: u64 = consumers.iter().flat_map(items).map(|one| number(field(one, "pending"))).sum();
+            if owned < number(field(group, "pending")) {
+                return Ok(None);
+            }
+        }
+        Ok((number(field(&info, "iids-tracked")) == 0).then_some(Place { info, groups, copied: None }))
     }
 
     /// Copies the entries and the pending ones up to the first id at which one of their pages ends.
@@ -98,6 +107,18 @@ impl Place {
                 ["last-generated-id", "max-deleted-entry-id"].map(|name| bytes(field(&self.info, name)));
             let added = number(field(&self.info, "entries-added")).to_string();
             batch.push(cmd!["XSETID", part, last, "ENTRIESADDED", added, "MAXDELETEDID", deleted]);
+            if let [duration @ (1..), size] =
+                ["idmp-duration", "idmp-maxsize"].map(|name| number(field(&self.info, name)))
+            {
+                batch.push(cmd![
+                    "XCFGSET",
+                    part,
+                    "IDMP-DURATION",
+                    duration.to_string(),
+                    "IDMP-MAXSIZE",
+                    size.to_string()
+                ]);
+            }
             // Some versions limit this counter to the entries that were added, so it is set last.
             for group in items(&self.groups)
                 .iter()

@@ -94,7 +94,7 @@ fn may_write_key(name: &[u8], index: u64) -> bool {
         b"RENAME" | b"RENAMENX" | b"SMOVE" | b"LMOVE" | b"RPOPLPUSH" => index <= 2,
         b"COPY" | b"BITOP" | b"XGROUP" => index == 2,
         b"SORT" | b"GEORADIUS" | b"GEORADIUSBYMEMBER" => index > 2,
-        b"FUNCTION" | b"SCRIPT" => false,
+        b"FUNCTION" | b"SCRIPT" | b"CLUSTER" => false,
         _ => index == 1 && changes_data(name) && !replaces_database(name),
     }
 }

@@ -17,7 +17,6 @@ use std::time::Duration;
 pub const PATIENCE: Duration = Duration::from_secs(90);
 /// Replaces `PATIENCE` while the store has never taken a connection, because its address may be wrong.
 const FIRST_CONTACT_WITHIN: Duration = Duration::from_secs(3);
-const ATTEMPT_MAX: Duration = Duration::from_mins(1);
 /// An attempt counts as silent after three times the slowest recent answer, within these bounds.
 const SILENCE_MIN: Duration = Duration::from_secs(2);
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -67,9 +66,15 @@ impl Attempts {
         let (began, mut open, mut pause) = (now(), Vec::new(), PAUSE_MIN);
         let (mut reason, mut reported) = ("it does not answer".to_owned(), None);
         loop {
-            open.truncate(1);
-            open.push(timed(attempt()));
-            let mut next_at = now().after(self.silence() * open.len() as u32);
+            if open.len() < 2 {
+                open.push(timed(attempt()));
+            } else {
+                // Two silent attempts point to a narrow line, which a further one would only fill.
+                open.truncate(1);
+                let mut known = self.0.lock();
+                known.slowest = known.slowest.max(now().since(began) / 3);
+            }
+            let mut next_at = now().after(self.silence() * open.len() as u32).min(began.after(PATIENCE));
             while let Some((asked_at, result)) = first_before(&mut open, next_at).await {
                 match result {
                     Ok(value) => {
@@ -133,8 +138,8 @@ impl Attempts {
 
 fn timed<'a, T: Send + 'a>(attempt: BoxFuture<'a, MediumResult<T>>) -> Attempt<'a, T> {
     let asked_at = now();
-    let silent = |_| Err(Passing::Failed(format!("no answer within {ATTEMPT_MAX:?}")).into());
-    async move { (asked_at, timeout(ATTEMPT_MAX, attempt).await.unwrap_or_else(silent)) }.boxed()
+    let silent = |_| Err(Passing::Failed(format!("no answer within {PATIENCE:?}")).into());
+    async move { (asked_at, timeout(PATIENCE, attempt).await.unwrap_or_else(silent)) }.boxed()
 }
 
 /// The first attempt that ends before `until`. It leaves `open`.

@@ -38,8 +38,16 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
         reach = catch_up(ask, &args.group, None).await?;
     }
     let request = request(&args, reach, ask).await?;
-    let plan = plan(request.clone(), &args, ask).await?;
-    check_database(&request, plan.request.as_ref())?;
+    let mut planned = plan(request.clone(), &args, ask).await?;
+    // The plan may have waited for the store, which then lets the backup catch up too.
+    if reach == Reach::Behind && untimed_command.is_some() {
+        reach = catch_up(ask, &args.group, None).await?;
+        if reach != Reach::Behind {
+            planned = plan(request.clone(), &args, ask).await?;
+        }
+    }
+    let plan = planned;
+    check_database(&request, database_of(plan.request.as_ref()))?;
     if let (Reach::Behind, Some(command)) = (reach, untimed_command) {
         let message = format!("the backup is behind, so it may lack the {command} that you mean");
         let remedy = format!(
@@ -85,7 +93,7 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
         return if screen.json() { Ok(screen.object(&report)?) } else { say(screen, &report.dry_run_text()) };
     }
     let started = admin.start_restore(start).await.map_err(|error| failure_of(&error))?;
-    check_database(&request, started.request.as_ref())?;
+    check_database(&request, database_of(started.request.as_ref()))?;
     let (id, node, group) = (started.id, started.node_id, args.group);
     say(
         screen,
@@ -94,7 +102,7 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
         ),
     )?;
     let ended = follow(started, ask).await?;
-    check_database(&request, ended.request.as_ref())?;
+    check_database(&request, ended.database)?;
     if ended.failure.is_some() { Err(Failure::failed(ended.summary)) } else { Ok(()) }
 }
 
@@ -123,9 +131,13 @@ async fn request(args: &RestoreArgs, reach: Reach, ask: &Ask) -> Result<v1::Rest
     Ok(v1::RestoreRequest { at_us: Some(undone.started_at.0), prune, keys, database, ..request })
 }
 
+fn database_of(request: Option<&v1::RestoreRequest>) -> Option<u32> {
+    Some(request?.database.as_ref()?.number)
+}
+
 /// A node of 0.5.0 drops the database, and then restores no key.
-fn check_database(asked: &v1::RestoreRequest, answered: Option<&v1::RestoreRequest>) -> Result<(), Failure> {
-    if answered.is_some_and(|answered| answered.database == asked.database) {
+fn check_database(asked: &v1::RestoreRequest, answered: Option<u32>) -> Result<(), Failure> {
+    if answered == database_of(Some(asked)) {
         return Ok(());
     }
     Err(Failure::refused("old_node", "a node cannot restore one database; no key is changed")

@@ -30,7 +30,7 @@ fn under_way(restore: &Restore) -> Finding {
         return Finding::new(FindingKind::RestoreUnderWay, format!("The {restore}, and n{node} cancels it"));
     }
     let again = if restore.attempt > 1 { " after an interruption" } else { "" };
-    let which = if request.keys.is_some() { " to these keys" } else { "" };
+    let which = if request.keys.is_some() || request.database.is_some() { " to these keys" } else { "" };
     Finding::new(
         FindingKind::RestoreUnderWay,
         format!("The {restore} on n{node}{again}. It will set the present writes{which} aside"),
@@ -58,6 +58,7 @@ fn arguments(request: &RestoreRequest) -> String {
     } else {
         words.push(format!("--in-place --at {}", request.at));
         words.extend(request.keys.iter().map(|keys| format!("--keys={}", shell_word(keys))));
+        words.extend(request.database.map(|number| format!("--db {number}")));
         words.extend(request.prune.then(|| "--prune".to_owned()));
     }
     match &request.anchor {

@@ -129,7 +129,11 @@ impl<'a> GroupBackup<'a> {
         let is_complete = outdated.is_empty()
             && !reports.is_empty()
             && known.is_some_and(|known| known.is_complete(view, now));
-        let recorded = notes(state, group).map(|notes| notes.last_gap.clone()).filter(|gap| !gap.is_empty());
+        // An operator may have copied an object or a key back.
+        let windows = || recorder.iter().flat_map(|(_, recording)| &recording.windows);
+        let recorded = notes(state, group)
+            .map(|notes| notes.last_gap.clone())
+            .filter(|gap| !gap.is_empty() && !windows().any(|it| it.start <= gap.start && gap.end <= it.end));
         let last_gap = recorder
             .iter()
             .flat_map(|(_, recording)| recording.gaps())

@@ -140,7 +140,9 @@ pub(super) fn longest_miss(group: &GroupRecoveryReport) -> Option<(f64, Stamp, O
 
 fn record_findings(group: &GroupRecoveryReport) -> Vec<RecoveryFinding> {
     let late = longest_miss(group).map(|(ms, at, _)| {
-        FindingKind::RtoMissed.because(&format!("The longest outage lasted {} from {}", time(ms), date(at)))
+        let is_restore = group.restores.iter().any(|one| (one.recovery_ms, one.moment) == (Some(ms), at));
+        let what = if is_restore { "time until a restore had the data back" } else { "outage" };
+        FindingKind::RtoMissed.because(&format!("The longest {what} lasted {} from {}", time(ms), date(at)))
     });
     let lossy =
         [(FindingKind::RpoMissed, Some(false)), (FindingKind::RpoNotProven, None)].map(|(kind, met)| {

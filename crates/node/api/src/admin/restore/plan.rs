@@ -10,17 +10,18 @@ use primacy_backup_restore::{
     Check, Endpoint, Error, InPlace, Members, Moment, Progress, Recipe, RestoreId, Scratch, Selection, Step,
     later_writes,
 };
-use primacy_backup_store::{Backup, OtherHistory, Versions};
+use primacy_backup_store::{Backup, Error as StoreError, Fault, OtherHistory, Versions};
 use primacy_core::decide::check::Rule;
-use primacy_core::{AccessRole, Anchor, GroupName, LaterWrites, MemberSpec, RestoreRequest};
+use primacy_core::{AccessRole, Anchor, GroupName, LaterWrites, MemberSpec, NodeId, RestoreRequest};
 use primacy_node::credentials::access_for;
 use primacy_runtime::{spawn, timeout};
 use primacy_wire::v1::restores_client::RestoresClient;
 use primacy_wire::{Refusal, WireError, v1};
 use std::cmp::Reverse;
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::Status;
+use tonic::{Code, Status};
 
 const NEWS_EVERY: Duration = Duration::from_millis(200);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -46,20 +47,52 @@ pub(super) async fn on_any_node(
     let site = api.consensus.read(|state| Some(state.groups.get(&group)?.primary_member()?.site.clone()));
     let mut nodes: Vec<_> = api.consensus.membership().nodes.into_iter().collect();
     nodes.sort_by_key(|(id, node)| (Some(&node.site) != site.as_ref(), *id != api.config.node.id));
-    let mut reasons = Vec::new();
-    for (id, node) in nodes {
-        let news = if id == api.config.node.id {
-            here(api, &message).await
-        } else {
-            at(api, &node.address, message.clone()).await
-        };
-        match news {
-            Ok(news) => return Ok(news),
-            Err(status) => reasons.push(format!("n{id}: {}", status.message())),
+    let nodes = nodes.into_iter().map(|(id, node)| (id, node.address)).collect();
+    let mut turns = Turns { api: api.clone(), message, group, nodes, reasons: Vec::new(), has_begun: false };
+    let first = turns.next_node().await?;
+    let news = futures::stream::try_unfold((turns, first), async |(mut turns, (mut id, mut news))| {
+        loop {
+            match news.next().await.transpose() {
+                Err(status) if status.code() == Code::Unavailable => {
+                    turns.reasons.push((id, status.message().to_owned()));
+                    turns.has_begun = true;
+                    (id, news) = turns.next_node().await?;
+                }
+                next => return Ok(next?.map(|next| (next, (turns, (id, news))))),
+            }
         }
+    });
+    Ok(news.boxed())
+}
+
+/// The nodes that have not been asked for a plan yet, and why the others made none.
+struct Turns {
+    api: Arc<Api>,
+    message: v1::PlanRestoreRequest,
+    group: GroupName,
+    nodes: VecDeque<(NodeId, String)>,
+    reasons: Vec<(NodeId, String)>,
+    /// Whether a node has had a scratch server, and begun its plan.
+    has_begun: bool,
+}
+
+impl Turns {
+    async fn next_node(&mut self) -> Result<(NodeId, News), Status> {
+        while let Some((id, address)) = self.nodes.pop_front() {
+            let news = if id == self.api.config.node.id {
+                here(&self.api, &self.message).await
+            } else {
+                at(&self.api, &address, self.message.clone()).await
+            };
+            match news {
+                Ok(news) => return Ok((id, news)),
+                Err(status) => self.reasons.push((id, status.message().to_owned())),
+            }
+        }
+        let rule = if self.has_begun { ACTION } else { Check::Scratch.word() };
+        let reasons: Vec<_> = self.reasons.iter().map(|(id, why)| format!("n{id}: {why}")).collect();
+        Err(Refusal::rule(rule, format!("no node can restore {}; {}", self.group, reasons.join("; "))).into())
     }
-    Err(Refusal::rule(Check::Scratch.word(), format!("no node can restore {group}; {}", reasons.join("; ")))
-        .into())
 }
 
 /// The work ends when its caller leaves.
@@ -85,7 +118,13 @@ pub(super) async fn here(api: &Arc<Api>, message: &v1::PlanRestoreRequest) -> Re
         };
         let planned = planned.await;
         api.report_damage(&backup, planned.as_ref().is_err_and(Error::may_show_damage)).await;
-        planned.map_err(refusal)
+        // Another node may have the store or the key.
+        planned.map_err(|error| match error {
+            Error::Backup(
+                StoreError::Store { .. } | StoreError::Object { fault: Fault::UnknownKey(_), .. },
+            ) => Refusal::Unavailable { message: error.to_string() },
+            error => refusal(error),
+        })
     });
     let news = futures::stream::unfold(Some((planning, shown)), |state| async move {
         let (mut planning, shown) = state?;
