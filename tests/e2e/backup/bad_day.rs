@@ -57,7 +57,9 @@ async fn status_names_the_restore_that_has_the_writes_which_a_power_cut_has_lost
     b.write("SET orders 300").await;
     b.wait_stored().await;
     let names: Vec<String> = b.deployment.group.servers().map(|server| server.name().to_owned()).collect();
-    names.iter().for_each(|name| b.deployment.group.member(name).unwrap().kill().unwrap());
+    for name in &names {
+        b.deployment.group.member(name).unwrap().kill().unwrap();
+    }
     for name in &names {
         b.deployment.group.member_mut(name).unwrap().restart().await.unwrap();
     }

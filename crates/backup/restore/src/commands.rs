@@ -187,6 +187,8 @@ fn length(bytes: &[u8]) -> Option<(usize, &[u8])> {
 mod tests {
     use super::*;
     use crate::connection::cmd;
+    use primacy_resp::Value;
+    use primacy_testbed::{RedisOptions, RedisServer, Workdir, on_loopback};
 
     async fn replayed(chunks: [&[u8]; 2]) -> Result<Vec<u8>> {
         let chunks = futures::stream::iter(chunks.map(|chunk| Ok(Bytes::copy_from_slice(chunk))));
@@ -214,32 +216,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_plain_server_loses_the_keys_of_a_slot_that_was_flushed() {
-        let directory = primacy_testbed::Workdir::create().unwrap();
-        let options = primacy_testbed::RedisOptions::new("plain", directory.path());
-        let server = primacy_testbed::RedisServer::start(options).await.unwrap();
-        let address = primacy_testbed::on_loopback(server.address()).parse().unwrap();
-        let mut server = crate::Endpoint::plain(address).connect().await.unwrap();
+    async fn a_plain_server_loses_the_keys_of_a_slot_that_was_flushed() -> anyhow::Result<()> {
+        let directory = Workdir::create()?;
+        let running = RedisServer::start(RedisOptions::new("plain", directory.path())).await?;
+        let mut server = crate::Endpoint::plain(on_loopback(running.address()).parse()?).connect().await?;
         // The slot of `foo` is 12182. An empty tag is none.
         let keys = cmd!["MSET", "foo", "1", "a{foo}{b}", "1", "{}{foo}", "1"];
-        let flush = replayed([&cmd!["cluster", "flushslot", "12182"], b""]).await.unwrap();
-        let [.., own, _, other] = &server
-            .pipeline(&[
-                keys.clone(),
-                cmd!["SELECT", "3"],
-                keys,
-                flush,
-                cmd!["KEYS", "*"],
-                cmd!["SELECT", "0"],
-                cmd!["KEYS", "*"],
-            ])
-            .await
-            .unwrap()[..]
-        else {
-            panic!("answers are missing")
-        };
-        let left = primacy_resp::Value::Array(vec![primacy_resp::Value::Bulk(b"{}{foo}".to_vec().into())]);
-        assert_eq!([own, other], [&left; 2]);
+        let flush = replayed([&cmd!["cluster", "flushslot", "12182"], b""]).await?;
+        server.pipeline(&[keys.clone(), cmd!["SELECT", "3"], keys, flush]).await?;
+        for database in ["0", "3"] {
+            let left = server.pipeline(&[cmd!["SELECT", database], cmd!["KEYS", "*"]]).await?;
+            assert_eq!(left[1], Value::Array(vec![Value::Bulk(b"{}{foo}".to_vec())]));
+        }
+        Ok(())
     }
 
     #[test]

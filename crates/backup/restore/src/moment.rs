@@ -57,8 +57,16 @@ impl Moment {
                         "the backup has no branch {id}; `primacy backup list {group}` shows its branches"
                     )));
                 }
-                let point = backup.at(&catalogue, *time, branch.as_deref()).await?;
-                (catalogue, *time, point)
+                match backup.at(&catalogue, *time, branch.as_deref()).await {
+                    Ok(point) => (catalogue, *time, point),
+                    // A base or another recorder's chain may hold that time too.
+                    Err(error) => {
+                        let Some(name) = error.object() else { return Err(error.into()) };
+                        let others = backup.catalogue_without(&[name.to_owned()]).await?;
+                        let point = backup.at(&others, *time, branch.as_deref()).await.map_err(|_| error)?;
+                        (others, *time, point)
+                    }
+                }
             }
             Moment::BeforeRestore(id) => {
                 let catalogue = backup.catalogue_since(id.0.before(CLOCKS_DIFFER_MAX)).await?;

@@ -15,14 +15,14 @@ use tokio::sync::Mutex;
 #[derive(Default)]
 struct Slow {
     objects: Memory,
-    is_slow: AtomicBool,
+    is_limited: AtomicBool,
     line: Mutex<()>,
 }
 
 #[async_trait]
 impl Medium for Slow {
     async fn put(&self, name: &str, bytes: Bytes) -> MediumResult<()> {
-        if self.is_slow.load(Ordering::Relaxed) {
+        if self.is_limited.load(Ordering::Relaxed) {
             let _line = self.line.lock().await;
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
@@ -55,7 +55,7 @@ async fn long_a_restore_of_many_backlogs_leaves_no_gap_in_its_own_backup() {
         .await;
     let recipe = group.before("FLUSHALL").await;
     group.standby.run("CONFIG SET client-output-buffer-limit replica~16mb~0~0").await;
-    medium.is_slow.store(true, Ordering::Relaxed);
+    medium.is_limited.store(true, Ordering::Relaxed);
 
     assert_eq!(Node::of(&group).restore(&group, &recipe, new_id(), Undo::Required).await.unwrap(), 1_000);
     group.latest().await;

@@ -177,7 +177,7 @@ pub(super) async fn strike(scene: Scene, number: usize, fault: Fault) {
         kind => {
             begin(&scene, kind, &sites);
             over.await;
-            end(&scene, kind, &sites).await;
+            end(&scene, number, kind, &sites).await;
         }
     }
     scene.faults.0.send_modify(|all| drop(all.remove(&number)));
@@ -215,7 +215,7 @@ fn begin(scene: &Scene, kind: Kind, sites: &[u64]) {
     }
 }
 
-async fn end(scene: &Scene, kind: Kind, sites: &[u64]) {
+async fn end(scene: &Scene, number: usize, kind: Kind, sites: &[u64]) {
     let (cluster, servers, site) = (&scene.cluster, &scene.servers, sites[0]);
     let start_both = |site| {
         cluster.start(site);
@@ -244,7 +244,13 @@ async fn end(scene: &Scene, kind: Kind, sites: &[u64]) {
         }
         Kind::SiteLoss => start_both(site),
         Kind::PowerCut => cluster.known().into_iter().for_each(start_both),
-        Kind::ServerDisk(_) => servers.set_disk_fault(site, None),
+        Kind::ServerDisk(_) => {
+            let lasting = scene.faults.0.borrow().iter().find_map(|(key, other)| match other.fault.kind {
+                Kind::ServerDisk(fault) if *key != number && other.sites[0] == site => Some(fault),
+                _ => None,
+            });
+            servers.set_disk_fault(site, lasting);
+        }
         Kind::HostDisk => {
             servers.set_disk_fault(site, None);
             cluster.disk(site).set_full(false);

@@ -199,7 +199,7 @@ async fn add_lifetimes(
         match time {
             Value::Number(-1) => {}
             Value::Number(at @ 0..) => {
-                batch.push(cmd!["HPEXPIREAT", part, at.to_string(), "FIELDS", "1", field])
+                batch.push(cmd!["HPEXPIREAT", part, at.to_string(), "FIELDS", "1", field]);
             }
             _ => batch.push(cmd!["HDEL", part, field]),
         }

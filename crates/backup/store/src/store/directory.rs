@@ -90,7 +90,7 @@ impl Medium for Directory {
         self.run(move |_| {
             match existing(File::create(&partial)) {
                 // A volume that forbids deletions keeps it, and listings skip it.
-                Ok(_) => Ok(fs::remove_file(partial).unwrap_or_default()),
+                Ok(_) => fs::remove_file(partial).or(Ok(())),
                 Err(error) if error.kind() == ErrorKind::PermissionDenied => {
                     Err(io::Error::other(format!("this user may not write into {name}{SHARING_HINT}")))
                 }

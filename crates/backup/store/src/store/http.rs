@@ -94,7 +94,7 @@ impl Http {
             stream = Box::new(connector.connect(name, stream).await.map_err(failed)?);
         }
         let (sender, driver) =
-            http1::handshake(hyper_util::rt::TokioIo::new(stream)).await.map_err(broken)?;
+            http1::handshake(hyper_util::rt::TokioIo::new(stream)).await.map_err(|error| broken(&error))?;
         Ok(Connection { uri: uri.clone(), sender, _driver: primacy_runtime::spawn(driver) })
     }
 
@@ -112,15 +112,16 @@ impl Http {
             request.headers_mut().insert(CONTENT_LENGTH, length.into());
         }
         *request.uri_mut() = uri.path_and_query().map(ToString::to_string).unwrap_or_default().parse()?;
-        connection.sender.ready().await.map_err(broken)?;
-        let (head, mut body) = connection.sender.send_request(request).await.map_err(broken)?.into_parts();
+        connection.sender.ready().await.map_err(|error| broken(&error))?;
+        let (head, mut body) =
+            connection.sender.send_request(request).await.map_err(|error| broken(&error))?.into_parts();
         let mut bytes = Vec::with_capacity(OBJECT_BYTES_MAX.min(body.size_hint().lower() as usize));
         while bytes.len() <= OBJECT_BYTES_MAX {
             let Some(frame) = body.frame().await else {
                 self.idle.lock().push((now(), connection));
                 break;
             };
-            bytes.extend_from_slice(&frame.map_err(broken)?.into_data().unwrap_or_default());
+            bytes.extend_from_slice(&frame.map_err(|error| broken(&error))?.into_data().unwrap_or_default());
         }
         if !head.status.is_success() {
             let Refusal { code, message } = quick_xml::de::from_reader(&bytes[..]).unwrap_or_default();
@@ -148,6 +149,6 @@ impl HttpConnector for Http {
     }
 }
 
-fn broken(error: hyper::Error) -> Passing {
+fn broken(error: &hyper::Error) -> Passing {
     Passing::Failed(std::error::Error::source(&error).map_or_else(|| error.to_string(), ToString::to_string))
 }

@@ -40,7 +40,9 @@ impl Medium for Memory {
     }
 
     async fn delete(&self, names: Vec<String>) -> MediumResult<()> {
-        names.iter().for_each(|name| drop(self.0.lock().remove(name)));
+        for name in names {
+            self.0.lock().remove(&name);
+        }
         Ok(())
     }
 }

@@ -94,7 +94,8 @@ pub(crate) async fn report_damage(
     };
     // A store that is named by its address may have nothing to do with a node on this host.
     let has_node = !store.is_named_alone() || global.as_node.is_some() || global.endpoints != [LOCAL_NODE];
-    if !(has_node && tell.await.is_some()) && !suspects.is_empty() {
+    let is_told = has_node && tell.await.is_some();
+    if !is_told && !suspects.is_empty() {
         tracing::warn!(
             "no node was told of the unusable objects; if the cluster runs, run `primacy backup verify {group}` through a node"
         );
