@@ -57,11 +57,18 @@ async fn status_names_the_restore_that_has_the_writes_which_a_power_cut_has_lost
     b.write("SET orders 300").await;
     b.wait_stored().await;
     let names: Vec<String> = b.deployment.group.servers().map(|server| server.name().to_owned()).collect();
+    // A node that lived on would give the last write back.
+    for node in b.deployment.cluster.nodes() {
+        node.kill().unwrap();
+    }
     for name in &names {
         b.deployment.group.member(name).unwrap().kill().unwrap();
     }
     for name in &names {
         b.deployment.group.member_mut(name).unwrap().restart().await.unwrap();
+    }
+    for id in 1..=3 {
+        b.deployment.cluster.node_mut(id).unwrap().respawn().unwrap();
     }
     let d = &b.deployment;
     d.wait_settled(PATIENCE).await.unwrap();

@@ -9,7 +9,7 @@ use crate::feed::{self, Feed};
 use crate::fit::{self, Version};
 use crate::{Progress, Recipe};
 use futures::future::BoxFuture;
-use primacy_runtime::{is_simulated, sleep, spawn, timeout};
+use primacy_runtime::{Unsent, connect, is_simulated, sleep, spawn, timeout};
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::net::Ipv4Addr;
@@ -101,12 +101,13 @@ impl Scratch {
                         Ok(Ok(_)) | Err(_) => Ok(()),
                     }
                 }
-                Scratch::Server(endpoint) => match timeout(ANSWER_WITHIN, endpoint.connect()).await {
-                    Ok(connected) => {
-                        connected.map(drop).map_err(|error| format!("its scratch server is not up: {error}"))
-                    }
-                    Err(_) => Err(format!("its scratch server {} does not answer", endpoint.address)),
-                },
+                // A server that takes connections may only be busy.
+                Scratch::Server(Endpoint { address, .. }) => {
+                    connect(&address.authority(), ANSWER_WITHIN, Unsent::Forgotten)
+                        .await
+                        .map(drop)
+                        .map_err(|error| format!("its scratch server {address} is not up: {error}"))
+                }
             }
         })
     }

@@ -16,7 +16,8 @@ use bytes::Bytes;
 use primacy_backup_store::{Medium, MediumResult, Memory};
 use primacy_testbed::Workdir;
 
-pub(super) const URL: &str = "s3://vault";
+/// The testbed takes the name of a bucket for a host, and admits only loopback.
+pub(super) const URL: &str = "s3://localhost";
 
 /// What the bucket does to its requests.
 #[derive(Clone, Copy, Default)]
@@ -90,7 +91,7 @@ async fn serve(
     let (Faults { delay, refused_percent, silent_percent }, roll) =
         (shared.faults, RandomState::new().hash_one(0) % 100);
     tokio::time::sleep(if roll < silent_percent { Duration::from_mins(10) } else { delay }).await;
-    let name = uri.path().trim_start_matches("/vault").trim_start_matches('/');
+    let name = uri.path().trim_start_matches("/localhost").trim_start_matches('/');
     let (status, answer) = if roll < silent_percent + refused_percent {
         (StatusCode::SERVICE_UNAVAILABLE, "<Error><Code>SlowDown</Code></Error>".into())
     } else {
