@@ -49,6 +49,8 @@ async fn verify_cuts_the_window_and_one_database_comes_back_from_the_new_base() 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_names_the_restore_that_has_the_writes_which_a_power_cut_has_lost() {
     let mut b = BackedUp::start().await;
+    // The base for the restore test lets a standby save its data.
+    b.wait("a proven backup", |backup| backup["proven"] == true).await;
     b.write("SET orders 100").await;
     b.wait_stored().await;
     for server in b.deployment.group.servers() {
