@@ -4,7 +4,7 @@ use crate::command::{
     access, adopt, apply, approve, audit, backup, cert, check, clients, cluster, completions, demo, failback,
     failover, groups, help, history, import_sentinel, init, kafka, man, pause, primary, redis_conf,
     redis_prepare, redis_set, redis_try, release, reload, report, restore, resume, runs, serve, site, status,
-    switchover, users, watch,
+    switchover, users, wait, watch,
 };
 use crate::screen::Format;
 use clap::{ArgAction, Args, Parser, Subcommand};
@@ -102,6 +102,7 @@ pub(crate) enum Command {
     Primary(primary::PrimaryArgs),
     Clients(clients::ClientsArgs),
     Watch(watch::WatchArgs),
+    Wait(wait::WaitArgs),
     History(history::HistoryArgs),
     Switchover(switchover::SwitchoverArgs),
     Failover(failover::FailoverArgs),

@@ -48,7 +48,7 @@ fn every_command_that_changes_something_has_a_dry_run() {
     let without: Vec<_> = primacy_cli::command().get_subcommands().flat_map(without_dry_run).collect();
     assert_eq!(
         without.join(", "),
-        "demo, status, groups, primary, clients, watch, history, backup list, backup find, backup verify, \
+        "demo, status, groups, primary, clients, watch, wait, history, backup list, backup find, backup verify, \
          kafka duplicates, check, serve, cluster status, import-sentinel, completions, help, report, \
          access list, audit"
     );
@@ -68,6 +68,7 @@ fn every_documented_command_exists() {
         "status",
         "primary",
         "watch",
+        "wait",
         "switchover",
         "failover",
         "failback",

@@ -250,3 +250,31 @@ fn init_writes_the_files_that_the_simulator_runs() {
         assert_eq!(text, std::fs::read_to_string(simulated).unwrap());
     }
 }
+
+#[test]
+fn init_gives_an_arbiter_no_data_and_refuses_layouts_that_need_one_site() {
+    let init = |words: &str| {
+        let dir = tempfile::tempdir().unwrap();
+        let words = format!("init --no-tls --backup /backups --sites east=192.0.2.1,west=192.0.2.2{words}");
+        let output = primacy().args(words.split(' ')).current_dir(dir.path()).output().unwrap();
+        (dir, output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    };
+    for words in [" --arbiter north=192.0.2.3", ",north=192.0.2.3 --arbiter north"] {
+        let (dir, code, said) = init(words);
+        assert!(code == Some(0) && said.contains("it serves without a second copy"), "{said}");
+        let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap();
+        let (node, groups) = (read("north/node.toml"), read("groups.toml"));
+        assert!(node.contains("arbiter") && !node.contains("[[gate]]") && !node.contains("backup"), "{node}");
+        assert!(groups.contains("on_no_site = \"degrade\"") && !groups.contains("north"), "{groups}");
+        assert!(dir.path().join("east/redis.conf").exists() && !dir.path().join("north/redis.conf").exists());
+    }
+    for (words, remedy) in [
+        ("", "--arbiter SITE=HOST"),
+        (" --arbiter north", "--arbiter north=HOST"),
+        (",east=192.0.2.4 --arbiter north=192.0.2.3", "give east fewer than half of the hosts"),
+        (",north=192.0.2.4 --arbiter north=192.0.2.3", "a site of its own"),
+    ] {
+        let (_, code, said) = init(words);
+        assert!(code == Some(2) && said.contains(remedy), "{said}");
+    }
+}

@@ -5,14 +5,16 @@ use super::gate::{self, GateConfig};
 use super::identity::{self, OwnEntry};
 use super::kafka::{self, KafkaAccess};
 use super::section::{
-    self, Findings, Section, ValueError, duration, integer, parsed, plain_address, string, word,
+    self, Findings, Section, ValueError, boolean, duration, integer, parsed, plain_address, string, word,
 };
 use super::sentinel::{self, SentinelSection};
 use super::timings;
 use super::tls::{self, TlsMode, TlsSection};
 use super::{Problem, Problems};
 use primacy_core::upkeep::address_book::ReplicateBy;
-use primacy_core::{CollectOrdered, GroupName, GroupSpec, NodeId, Profile, SiteName, Timings};
+use primacy_core::{
+    Address, CollectOrdered, GroupName, GroupSpec, MemberSpec, NodeId, Profile, SiteName, Timings,
+};
 use primacy_tls::NodeNames;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -85,6 +87,12 @@ pub struct NodeSection {
     pub groups_file: Option<PathBuf>,
     /// What this node does when it has lost its data directory.
     pub rejoin: Rejoin,
+    /// The list of nodes that this node adds to the cluster while it leads, if any.
+    pub peers_file: Option<PathBuf>,
+    /// Whether this node only votes and observes, and gets no data of any group.
+    pub is_arbiter: bool,
+    /// The file that has the last lines of the server on this host while its start fails, if any.
+    pub server_error_file: Option<PathBuf>,
     /// What standbys are given for a source that has a name.
     pub replicate_by: ReplicateBy,
 }
@@ -133,6 +141,35 @@ pub struct Peer {
     pub site: SiteName,
     /// The address by which other nodes reach the node, `HOST:PORT`.
     pub address: String,
+}
+
+impl Peer {
+    /// Reads a `peers_file`, which has only the `[[cluster.peer]]` of a node.toml.
+    ///
+    /// # Errors
+    /// All problems of the file at once.
+    pub fn load_all(path: &Path) -> Result<Vec<Peer>, Problems> {
+        let (table, findings) = (section::read(path)?, Findings::default());
+        let root = Section::new("", &table, &findings);
+        let peers = table_of(&root, "cluster").and_then(|cluster| {
+            let peers = read_peers(&cluster);
+            cluster.finish();
+            peers
+        });
+        root.finish();
+        findings.conclude(peers)
+    }
+}
+
+impl NodeSection {
+    /// The members of a group on the host of this node. If none has that host in its address, those at its site.
+    pub fn members_beside<'a>(&self, spec: &'a GroupSpec) -> Vec<&'a MemberSpec> {
+        let host = self.advertise.parse::<Address>().map(|address| address.host).unwrap_or_default();
+        let at_site = spec.members.iter().filter(|member| member.site == self.site);
+        let (on_host, others): (Vec<_>, _) =
+            at_site.partition(|member| member.address.host.eq_ignore_ascii_case(&host));
+        if on_host.is_empty() { others } else { on_host }
+    }
 }
 
 impl NodeConfig {
@@ -202,6 +239,16 @@ impl NodeConfig {
             }
         }
         check_listeners(&findings, node.as_ref(), &gates);
+        if node.as_ref().is_some_and(|node| node.is_arbiter)
+            && !(gates.is_empty() && backup.stores.is_empty())
+        {
+            let reason = "it is true, but the data would pass through this node's gates or its backup";
+            findings.add(
+                "node.arbiter",
+                reason,
+                "remove [[gate]] and [backup] on an arbiter, or remove this key",
+            );
+        }
         let (node, cluster) = findings.conclude(node.zip(cluster))?;
         let gates = gates.into_iter().flatten().collect();
         let kafka = kafka.unwrap_or_default();
@@ -311,6 +358,9 @@ fn read_node(section: Section<'_>, base: &Path) -> Option<NodeSection> {
         .optional("replicate_by", |v| word(v, &[("ip", ReplicateBy::Ip), ("name", ReplicateBy::Name)]));
     let rejoin = section
         .optional("rejoin", |v| word(v, &[("manual", Rejoin::Manual), ("automatic", Rejoin::Automatic)]));
+    let peers_file = section.optional("peers_file", |v| path(v, base));
+    let is_arbiter = section.optional("arbiter", boolean);
+    let server_error_file = section.optional("server_error_file", |v| path(v, base));
     if let (Some(listen), None) = (listen.filter(|l| l.ip().is_unspecified()), &advertise) {
         let reason = format!("it is missing, and others cannot connect to {listen}");
         section.wrong("advertise", ValueError::new(reason, "add the address that others reach this node by"));
@@ -331,6 +381,9 @@ fn read_node(section: Section<'_>, base: &Path) -> Option<NodeSection> {
         sentinel,
         groups_file,
         rejoin: rejoin.unwrap_or(Rejoin::Manual),
+        peers_file,
+        is_arbiter: is_arbiter.unwrap_or(false),
+        server_error_file,
         replicate_by: replicate_by.unwrap_or_default(),
     })
 }
@@ -383,6 +436,19 @@ fn read_cluster(section: Section<'_>) -> Option<ClusterSection> {
     let placements = [("auto", LeaderPlacement::Auto), ("manual", LeaderPlacement::Manual)];
     let leader_placement = section.optional("leader_placement", |v| word(v, &placements));
     let leader_placement = leader_placement.unwrap_or(LeaderPlacement::Auto);
+    let peers = read_peers(&section);
+    section.finish();
+    Some(ClusterSection {
+        name: name?.to_string(),
+        profile,
+        timings,
+        stale_max,
+        leader_placement,
+        peers: peers?,
+    })
+}
+
+fn read_peers(section: &Section<'_>) -> Option<Vec<Peer>> {
     let listed = section.sections("peer");
     if section.lists_none("peer") {
         let remedy = "list the founding nodes, the same on each: [[cluster.peer]] with id, site and address";
@@ -392,11 +458,7 @@ fn read_cluster(section: Section<'_>) -> Option<ClusterSection> {
     let read = listed.into_iter().enumerate().filter_map(|(n, peer)| Some((n, read_peer(peer)?)));
     let read: Vec<(usize, Peer)> = read.collect();
     check_peers(section.findings(), &read);
-    section.finish();
-    let peers: Vec<Peer> = read.into_iter().map(|(_, peer)| peer).collect();
-    let complete = peers.len() == expected && expected > 0;
-    let name = name?.to_string();
-    complete.then_some(ClusterSection { name, profile, timings, stale_max, leader_placement, peers })
+    (read.len() == expected && expected > 0).then(|| read.into_iter().map(|(_, peer)| peer).collect())
 }
 
 fn read_peer(section: Section<'_>) -> Option<Peer> {

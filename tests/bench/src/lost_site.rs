@@ -72,6 +72,51 @@ pub(crate) fn leader_figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> 
     over_a_wan(async |wan| Ok(measure(binary, Some(&wan), &case, plan).await?.into()))
 }
 
+/// Two data centres beside an arbiter. That of the primary and that of the standby are cut off in turn.
+pub(crate) fn arbiter_figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
+    over_a_wan(async |wan| {
+        let mut options = options_over(binary, &wan, &[SETTINGS[0], SETTINGS[1], "on_no_site = \"degrade\""]);
+        options.member_sites = SITES[..2].iter().map(|site| (*site).to_owned()).collect();
+        options.cluster.arbiter = Some(SITES[2].to_owned());
+        let mut ours = PrimacyDeployment::start_with(options).await?;
+        let (mut of_primary, mut of_standby, mut lost) = (Vec::new(), Vec::new(), Vec::new());
+        for round in 0..2 * plan.cut_rounds {
+            let (primary, hits_primary) = (ours.ready().await?, round % 2 == 0);
+            let cut = usize::from((SITES[0] == site_of(&primary)) != hits_primary);
+            let loads = gate_writers(&ours, Some(&wan), &format!("arbiter-{round}"), plan).await?;
+            ours.deployment.wait_fenced_by_gates(SETTLE_DEADLINE).await?;
+            let struck = Instant::now();
+            wan.isolate(SITES[cut])?;
+            // Replies that are under way still arrive, so the outage is the longest gap.
+            let survivor = &loads[1 - cut];
+            survivor.wait_acked(survivor.ledger().acked() + WARM_UP_RECORDS, SETTLE_DEADLINE).await?;
+            let gap = survivor.ledger().longest_writer_gap(struck..Instant::now()).length();
+            wan.heal_all();
+            let ledgers = futures::future::join_all(loads.into_iter().map(Load::stop)).await;
+            let primary = ours.ready().await?;
+            let mut missing = 0;
+            for ledger in ledgers {
+                missing +=
+                    ledger.lost(&RedisAddress::new(ours.group().member(&primary)?.address())).await?.count();
+            }
+            progress!("{} is cut off: {gap:?}, {missing} lost", SITES[cut]);
+            if hits_primary { &mut of_primary } else { &mut of_standby }.push(gap.as_secs_f64() * 1e3);
+            lost.push(missing as f64);
+        }
+        let outage = |name, whose: &str, ms| {
+            let title =
+                format!("two data centres, the {whose} is silent: longest wait of a writer in the other");
+            Figure::of(name, title, "ms", ms, Goal::MedianAtMost(3_700.0))
+        };
+        let title = "two data centres, one is silent: acknowledged records lost".to_owned();
+        Ok(vec![
+            outage("lost_data_centre.primary", "primary's", of_primary)?,
+            outage("lost_data_centre.standby", "standby's", of_standby)?,
+            Figure::of("lost_data_centre.lost", title, "records", lost, Goal::MaxAtMost(0.0))?,
+        ])
+    })
+}
+
 /// The primary and its node are frozen.
 pub(crate) async fn frozen_figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     let names = ["frozen_host.outage", "frozen_host.lost"];
@@ -188,7 +233,7 @@ async fn sentinel_cost(wan: &Wan) -> Result<SiteCost> {
     count(&mut peer, &old, loads, outages).await
 }
 
-/// Writers at each site, which use its gate.
+/// Writers at each site with a member, which use its gate.
 pub(crate) async fn gate_writers(
     ours: &PrimacyDeployment,
     wan: Option<&Wan>,
@@ -196,7 +241,7 @@ pub(crate) async fn gate_writers(
     plan: &Plan,
 ) -> Result<Vec<Load>> {
     let mut loads = Vec::new();
-    for site in SITES {
+    for site in SITES.into_iter().take(ours.group().servers().count()) {
         let options = LoadOptions {
             response_timeout: GATE_PATIENCE,
             connect_timeout: GATE_PATIENCE,

@@ -100,6 +100,8 @@ enum Subject {
     LostSite,
     /// A site that is cut off with the primary and the leader.
     LostLeader,
+    /// Either of two data centres is cut off, beside an arbiter.
+    LostDataCentre,
     /// A frozen host on one network, with `entrance = "gate"`.
     FrozenHost,
     /// Failovers and errors of such a group in ten minutes beside two busy loops.
@@ -239,6 +241,7 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::Freeze => freeze::figures(binary, plan).await,
         Subject::Cut => cut::figures(binary, plan),
         Subject::LostSite => lost_site::figures(binary, plan),
+        Subject::LostDataCentre => lost_site::arbiter_figures(binary, plan),
         Subject::LostLeader => lost_site::leader_figures(binary, plan),
         Subject::FrozenHost => Box::pin(lost_site::frozen_figures(binary, plan)).await,
         Subject::BusyLoops => lost_site::busy_figures(binary, plan),

@@ -29,7 +29,9 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
     let mut closed = options(binary, &[]);
     closed.cluster.tls = true;
     let mut sides: [PrimacyDeployment; 2] =
-        try_join(PrimacyDeployment::start_with(closed), PrimacyDeployment::start(binary, &[])).await?.into();
+        Box::pin(try_join(PrimacyDeployment::start_with(closed), PrimacyDeployment::start(binary, &[])))
+            .await?
+            .into();
     let (rate, time) = (("1/s", Goal::RatioAtLeast(0.9)), ("ms", Goal::RatioAtMost(1.1)));
     let mut figures = Vec::new();
     for (work, rounds, name, title, (unit, goal)) in [

@@ -103,6 +103,7 @@ impl Setup {
             address: me.address,
             cluster: "simulated".to_owned(),
             founding,
+            needs_all_founders: false,
             timings: TIMINGS,
             data_dir: PathBuf::new(),
             snapshot_every: self.snapshot_every,

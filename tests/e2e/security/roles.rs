@@ -29,7 +29,7 @@ const ROUTES: [(Who, &str); 10] = [
     (Who::Node, "Restores/PlanRestoreHere Restores/ReportRestore Backups/AskRecorderHere"),
     (Who::Operator, "Backups/AskRecorder"),
     (Who::Node, "Series/CopySeries Site/ReportBackups Site/RecordRead"),
-    (Who::Plain, "/primary/{group} /standby/{group} /ready/{group} /healthz /readyz"),
+    (Who::Plain, "/primary/{group} /standby/{group} /ready/{group} /gate /gate/{group} /healthz /readyz"),
     (
         Who::Viewer,
         "/metrics /v1/status Directory/GetPrimary Directory/ListGroups Directory/Watch Admin/History Admin/Status \

@@ -24,10 +24,24 @@ pub struct Hosts {
 impl Hosts {
     /// Runs a test when east, north and west are set up.
     pub fn run(flags_of_init: &str, test: impl AsyncFnOnce(Hosts) + Send) {
+        Hosts::after_init(
+            &format!("--sites east=$east,north=$north,west=$west {flags_of_init}"),
+            async |mut hosts| {
+                for site in &HOSTS[..3] {
+                    hosts.set_up(site, site).await;
+                }
+                hosts.whole("east", 3).await;
+                test(hosts).await;
+            },
+        );
+    }
+
+    /// Runs a test when `primacy init` has written its files, and no host runs yet.
+    pub fn after_init(flags: &str, test: impl AsyncFnOnce(Hosts) + Send) {
         let options =
             WanOptions { sites: HOSTS.map(str::to_owned).to_vec(), ..WanOptions::with_rtt(Duration::ZERO) };
         Wan::run(&options, async |wan| {
-            let mut hosts = Hosts { running: BTreeMap::new(), wan, dir: Workdir::create().unwrap() };
+            let hosts = Hosts { running: BTreeMap::new(), wan, dir: Workdir::create().unwrap() };
             let bin = hosts.dir.subdir("bin").unwrap();
             fs::write(bin.join("systemctl"), include_str!("systemctl.sh")).unwrap();
             fs::set_permissions(bin.join("systemctl"), fs::Permissions::from_mode(0o755)).unwrap();
@@ -36,17 +50,7 @@ impl Hosts {
             {
                 symlink(program, bin.join(name)).unwrap();
             }
-            hosts
-                .ok(
-                    OPERATOR,
-                    &format!("primacy init --sites east=$east,north=$north,west=$west {flags_of_init}"),
-                )
-                .await;
-            for site in &HOSTS[..3] {
-                hosts.boot(site).await;
-                hosts.ok(site, &format!("{site}/setup")).await;
-            }
-            hosts.whole("east", 3).await;
+            hosts.ok(OPERATOR, &format!("primacy init {flags}")).await;
             test(hosts).await;
         })
         .unwrap();
@@ -78,6 +82,12 @@ impl Hosts {
         }
         self.running.insert(host, Process::start_at(self.wan.host(host).ok(), &spec).unwrap());
         eventually("the host to boot", async || Ok(fs::remove_file(dir.join("booted"))?)).await;
+    }
+
+    /// Boots a new host, and installs that directory of `primacy init` on it.
+    pub async fn set_up(&mut self, host: &'static str, directory: &str) {
+        self.boot(host).await;
+        self.ok(host, &format!("{directory}/setup")).await;
     }
 
     pub fn power_off(&mut self, host: &str) {

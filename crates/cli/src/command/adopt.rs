@@ -9,6 +9,7 @@ use crate::show::adoption::{AdoptionOutcome, AdoptionReport, in_group};
 use crate::show::apply::ProblemReport;
 use clap::Args;
 use primacy_config::Secret;
+use primacy_core::decide::check::stops_with_one_site;
 use primacy_core::{Address, DEFAULT_USER, GroupSpec};
 use primacy_redis::adoption::{Adoption, Record};
 use primacy_wire::note::Note;
@@ -131,6 +132,7 @@ async fn plan(
             Adoption { known, admin_password: admin_password.as_ref().map(Secret::expose), file_options };
         let plan = servers.plan_adoption(&adoption, record).await;
         report.add(spec, &plan);
+        report.notes.extend(stops_with_one_site(spec).map(|finding| format!("{}: {finding}", spec.name)));
         if known != Some(spec) {
             report.steps.push(format!(
                 "{} the group {}",
@@ -175,8 +177,10 @@ async fn carry_out<'a>(
             applied.as_ref().map_or_else(|failure| failure.exit == Exit::Unknown, |a| a.problems.is_empty());
         let lines = adoption::accepted(applied?)?.changes.into_iter().flat_map(|change| change.lines);
         // The report has its own words for Sentinels and for files.
+        let told = report.notes.clone();
         report.notes.extend(lines.filter_map(|line| match Note::read(&line)? {
             Note::Sentinel(_) | Note::FenceUnproven(_) => None,
+            Note::Other(text) if told.iter().any(|note| note.ends_with(text)) => None,
             Note::Other(text) => Some(text.to_owned()),
         }));
         for part in parts.iter().filter(|part| part.plan.primary.is_some()) {

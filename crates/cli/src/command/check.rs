@@ -3,7 +3,7 @@ use crate::screen::Screen;
 use crate::show::apply::{FileReport, problem_reports, problems_text};
 use clap::Args;
 use primacy_config::{GroupsFile, Hook, NodeConfig, Problem, Problems};
-use primacy_core::decide::check::blocks_under_load;
+use primacy_core::decide::check::{blocks_under_load, stops_with_one_site};
 use primacy_core::view::SafetyTimes;
 use primacy_core::{Address, GroupSpec};
 use primacy_tls::Unusable;
@@ -73,7 +73,8 @@ pub(crate) fn run(args: &CheckArgs, screen: Screen) -> Result<(), Failure> {
     }
     if let Some((path, loaded)) = groups {
         let note = |spec: &GroupSpec| Some(format!("{}: {}", spec.name, blocks_under_load(spec, &times)?));
-        let notes = loaded.iter().flatten().filter_map(note).collect();
+        let stops = |spec: &GroupSpec| Some(format!("{}: {}", spec.name, stops_with_one_site(spec)?));
+        let notes = loaded.iter().flatten().flat_map(|spec| [note(spec), stops(spec)]).flatten().collect();
         let warnings = sites.into_iter().chain(loaded.iter().flatten().filter_map(translation_behind_gates));
         let warnings: Vec<Problem> = warnings.collect();
         wrong.extend(report(path, loaded.err(), &warnings, notes, screen)?);

@@ -101,7 +101,7 @@ pub(crate) struct TransferArgs {
 }
 
 /// Parses the id of a node, also as the tables print it: `n3`.
-fn node_id(text: &str) -> Result<u64, &'static str> {
+pub(super) fn node_id(text: &str) -> Result<u64, &'static str> {
     let id = text.strip_prefix('n').unwrap_or(text).parse().ok().filter(|id| *id > 0);
     id.ok_or("the id of a node is a number from 1 on, such as 3 or n3; primacy cluster status lists them")
 }

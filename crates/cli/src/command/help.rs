@@ -12,7 +12,7 @@ Begin   demo                               see it work on this machine
         init                               write the files for your hosts
         status                             see how things are, and what to do
 Look    groups, primary, clients           what serves, and who is connected
-        watch, history                     what happens, and what happened
+        watch, wait, history               what happens, and what happened
 Act     switchover, failover, failback     change the primary of a group
         evacuate, return                   move a site's primaries away and back
         pause, resume                      stop and restart automatic action

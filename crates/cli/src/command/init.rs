@@ -1,6 +1,7 @@
 pub(super) mod backup;
 pub(super) mod hosts;
 mod kafka;
+mod layout;
 
 use super::dry_run::{self, DryRun};
 use crate::args::duration;
@@ -9,10 +10,10 @@ use crate::screen::Screen;
 use crate::screen::units::millis;
 use crate::show::access::ChangedReport;
 use clap::{Args, ValueEnum};
+use layout::{Host, Layout};
 use primacy_config::GroupsFile;
 use primacy_core::decide::check::forecast;
 use primacy_core::{Address, Profile, Rpo, SiteName, Timings};
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -23,6 +24,7 @@ use std::time::Duration;
 #[derive(Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy init --sites east=10.0.0.1,north=10.0.1.1,west=10.0.2.1
+  primacy init --sites east=10.0.0.1,west=10.0.2.1 --arbiter north=10.0.1.1
   primacy init --scenario trading --sites east=10.0.0.1,north=10.0.1.1,west=10.0.2.1
   primacy init --rto 10s --rpo 1s --rtt 40ms --sites east=10.0.0.1,north=10.0.1.1,west=10.0.2.1")]
 pub(crate) struct InitArgs {
@@ -34,9 +36,16 @@ pub(crate) struct InitArgs {
     #[arg(long, requires = "scenario")]
     kafka: bool,
 
-    /// Three sites or more, the main one first, each with the host of its node and servers
+    /// Three sites or more, the main one first, each with the host of its node and servers; name a site twice for two hosts
     #[arg(long, value_name = "SITE=HOST,...", value_delimiter = ',', value_parser = site, required = true)]
     sites: Vec<(SiteName, Address)>,
+
+    /// A site that gets a node and no data, as beside two data centres; with its host, unless --sites has that
+    #[arg(long, value_name = "SITE[=HOST]", value_parser = site_or_host)]
+    arbiter: Option<(SiteName, Option<Address>)>,
+
+    #[arg(skip)]
+    layout: Layout,
 
     /// The longest time without writes
     #[arg(long, value_name = "DURATION", value_parser = duration, requires = "rpo")]
@@ -86,6 +95,8 @@ enum Scenario {
 /// The ports of the first Redis group. Each further group has the next ones.
 pub(super) const SERVER_PORT: u16 = 6379;
 const GATE_PORT: u16 = 6400;
+/// The line of a group whose members are at two sites.
+pub(super) const DEGRADE_LINE: &str = "on_no_site = \"degrade\"  # one site that is left serves without a second copy; \"refuse\" stops writes then\n";
 
 pub(super) fn site(text: &str) -> Result<(SiteName, Address), String> {
     let (site, host) = text.split_once('=').ok_or("write SITE=HOST, such as east=10.0.0.1")?;
@@ -98,23 +109,21 @@ pub(super) fn site(text: &str) -> Result<(SiteName, Address), String> {
     Ok((site.parse::<SiteName>().map_err(|e| e.to_string())?, address.map_err(|e| e.to_string())?))
 }
 
-pub(crate) fn run(args: &InitArgs, screen: Screen) -> Result<(), Failure> {
-    let (names, hosts): (BTreeSet<_>, BTreeSet<_>) = args.sites.iter().cloned().unzip();
-    if names.len().min(hosts.len()) < args.sites.len().max(3) {
-        return Err(Failure::usage("a majority must survive the loss of a site")
-            .remedy("name three different sites or more, each with its own host"));
+pub(super) fn site_or_host(text: &str) -> Result<(SiteName, Option<Address>), String> {
+    if text.contains('=') {
+        return site(text).map(|(site, at)| (site, Some(at)));
     }
-    if names.iter().any(|name| name.as_str() == "admin") {
-        return Err(
-            Failure::usage("the directory admin is for the authority").remedy("give that site another name")
-        );
-    }
+    Ok((text.parse::<SiteName>().map_err(|error| error.to_string())?, None))
+}
+
+pub(crate) fn run(args: InitArgs, screen: Screen) -> Result<(), Failure> {
+    let args = &InitArgs { layout: Layout::new(&args.sites, args.arbiter.as_ref())?, ..args };
     if args.kafka && args.scenario != Some(Scenario::ActiveActive) {
         return Err(Failure::usage("--kafka is for the scenario active-active")
             .remedy("remove --kafka; the scenario smart-city has one Kafka group"));
     }
     let sites_max = usize::from(GATE_PORT - SERVER_PORT);
-    if args.scenario == Some(Scenario::ActiveActive) && names.len() > sites_max {
+    if args.scenario == Some(Scenario::ActiveActive) && args.layout.data_sites().count() > sites_max {
         return Err(Failure::usage("the ports of the servers would reach those of the gates")
             .remedy(format!("name at most {sites_max} sites")));
     }
@@ -173,7 +182,7 @@ impl InitArgs {
             Some(Scenario::Recommendation | Scenario::ModelServing) | None => "features",
             Some(Scenario::SmartCity) => "devices",
             Some(Scenario::ActiveActive) => {
-                return self.sites.iter().map(|(site, _)| format!("users-{site}")).collect();
+                return self.layout.data_sites().map(|host| format!("users-{}", host.site)).collect();
             }
         };
         vec![name.to_owned()]
@@ -191,9 +200,9 @@ impl InitArgs {
             humantime::format_duration(self.rto.unwrap_or(Duration::from_secs(seconds))),
             self.rpo.unwrap_or(rpo),
         );
-        let durability = if rpo.is_zero()
-            || matches!(rpo, Rpo::Ms(ms) if Duration::from_millis(ms) <= self.rtt)
-        {
+        let is_held = rpo.is_zero() || matches!(rpo, Rpo::Ms(ms) if Duration::from_millis(ms) <= self.rtt);
+        let alone = if is_held && self.layout.data_sites().count() < 3 { DEGRADE_LINE } else { "" };
+        let durability = if is_held {
             "\"site\"   # a gate holds each reply until another site has the write: one round trip more"
         } else {
             "\"local\"  # replies wait for no other site; the loss of a site loses the writes on their way"
@@ -209,12 +218,12 @@ impl InitArgs {
         };
         format!(
             "# Clients write through the gate at their site, port {}. A member at each site keeps a standby when one is lost.\n\
-             [[redis]]\nname       = \"{name}\"\nrto        = \"{rto}\"\nrpo        = \"{rpo}\"\ndurability = {durability}\n\
+             [[redis]]\nname       = \"{name}\"\nrto        = \"{rto}\"\nrpo        = \"{rpo}\"\ndurability = {durability}\n{alone}\
              entrance   = \"gate\"   # no client connects to a server itself; with durability \"site\" a lost site is replaced sooner\n\
              users      = \"copy\"   # standbys get the users and passwords of the primary\n{own}{}{}",
             GATE_PORT + n,
             self.backup.group_line(),
-            self.members("redis", self.sites.len(), n, |at| format!(
+            self.members("redis", self.layout.with_data(), n, |at| format!(
                 "address  = \"{}\"",
                 at(SERVER_PORT + n)
             ))
@@ -230,11 +239,14 @@ impl InitArgs {
             Some(Scenario::SmartCity) => format!(
                 "\n# Clients bootstrap at the gates, port 9100.\n[[kafka]]\nname     = \"events\"\ntopics   = [\".*\"]\nrto      = \"30s\"\nrpo      = \"5s\"\n\
                  failover = \"automatic\"\n{}",
-                self.members("kafka", 2, 0, |at| format!("bootstrap = [\"{}\"]", at(9092)))
+                self.members("kafka", self.layout.data_sites().take(2), 0, |at| format!(
+                    "bootstrap = [\"{}\"]",
+                    at(9092)
+                ))
             ),
             Some(Scenario::ModelServing) => format!(
                 "\n# Clients call the gates, port 8400.\n[[endpoint]]\nname  = \"model\"\nrto   = \"10s\"\nafter = [\"features\"]  # an evacuation moves its data first\n{}",
-                self.members("endpoint", self.sites.len(), 0, |at| format!(
+                self.members("endpoint", self.layout.with_data(), 0, |at| format!(
                     "address  = \"{}\"\nprobe    = \"http:/healthz\"",
                     at(8000)
                 ))
@@ -253,21 +265,27 @@ impl InitArgs {
         )
     }
 
-    fn members(
+    /// The members on these hosts, at home at the site with the number `home`.
+    fn members<'a>(
         &self,
         kind: &str,
-        count: usize,
+        hosts: impl Iterator<Item = &'a Host>,
         home: u16,
         lines: impl Fn(&dyn Fn(u16) -> String) -> String,
     ) -> String {
-        let member = |(n, (site, at)): (u16, &(SiteName, Address))| {
-            let (lines, priority) =
-                (lines(&|port| Address { port, ..at.clone() }.authority()), if n == home { 100 } else { 50 });
+        let home = self.layout.data_sites().nth(home.into()).map(|host| &host.site);
+        // With equal priorities a failover stays at its site, and the first member is the home.
+        let are_equal = self.layout.has_second_hosts();
+        let mut hosts: Vec<&Host> = hosts.collect();
+        hosts.sort_by_key(|host| are_equal && Some(&host.site) != home);
+        let member = |Host { member, site, at, .. }: &Host| {
+            let lines = lines(&|port| Address { port, ..at.clone() }.authority());
+            let priority = if are_equal || Some(site) == home { 100 } else { 50 };
             format!(
-                "\n[[{kind}.member]]\nname     = \"{site}-a\"\nsite     = \"{site}\"\n{lines}\npriority = {priority}\n"
+                "\n[[{kind}.member]]\nname     = \"{member}\"\nsite     = \"{site}\"\n{lines}\npriority = {priority}\n"
             )
         };
-        (0..).zip(&self.sites).take(count).map(member).collect::<Vec<_>>().concat()
+        hosts.into_iter().map(member).collect::<Vec<_>>().concat()
     }
 
     /// Refuses an objective that these groups would miss.
@@ -307,13 +325,21 @@ impl InitArgs {
                 group.members.len(),
                 words.join(", ")
             ));
+            lines.extend(group.may_degrade().then(|| {
+                format!(
+                    "{}: writes go on after the loss of any one site, which takes no acknowledged write. While one data \
+                     centre is alone, it serves without a second copy: if it is lost too, so are those writes. To stop \
+                     writes instead, set on_no_site = \"refuse\" in groups.toml",
+                    group.name
+                )
+            }));
         }
         Ok(lines)
     }
 
-    fn node(&self, id: u32, site: &SiteName, at: &Address, profile: &str) -> String {
+    fn node(&self, id: u32, Host { site, at, is_arbiter, .. }: &Host, profile: &str) -> String {
         let any = if at.host.contains(':') { "[::]" } else { "0.0.0.0" };
-        let peers = self.sites.iter().zip(1..).map(|((site, at), id)| {
+        let peers = self.layout.0.iter().zip(1..).map(|(Host { site, at, .. }, id)| {
             format!("\n[[cluster.peer]]\nid      = {id}\nsite    = \"{site}\"\naddress = \"{at}\"\n")
         });
         let gate =
@@ -341,12 +367,15 @@ impl InitArgs {
                 String::new()
             }
         };
-        let gates: String = redis.chain([more]).collect();
+        let (role, backup, gates) = if *is_arbiter {
+            ("arbiter   = true  # votes and observes, and gets no data\n", String::new(), String::new())
+        } else {
+            ("", self.backup.node_lines(), redis.chain([more]).collect())
+        };
         let passwords = self.redis_groups().into_iter().map(|group| {
             format!("\n[[passwords.{group}.user]]\nname          = \"default\"\npassword_file = \"app.password\"\n")
         });
         let passwords = passwords.collect::<Vec<_>>().concat();
-        let backup = self.backup.node_lines();
         let tls = if self.no_tls {
             String::new()
         } else {
@@ -356,7 +385,7 @@ impl InitArgs {
             )
         };
         format!(
-            "[node]\nid        = {id}\nsite      = \"{site}\"\ndata_dir  = \"/var/lib/primacy\"\nlisten    = \"{any}:7101\"\nadvertise = \"{at}\"\n\
+            "[node]\nid        = {id}\nsite      = \"{site}\"\n{role}data_dir  = \"/var/lib/primacy\"\nlisten    = \"{any}:7101\"\nadvertise = \"{at}\"\n\
              witness   = \"{any}:7102\"\nhttp      = \"{any}:7103\"\ngroups_file = \"groups.toml\"  # applied when it changes\n\
              # sentinel = \"{any}:26379\"  # for clients of Redis Sentinel\n\n\
              [sentinel]\nprimary = \"gate\"  # these clients write through a gate too\n\n\

@@ -47,6 +47,7 @@ pub(crate) mod status;
 pub(crate) mod switchover;
 mod transition;
 pub(crate) mod users;
+pub(crate) mod wait;
 pub(crate) mod watch;
 
 pub(crate) use ask::{Ask, failure_of, understood};
@@ -103,6 +104,7 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Groups(args) => groups::run(&args, &ask()?).await,
         Command::Primary(args) => primary::run(args, &ask()?).await,
         Command::Watch(args) => watch::run(args, &ask()?).await,
+        Command::Wait(args) => wait::run(&args, &ask()?).await,
         Command::Clients(args) => clients::run(args, &ask()?).await,
         Command::History(args) => history::run(args, &ask()?).await,
         Command::Switchover(args) => switchover::run(args, &ask()?).await,
@@ -123,7 +125,7 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Reload(args) => reload::run(&args, global.timeout, screen).await,
         Command::Man(args) => man::run(&args, screen),
         Command::Help(args) => help::run(&args, screen),
-        Command::Init(args) => init::run(&args, screen),
+        Command::Init(args) => init::run(args, screen),
         Command::Site(command) => Box::pin(site::run(command, global, screen)).await,
         Command::Approve(args) => approve::run(args, &ask()?).await,
         Command::Audit(args) => audit::run(args, &ask()?).await,

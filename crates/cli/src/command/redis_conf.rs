@@ -7,7 +7,7 @@ use crate::exit::Failure;
 use crate::screen::Screen;
 use clap::{Args, ValueEnum};
 use primacy_config::{Credentials, GroupsFile, NodeConfig, Secret};
-use primacy_core::{DEFAULT_USER, Execution, GroupName, GroupSpec, MemberName, MemberSpec};
+use primacy_core::{DEFAULT_USER, Execution, GroupName, GroupSpec, MemberName};
 use primacy_redis::{ConfSecrets, backup_user, require_password, with_passwords};
 use save_users::{SaveUsers, Selection};
 use std::path::{Path, PathBuf};
@@ -36,7 +36,7 @@ pub(crate) struct RedisConfArgs {
     #[arg(long, value_name = "GROUP", required_unless_present_any = ["file", "config", "apply"])]
     group: Option<String>,
 
-    /// The member; by default the only one at the site of the node that --config names
+    /// The member; by default the only one on the host of the node that --config names, or else at its site
     #[arg(long, value_name = "MEMBER", required_unless_present_any = ["config", "apply"])]
     member: Option<String>,
 
@@ -168,8 +168,7 @@ fn member_of(
     if let Some(name) = named {
         return name.parse().map_err(|error| Failure::usage(format!("--member: {error}")));
     }
-    let is_beside = |member: &&MemberSpec| config.is_some_and(|config| config.node.site == member.site);
-    match spec.members.iter().filter(is_beside).collect::<Vec<_>>()[..] {
+    match config.map(|config| config.node.members_beside(spec)).unwrap_or_default()[..] {
         [member] => Ok(member.name.clone()),
         ref all => {
             Err(Failure::usage(format!("{} has {} members at the site of this node", spec.name, all.len()))

@@ -17,15 +17,27 @@ pub(crate) struct RedisPrepareArgs {
     #[arg(value_name = "FILE")]
     conf: PathBuf,
 
+    /// Write a failure into this file and exit with 0, so that a node starts without its server
+    #[arg(long, value_name = "FILE", conflicts_with = "dry_run")]
+    error_file: Option<PathBuf>,
+
     #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(crate) fn run(args: &RedisPrepareArgs, screen: Screen) -> Result<(), Failure> {
-    let changes = primacy_redis::keep_snapshot(&args.conf, args.dry_run.execution()).map_err(|error| {
-        Failure::failed(format!("the data of {} cannot be prepared: {error}", args.conf.display()))
-            .remedy("remove the cause, and run this command again before the server starts")
-    })?;
+    let prepared = primacy_redis::keep_snapshot(&args.conf, args.dry_run.execution())
+        .map_err(|error| format!("the data of {} cannot be prepared: {error}", args.conf.display()));
+    let error = prepared.as_ref().err().map(|why| format!("{why}\n")).unwrap_or_default();
+    let is_noted = args.error_file.as_ref().is_some_and(|file| std::fs::write(file, error).is_ok());
+    let changes = match prepared {
+        Ok(changes) => changes,
+        Err(why) if is_noted => vec![why],
+        Err(why) => {
+            return Err(Failure::failed(why)
+                .remedy("remove the cause, and run this command again before the server starts"));
+        }
+    };
     if args.dry_run.is_set {
         return dry_run::show(changes, screen);
     }

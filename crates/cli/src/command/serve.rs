@@ -3,6 +3,8 @@ mod changed_tls;
 pub(super) mod copy_mark;
 pub(super) mod groups_file;
 mod passwords;
+mod peers_file;
+mod server_error;
 
 use super::refound::suspension;
 use super::reload::{Answer, Requests};
@@ -146,13 +148,16 @@ async fn serve(
     let consensus = node.consensus().clone();
     let beside = async move {
         let groups = groups_file::follow(config, reloader.problems());
+        let server_errors = server_error::follow(config, reloader.server_errors());
+        let peers = peers_file::follow(config, &consensus, reloader.problems());
         let certificates = reloader.server_certificates();
         let as_node = async {
             copy_mark::keep_until_reached(&config.node.data_dir, &consensus).await;
-            tokio::join!(certificates, groups);
+            tokio::join!(certificates, groups, peers);
         };
         tokio::join!(
             as_node,
+            server_errors,
             reload(args, config, Loader { reloader, passwords }, hang_up, requests, dry_runs),
             rejoin::join(config),
             feed_watchdog()

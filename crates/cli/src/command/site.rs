@@ -31,6 +31,7 @@ use std::time::Duration;
 #[derive(Debug, Subcommand)]
 #[command(after_long_help = "Examples:
   primacy site add south=10.0.3.1
+  primacy site add north                makes an arbiter a full site
   primacy site replace west=10.0.2.9    by another host
   primacy site replace west             at the same address
   primacy site remove south --dry-run")]
@@ -43,9 +44,9 @@ pub(crate) enum SiteCommand {
 /// Writes the directory of a new site, waits for its `setup`, and lets its node and its servers join
 #[derive(Debug, Args)]
 pub(crate) struct AddArgs {
-    /// The new site and its host
-    #[arg(value_name = "SITE=HOST", value_parser = init::site)]
-    site: (SiteName, Address),
+    /// The new site and its host, or the site of an arbiter
+    #[arg(value_name = "SITE[=HOST]", value_parser = init::site_or_host)]
+    site: (SiteName, Option<Address>),
 
     #[command(flatten)]
     options: SiteOptions,
@@ -54,8 +55,8 @@ pub(crate) struct AddArgs {
 /// Gives a site a new host, and retires the former one, whether that runs or not
 #[derive(Debug, Args)]
 pub(crate) struct ReplaceArgs {
-    /// The site, and its new host if that has another address
-    #[arg(value_name = "SITE[=HOST]", value_parser = site_or_host)]
+    /// The site, and its new host if that has another address; a second host is named as its directory, such as east-2
+    #[arg(value_name = "SITE[=HOST]", value_parser = init::site_or_host)]
     site: (SiteName, Option<Address>),
 
     /// Replace a host that `primacy site` has set up at this address, although its node runs
@@ -69,9 +70,13 @@ pub(crate) struct ReplaceArgs {
 /// Moves primaries and the leader away from a site, removes its members, and retires its node
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
-    /// The site
+    /// The site, or the directory of its second host
     #[arg(value_name = "SITE")]
     site: SiteName,
+
+    /// Remove only this node and the members on its host; this needs no directory of `primacy init`
+    #[arg(long, value_name = "ID", value_parser = super::cluster::node_id, conflicts_with = "dir")]
+    node: Option<u64>,
 
     /// Accept that two sites are left, so that the loss of either ends the majority
     #[arg(long)]
@@ -103,18 +108,16 @@ struct SiteOptions {
     emergency: Emergency,
 }
 
-fn site_or_host(text: &str) -> Result<(SiteName, Option<Address>), String> {
-    if text.contains('=') {
-        return init::site(text).map(|(site, at)| (site, Some(at)));
-    }
-    Ok((text.parse::<SiteName>().map_err(|error| error.to_string())?, None))
-}
-
 pub(crate) async fn run(command: SiteCommand, global: &Global, screen: Screen) -> Result<(), Failure> {
     let (SiteCommand::Add(AddArgs { site: (site, _), options })
     | SiteCommand::Replace(ReplaceArgs { site: (site, _), options, .. })
     | SiteCommand::Remove(RemoveArgs { site, options, .. })) = &command;
-    let directory = InitDirectory::open(&options.dir)?;
+    let directory = match &command {
+        SiteCommand::Remove(RemoveArgs { node: Some(_), .. }) => InitDirectory::default(),
+        SiteCommand::Add(_) | SiteCommand::Replace(_) | SiteCommand::Remove(_) => {
+            InitDirectory::open(&options.dir)?
+        }
+    };
     let mut login = login(global, &directory, site);
     let ask = Ask::new(&login, screen)?;
     let cluster = ClusterSnapshot::read_with_verdicts(&ask).await?;
@@ -131,18 +134,20 @@ pub(crate) async fn run(command: SiteCommand, global: &Global, screen: Screen) -
     perform::SiteChange { ask, login, options, directory, goal }.run(cluster).await
 }
 
-/// Takes from the directory what the command line does not name. The node of `site` is asked last, because it leaves.
-fn login(global: &Global, directory: &InitDirectory, site: &SiteName) -> Global {
+/// Takes from the directory what the command line does not name. The node of `name` is asked last, because it leaves.
+fn login(global: &Global, directory: &InitDirectory, name: &SiteName) -> Global {
     let mut login = global.clone();
+    if directory.present.is_empty() {
+        return login;
+    }
     login.endpoints.retain(|endpoint| endpoint != LOCAL_NODE);
     let unnamed =
         directory.present.iter().map(|host| &host.node.advertise).filter(|at| !global.endpoints.contains(at));
     login.endpoints.extend(unnamed.cloned());
-    let stays = |at: &String| {
-        directory.present.iter().any(|host| host.node.site != *site && host.node.advertise == *at)
-    };
+    let stays =
+        |at: &String| directory.present.iter().any(|host| host.name != *name && host.node.advertise == *at);
     login.endpoints.retain(|at| stays(at) || directory.all().all(|host| host.node.advertise != *at));
-    login.endpoints.extend(directory.of(site).map(|host| host.node.advertise.clone()));
+    login.endpoints.extend(directory.of(name).map(|host| host.node.advertise.clone()));
     let of_admin = |name| Some(directory.admin().join(name)).filter(|file| file.exists());
     login.ca_file = login.ca_file.or_else(|| of_admin("ca.crt"));
     if login.cert_file.is_none() && login.key_file.is_none() && login.token_file.is_none() {

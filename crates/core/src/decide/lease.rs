@@ -191,7 +191,8 @@ pub fn may_mirror(
         .and_then(|r| r.get(&node))
         .is_some_and(|r| r.running && r.epoch == primary.epoch && r.at >= view.leading_since);
     // A node that runs the mirror is not stopped for a node that has never reported to this leader.
-    let may_be_there = |id: &NodeId| !unheard(*id) && (!holds || view.heard.contains_key(id));
+    let may_be_there =
+        |id: &NodeId| !unheard(*id) && !view.arbiters.contains(id) && (!holds || view.heard.contains_key(id));
     let heard = || view.nodes.keys().copied().filter(may_be_there);
     let better = || {
         let own = rank(node);

@@ -246,6 +246,8 @@ pub struct View {
     pub cut_lines: BTreeSet<(NodeId, NodeId)>,
     /// The versions of the other nodes, as far as they have reported them.
     pub versions: BTreeMap<NodeId, NodeVersion>,
+    /// The nodes that vote and observe, and get no data of any group.
+    pub arbiters: BTreeSet<NodeId>,
     /// The nodes that are about to stop.
     pub leaving: BTreeSet<NodeId>,
     /// The sites that are evacuated, by the committed state.

@@ -33,6 +33,7 @@ impl Scene {
                 certificate_ends_at: None,
                 tls_problem: None,
                 file_problems: vec![],
+                server_error: None,
                 gates_without_group: vec![],
                 gates_of_removed_groups: vec![],
                 revoked_certificates: None,

@@ -38,6 +38,7 @@ mod stop_first;
 mod sync_standby;
 mod tail;
 mod transitions;
+mod two_data_centres;
 mod unstable;
 mod views;
 mod vouches;

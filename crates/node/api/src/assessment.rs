@@ -104,6 +104,7 @@ impl Api {
                     .filter(|end| end.since(wall()) < RENEW_BEFORE),
                 tls_problem: told.tls_problem,
                 file_problems: told.file_problems,
+                server_error: told.server_error,
                 gates_without_group: Vec::new(),
                 gates_of_removed_groups: Vec::new(),
                 revoked_certificates: told.revoked_certificates.map(|revoked| revoked.hashes),

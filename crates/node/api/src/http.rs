@@ -51,6 +51,11 @@ pub(crate) async fn serve(
         .route("/primary/{group}", get(primary))
         .route("/standby/{group}", get(standby))
         .route("/ready/{group}", get(ready))
+        .route("/gate", get(async |State(api): Node| gate(&api, None)))
+        .route(
+            "/gate/{group}",
+            get(async |State(api): Node, Path(group): Path<String>| gate(&api, Some(&group))),
+        )
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
@@ -85,7 +90,7 @@ async fn admit(
 ) -> Response {
     let identity = api.guard.identify(&origin, bearer(request.headers()));
     let mut parts = request.uri().path().split('/').skip(1);
-    if matches!(parts.next(), Some("primary" | "standby" | "ready" | "healthz" | "readyz")) {
+    if matches!(parts.next(), Some("primary" | "standby" | "ready" | "gate" | "healthz" | "readyz")) {
         let sees = |identity: Option<_>| {
             let (is_served, caller) =
                 (identity.is_some() || !api.config.is_closed(), Caller { identity, ..Caller::default() });
@@ -260,6 +265,32 @@ async fn ready(State(api): Node, Path(group): Path<String>, Query(query): Query<
             refuse(StatusCode::NOT_FOUND, format!("{group} has no member {meant}"))
         }
         None => Json(json!({ "group": group, "ready": members.keys().collect::<Vec<_>>() })).into_response(),
+    }
+}
+
+/// 200 if a gate of this node passes replies; with `name`, one to that group or Redis Cluster. While no group has a primary
+/// to lead to, no other node does better, so a node that is ready keeps its clients.
+fn gate(api: &Api, name: Option<&str>) -> Response {
+    let (own, why_unready) = (api.cluster_view.passing_gates(), super::health::unready(api));
+    let gates: Vec<(&GroupName, bool, bool)> = api.consensus.read(|state| {
+        let gates = own.iter().filter_map(|(group, passes)| {
+            let known = state.groups.get(group)?;
+            let is_meant = name
+                .is_none_or(|name| [group, known.spec.service_name()].iter().any(|it| it.as_str() == name));
+            is_meant.then(|| (group, *passes, open(known)))
+        });
+        gates.collect()
+    });
+    let passing: Vec<&str> =
+        gates.iter().filter(|(_, passes, _)| *passes).map(|(group, ..)| group.as_str()).collect();
+    let shut = gates.iter().find(|(.., is_open)| *is_open);
+    let why = why_unready.or_else(|| Some(format!("the gate to {} passes no replies", shut?.0)));
+    match (why.filter(|_| passing.is_empty() || api.cluster_view.is_leaving()), name) {
+        (Some(why), _) => refuse(StatusCode::SERVICE_UNAVAILABLE, why),
+        (None, Some(name)) if gates.is_empty() => {
+            refuse(StatusCode::NOT_FOUND, format!("this node has no gate to {name}"))
+        }
+        (None, _) => Json(json!({ "passing": passing })).into_response(),
     }
 }
 

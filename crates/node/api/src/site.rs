@@ -202,6 +202,7 @@ impl SiteService {
                 witnesses.iter().map(|(group, _)| group).chain(remote_copies.iter().map(|(group, _)| group));
             self.0.cluster_view.forget_tails(from, &kept.collect());
         }
+        self.0.cluster_view.report_arbiter(from, batch.arbiter);
         if !self.0.cluster_view.report(from, sent, &*self.0.consensus, seen, witnesses) {
             return Err(self.0.router.refuse_as_follower().into());
         }

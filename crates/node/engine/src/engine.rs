@@ -94,6 +94,7 @@ impl Engine {
         };
         let mut cluster_view = ClusterView::new(me, times);
         cluster_view.kafka = ActiveClusters::new(&config.node.data_dir);
+        cluster_view.report_arbiter(me, config.node.is_arbiter);
         let cluster_view = Arc::new(cluster_view);
         let news = Arc::new(News::default());
         let peers = Arc::new(peers);
@@ -186,6 +187,7 @@ pub fn consensus_config(config: &NodeConfig) -> Config {
         founding: founding
             .map(|p| Peer { id: p.id, site: p.site.clone(), address: p.address.clone() })
             .collect(),
+        needs_all_founders: config.node.peers_file.is_some(),
         timings: Timings {
             heartbeat: timings.heartbeat,
             election_min: timings.election_min,

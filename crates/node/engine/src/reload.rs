@@ -80,6 +80,12 @@ impl Reloader {
         Box::pin(async move { neighbours.retired.notified().await })
     }
 
+    /// Where the last error of the server on this host is noted, so that `primacy status` shows it.
+    pub fn server_errors(&self) -> impl Fn(Option<String>) + use<> {
+        let neighbours = self.neighbours.clone();
+        move |error| neighbours.note_server_error(error)
+    }
+
     /// Where the problems of this node's files are noted, so that `primacy status` shows them.
     pub fn problems(&self) -> impl Fn(&'static str, Option<String>) + use<> {
         let neighbours = self.neighbours.clone();

@@ -21,6 +21,8 @@ pub struct Config {
     /// The nodes that found the cluster, the same list on each of them. A node that is not in the list waits
     /// until the leader adds it.
     pub founding: Vec<Peer>,
+    /// Whether all of them must answer for that, instead of a majority. A silent one may belong to a cluster that exists.
+    pub needs_all_founders: bool,
     /// How fast the nodes replace a dead leader.
     pub timings: Timings,
     /// The directory of the log and the snapshots.

@@ -39,11 +39,11 @@ pub(crate) fn node_to(peer: &Peer) -> v1::RaftNode {
 /// The result of one round of questions.
 #[derive(Debug, PartialEq, Eq)]
 enum FoundingStatus {
-    /// A majority of the founding nodes answered, and there is no cluster yet.
+    /// Enough of the founding nodes answered, and there is no cluster yet.
     NoCluster,
     /// There is a cluster. Its leader will contact this node.
     ClusterExists,
-    /// No majority of the founding nodes answered.
+    /// Too few of the founding nodes answered.
     Unclear { answered: usize },
     /// The cluster has registered another data directory for this node.
     Emptied,
@@ -134,7 +134,8 @@ impl Identity {
             }
         }
         let answered = answers.len() + 1;
-        if self.config.founds() && answered > self.config.founding.len() / 2 {
+        let needed = if self.config.needs_all_founders { mine.len() } else { mine.len() / 2 + 1 };
+        if self.config.founds() && answered >= needed {
             FoundingStatus::NoCluster
         } else {
             FoundingStatus::Unclear { answered }
@@ -188,7 +189,8 @@ fn lacking(core: &Core, finding: &FoundingStatus) -> Option<String> {
     let (node, listed) = (core.node(), core.config().founding.len());
     match finding {
         FoundingStatus::Unclear { answered } if core.config().founds() => Some(format!(
-            "{answered} of the {listed} nodes that found the cluster answer; a majority is waited for"
+            "{answered} of the {listed} nodes that found the cluster answer; {} waited for",
+            if core.config().needs_all_founders { "all are" } else { "a majority is" }
         )),
         FoundingStatus::Differs { peer } => Some(format!(
             "the [[cluster.peer]] lists of nodes {node} and {peer} differ; make them the same and start both again"

@@ -39,6 +39,8 @@ pub struct ClusterOptions {
     pub name: String,
     /// One node at each of these sites, with the ids 1, 2, 3, ...
     pub sites: Vec<String>,
+    /// The site whose node is an arbiter, and so has no gate.
+    pub arbiter: Option<String>,
     /// `lan` or `wan`.
     pub profile: String,
     /// Timings that differ from the profile: `("heartbeat", "100ms")`.
@@ -97,6 +99,7 @@ impl ClusterOptions {
             sharded_gates: Vec::new(),
             env: Vec::new(),
             node_env: Vec::new(),
+            arbiter: None,
             data_dirs: Vec::new(),
             hosts: Vec::new(),
             distance: None,

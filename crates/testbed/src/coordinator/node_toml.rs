@@ -66,12 +66,13 @@ impl NodeText<'_> {
             Some(_) => Distance::front(address),
             None => address.to_owned(),
         };
-        let advertise = reached_at(address);
+        let (advertise, is_arbiter) = (reached_at(address), self.options.arbiter.as_ref() == Some(site));
         let mut text = format!(
             "[node]\nid = {id}\nsite = {site:?}\ndata_dir = {data_dir:?}\nlisten = {address:?}\nadvertise = {advertise:?}\n\
-             http = {http:?}\nwitness = {tails:?}\n{sentinel}\n[cluster]\nname = {name:?}\nprofile = {profile:?}\n",
+             http = {http:?}\nwitness = {tails:?}\n{sentinel}{arbiter}\n[cluster]\nname = {name:?}\nprofile = {profile:?}\n",
             http = self.http,
             tails = self.tails,
+            arbiter = if is_arbiter { "arbiter = true\n" } else { "" },
             sentinel = self.sentinel.map(|at| format!("sentinel = {at:?}\n")).unwrap_or_default(),
         );
         if !leader_moves {
@@ -93,7 +94,7 @@ impl NodeText<'_> {
             );
         }
         let (of_groups, sharded) = self.gates.split_at(self.gates.len() - self.options.sharded_gates.len());
-        for (index, (group, listen)) in of_groups.iter().enumerate() {
+        for (index, (group, listen)) in of_groups.iter().enumerate().filter(|_| !is_arbiter) {
             let _ = write!(text, "\n[[gate]]\ngroup = {group:?}\nlisten = {listen:?}\n");
             if let Some(lines) = self.options.gate_lines.get(index) {
                 let _ = writeln!(text, "{lines}");

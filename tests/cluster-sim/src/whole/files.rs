@@ -35,6 +35,8 @@ pub(crate) enum Entrance {
 pub(super) struct Layout {
     /// The first so many sites have a server and a gate.
     pub(super) members: u64,
+    /// Whether the other nodes are arbiters, as by `primacy init --arbiter`.
+    pub(super) has_arbiter: bool,
     pub(super) entrance: Entrance,
     pub(super) durability: Durability,
     pub(super) has_backup: bool,
@@ -44,6 +46,12 @@ pub(super) struct Layout {
     pub(super) server_line: &'static str,
     /// A further line for the group.
     pub(super) group_line: &'static str,
+}
+
+impl Layout {
+    pub(super) fn is_arbiter(self, node: u64) -> bool {
+        self.has_arbiter && node > self.members
+    }
 }
 
 /// The files of all hosts.
@@ -87,7 +95,10 @@ impl Files {
             .replace(SITES[0], site_name(node))
             .replace(&node_address(1), &node_address(node))
             .replace("/var/lib/primacy", data_dir.to_str()?);
+        let is_arbiter = self.layout.is_arbiter(node);
+        let own = format!("{own}\narbiter = {is_arbiter}");
         let (rest, gate) = rest.split_at(rest.find("[[gate]]")?);
+        let rest = if is_arbiter { &rest[..rest.find("[backup.")?] } else { rest };
         let gate = if node <= self.layout.members { gate } else { "" };
         let gate_line = if node == 2 { self.layout.gate_line } else { "" };
         // A relay of bytes sees no messages.
@@ -117,7 +128,9 @@ fn bucket() -> Location {
 }
 
 fn group(layout: Layout) -> Option<GroupSpec> {
-    let durability = format!("durability = \"{}\"\n{}\n", layout.durability.word(), layout.group_line);
+    let on_no_site = if layout.has_arbiter { "on_no_site = \"degrade\"\n" } else { "" };
+    let durability =
+        format!("durability = \"{}\"\n{on_no_site}{}\n", layout.durability.word(), layout.group_line);
     let is_left_out = |line: &str| match line.split(' ').next().unwrap_or_default() {
         "backup_store" => !layout.has_backup,
         "entrance" => layout.entrance == Entrance::Direct,

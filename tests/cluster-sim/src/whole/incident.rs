@@ -79,6 +79,12 @@ pub enum Incident {
     RecordersClockOff,
     /// Several objects of the backup are damaged, and an operator verifies it.
     ObjectsDamaged,
+    /// Beside an arbiter, the data centre of the primary is lost.
+    PrimaryLostBesideArbiter,
+    /// Beside an arbiter, the data centre of the standby is lost.
+    StandbyLostBesideArbiter,
+    /// Beside an arbiter, the node of the primary is down, and the line between the data centres fails for a while.
+    NodeDownBesideArbiter,
 }
 
 impl Incident {
@@ -246,6 +252,20 @@ impl Incident {
                         .into(),
                     Trial::None,
                 )
+            }
+            Incident::PrimaryLostBesideArbiter => {
+                layout = Layout::with_arbiter();
+                (Vec::new(), Trial::Forecast(Target::Primary, Kind::SiteLoss))
+            }
+            Incident::StandbyLostBesideArbiter => {
+                layout = Layout { has_backup: true, ..Layout::with_arbiter() };
+                (Vec::new(), Trial::Forecast(first, Kind::SiteLoss))
+            }
+            Incident::NodeDownBesideArbiter => {
+                layout = Layout::with_arbiter();
+                let cut =
+                    fault(0, Lasts::Us(6_000_000), Target::Primary, Kind::Line { to: first, one_way: false });
+                (vec![cut, fault(12_000, Lasts::UntilRepaired, Target::Primary, node_dies)], Trial::None)
             }
             Incident::BackupBehindLine => {
                 (layout.has_backup, layout.durability) = (true, Durability::Local);

@@ -96,7 +96,18 @@ impl Scene {
     /// Checks the server at `site` after one of its turns.
     pub(crate) fn look_at_server(&self, site: u64) {
         let (now_us, entrance) = (self.now_us(), self.layout.entrance);
-        self.cluster.checker().look_at_servers(now_us, &self.servers, site, entrance);
+        let mut checker = self.cluster.checker();
+        checker.look_at_servers(now_us, &self.servers, site, entrance);
+        let primary = checker.truth.group.as_ref().and_then(|group| group.primary.as_ref());
+        let mut with_data =
+            primary.into_iter().flat_map(|primary| [primary.witness, primary.copy_node]).flatten();
+        if let Some(node) = with_data.find(|node| self.layout.is_arbiter(node.0)) {
+            checker.violate(
+                "arbiter_has_no_data",
+                now_us,
+                format!("n{node} is the witness, or keeps the remote copy"),
+            );
+        }
     }
 
     fn now_us(&self) -> u64 {

@@ -39,6 +39,7 @@ impl Layout {
         let (entrance, durability) = (Entrance::Gates, Durability::Site);
         Layout {
             members,
+            has_arbiter: false,
             entrance,
             durability,
             has_backup: false,
@@ -48,10 +49,18 @@ impl Layout {
         }
     }
 
+    /// What `primacy init --arbiter` writes for two data centres.
+    pub(super) fn with_arbiter() -> Layout {
+        Layout { has_arbiter: true, ..Layout::default_for(2) }
+    }
+
     fn draw(dice: &mut Dice, nodes: u64) -> Layout {
         let members = if nodes == 3 && dice.chance(25) { 2 } else { nodes };
         let default = Layout { has_backup: dice.chance(40), ..Layout::default_for(members) };
         match dice.below(10) {
+            4.. if members < nodes && dice.chance(70) => {
+                Layout { has_backup: default.has_backup, ..Layout::with_arbiter() }
+            }
             0 | 1 => Layout {
                 entrance: Entrance::Direct,
                 durability: dice.pick(&[Durability::Async, Durability::Local, Durability::Site]),

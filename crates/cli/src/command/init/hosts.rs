@@ -1,6 +1,6 @@
 //! The files of `primacy init`: one directory for each host, and one for the administrator.
 
-use super::{InitArgs, SERVER_PORT};
+use super::{Host, InitArgs, SERVER_PORT};
 use crate::command::redis_conf::USERNAME;
 use crate::command::{cert, invalid_file, now_us};
 use crate::exit::Failure;
@@ -37,25 +37,34 @@ pub(super) fn files(args: &InitArgs, groups: &str, profile: &str) -> Result<Vec<
         file("groups.toml", groups, PUBLIC),
         file("app.password", &format!("{of_applications}\n"), SECRET),
     ];
-    for ((site, at), id) in args.sites.iter().zip(1..) {
+    for (host, id) in args.layout.0.iter().zip(1..) {
+        let dir = &host.name;
         files.extend([
-            file(&format!("{site}/node.toml"), &args.node(id, site, at, profile), PUBLIC),
-            file(&format!("{site}/groups.toml"), groups, PUBLIC),
-            file(&format!("{site}/redis.password"), &format!("{of_nodes}\n"), SECRET),
-            file(&format!("{site}/app.password"), &format!("{of_applications}\n"), SECRET),
+            file(&format!("{dir}/node.toml"), &args.node(id, host, profile), PUBLIC),
+            file(&format!("{dir}/groups.toml"), groups, PUBLIC),
+            file(&format!("{dir}/redis.password"), &format!("{of_nodes}\n"), SECRET),
+            file(&format!("{dir}/app.password"), &format!("{of_applications}\n"), SECRET),
+            setup(dir),
         ]);
-        files.extend(servers(site, &at.host, &specs, &secrets, &common)?);
+        if !host.is_arbiter {
+            files.extend(servers(dir, &host.at.host, &specs, &secrets, &common)?);
+        }
     }
-    files.extend(args.backup.files(args.sites.iter().map(|(site, _)| site))?);
+    files.extend(args.backup.files(args.layout.with_data().map(|host| &host.name))?);
     if !args.no_tls {
         files.extend(certificates(args)?);
     }
     Ok(files)
 }
 
-/// The files of the Redis servers on `host`, which all get the lines `common`, and the script that installs them.
+/// The script that installs the files of the directory `dir`.
+pub(in crate::command) fn setup(dir: &SiteName) -> File {
+    file(&format!("{dir}/setup"), include_str!("setup.sh"), 0o755)
+}
+
+/// The files of the Redis servers on `host`, which all get the lines `common`.
 pub(in crate::command) fn servers(
-    site: &SiteName,
+    dir: &SiteName,
     host: &str,
     specs: &[GroupSpec],
     secrets: &ConfSecrets,
@@ -63,18 +72,15 @@ pub(in crate::command) fn servers(
 ) -> Result<Vec<File>, Failure> {
     // A line of the operator in `common` comes later, and wins.
     let common = &format!("{APPEND_ONLY}{}", common.replace(APPEND_ONLY, ""));
-    let mut files = vec![
-        file(&format!("{site}/setup"), include_str!("setup.sh"), 0o755),
-        file(&format!("{site}/redis.conf"), common, SECRET),
-    ];
+    let mut files = vec![file(&format!("{dir}/redis.conf"), common, SECRET)];
     for spec in specs.iter().filter(|spec| spec.is_redis()) {
         for member in spec.members.iter().filter(|member| member.address.host == host) {
             let lines = redis_conf(spec, &member.name, secrets).map_err(|e| Failure::usage(e.to_string()))?;
             // One group takes the server of the package. `setup` creates one for each further group.
             files.push(match member.address.port {
-                SERVER_PORT => file(&format!("{site}/primacy.conf"), &lines, SECRET),
+                SERVER_PORT => file(&format!("{dir}/primacy.conf"), &lines, SECRET),
                 port => file(
-                    &format!("{site}/servers/{}.conf", spec.name),
+                    &format!("{dir}/servers/{}.conf", spec.name),
                     &format!("{lines}{common}port {port}\n"),
                     SECRET,
                 ),
@@ -86,14 +92,14 @@ pub(in crate::command) fn servers(
 
 pub(in crate::command) fn node_certificate(
     authority: &Authority,
-    site: &SiteName,
+    dir: &SiteName,
     id: NodeId,
     name: &str,
     host: &str,
 ) -> Result<[File; 2], Failure> {
     let hosts = BTreeSet::from([name, host, "localhost", "127.0.0.1", "::1"]);
     let hosts: Vec<String> = hosts.into_iter().map(str::to_owned).collect();
-    Ok(pair(&format!("{site}/certs/node-{id}"), &authority.issue(name, &hosts, WallTime(now_us()), YEAR)?))
+    Ok(pair(&format!("{dir}/certs/node-{id}"), &authority.issue(name, &hosts, WallTime(now_us()), YEAR)?))
 }
 
 fn pair(stem: &str, issued: &IssuedCertificate) -> [File; 2] {
@@ -111,11 +117,11 @@ fn certificates(args: &InitArgs) -> Result<Vec<File>, Failure> {
     let mut files = vec![file("admin/ca.crl", &revoked, PUBLIC)];
     files.extend(pair("admin/ca", &ca));
     files.extend(pair("admin/client-admin", &authority.issue("admin", &[], now, YEAR)?));
-    for ((site, at), id) in args.sites.iter().zip(1..) {
+    for (Host { name: dir, at, .. }, id) in args.layout.0.iter().zip(1..) {
         let name = format!("node-{id}.prod.primacy");
-        files.extend(node_certificate(&authority, site, NodeId(id), &name, &at.host)?);
-        files.push(file(&format!("{site}/certs/ca.crt"), &ca.certificate, PUBLIC));
-        files.push(file(&format!("{site}/certs/ca.crl"), &revoked, PUBLIC));
+        files.extend(node_certificate(&authority, dir, NodeId(id), &name, &at.host)?);
+        files.push(file(&format!("{dir}/certs/ca.crt"), &ca.certificate, PUBLIC));
+        files.push(file(&format!("{dir}/certs/ca.crl"), &revoked, PUBLIC));
     }
     Ok(files)
 }

@@ -1,6 +1,6 @@
 //! The Kafka groups of the scenario `active-active`: each cluster is active for one, and the standby of the other.
 
-use super::InitArgs;
+use super::{Host, InitArgs};
 
 const CLUSTERS: u16 = 2;
 
@@ -10,8 +10,9 @@ const FIRST_BROKER_PORT: u16 = 9200;
 const BROKER_PORTS: u16 = 16;
 
 pub(super) fn groups(args: &InitArgs) -> String {
-    let groups = (0..CLUSTERS).zip(&args.sites).map(|(n, (site, _))| {
-        let members = args.members("kafka", CLUSTERS.into(), n, |at| format!("bootstrap = [\"{}\"]", at(9092)));
+    let groups = (0..CLUSTERS).zip(args.layout.data_sites()).map(|(n, Host { site, .. })| {
+        let hosts = args.layout.data_sites().take(CLUSTERS.into());
+        let members = args.members("kafka", hosts, n, |at| format!("bootstrap = [\"{}\"]", at(9092)));
         // A dash would not keep the sites `us` and `us-west` apart.
         let pattern = format!("{site}.").replace('.', "[.]") + ".*";
         format!(
@@ -26,7 +27,7 @@ pub(super) fn groups(args: &InitArgs) -> String {
 
 /// `gate` writes the keys that every gate has.
 pub(super) fn gates(args: &InitArgs, host: &str, gate: impl Fn(&str, u16) -> String) -> String {
-    let gates = (0..CLUSTERS).zip(&args.sites).map(|(n, (site, _))| {
+    let gates = (0..CLUSTERS).zip(args.layout.data_sites()).map(|(n, Host { site, .. })| {
         let (common, first) =
             (gate(&format!("events-{site}"), BOOTSTRAP_PORT + n), FIRST_BROKER_PORT + n * BROKER_PORTS);
         format!("{common}ports  = \"{first}-{}\"\nannounce = \"{host}\"\n", first + BROKER_PORTS - 1)

@@ -24,6 +24,21 @@ is_here() {
     sed -n "s/^$1 *= \"\[*\([^]]*\)\]*:[0-9]*\".*/\1/p" node.toml | xargs -n 1 getent ahosts | cut -d' ' -f1 |
         grep -qxF "$(hostname -I 2>/dev/null | xargs -n 1)"
 }
+# start UNIT: enables and starts it, or fails with the end of its log. The last error of a node has its remedy.
+start() {
+    since=$(date +%s)
+    systemctl enable --quiet --now "$1" && return
+    journalctl --sync || true
+    log=$(journalctl --quiet --no-pager --output cat --since "@$since" --unit "$1" || true)
+    cause=$(printf '%s\n' "$log" | awk '/^error: / { text = $0 } /^ / && text { text = text "\n" $0 } END { print text }')
+    printf '%s\n' "${cause:-$log}" | tail -n 20 >&2
+    fail "$1 does not start; when that is mended, run this script again. Its log: journalctl -u $1"
+}
+start_node() {
+    start primacy
+    echo "The node runs. When all hosts are set up: primacy status --as-node /etc/primacy/node.toml"
+}
+
 installed=/etc/primacy/node.toml
 # The id of the node that `primacy site` replaces on this very host, which may have a new address.
 former=
@@ -42,24 +57,28 @@ fi
 # Behind a translation of addresses, no site has an address of this host.
 is_here advertise || ! is_here address || fail "this directory is for another site; copy the one for this host"
 
-server=
-for name in redis valkey; do
-    [ ! -f "/etc/$name/$name.conf" ] || server=$name
-done
-[ -n "$server" ] || fail "there is no /etc/redis/redis.conf and no /etc/valkey/valkey.conf; install Redis or Valkey first"
-unit=$server-server
-systemctl cat "$unit.service" >/dev/null 2>&1 || unit=$server
-conf=/etc/$server/$server.conf
-included=/etc/$server/primacy.conf
+# find_server: chooses Redis or Valkey, and refuses a server that may be in use.
+find_server() {
+    for name in redis valkey; do
+        [ ! -f "/etc/$name/$name.conf" ] || server=$name
+    done
+    [ -n "$server" ] || fail "there is no /etc/redis/redis.conf and no /etc/valkey/valkey.conf; install Redis or Valkey first"
+    unit=$server-server
+    systemctl cat "$unit.service" >/dev/null 2>&1 || unit=$server
+    conf=/etc/$server/$server.conf
+    included=/etc/$server/primacy.conf
 
-[ -e /etc/primacy/node.toml ] || [ ! -e "$included" ] || cmp -s primacy.conf "$included" ||
-    fail "$included is for another site or cluster; delete it, and the lines that setup has added at the end of $conf"
-# The restart below fences the server and changes its password.
-if ! grep -qxF "include $included" "$conf" && systemctl is-active --quiet "$unit"; then
-    keyspace=$("$server-cli" info keyspace 2>&1 | tr -d '\r\n')
-    [ "$keyspace" = "# Keyspace" ] ||
-        fail "$unit has data or a password, so it may be in use; take it over as /usr/share/doc/primacy/deploy/manual/adopt.md says"
-fi
+    [ -e /etc/primacy/node.toml ] || [ ! -e "$included" ] || cmp -s primacy.conf "$included" ||
+        fail "$included is for another site or cluster; delete it, and the lines that setup has added at the end of $conf"
+    # The restart below fences the server and changes its password.
+    if ! grep -qxF "include $included" "$conf" && systemctl is-active --quiet "$unit"; then
+        keyspace=$("$server-cli" info keyspace 2>&1 | tr -d '\r\n')
+        [ "$keyspace" = "# Keyspace" ] ||
+            fail "$unit has data or a password, so it may be in use; take it over as /usr/share/doc/primacy/deploy/manual/adopt.md says"
+    fi
+}
+server='' unit='' included='' is_arbiter=$(value arbiter node.toml)
+[ "$is_arbiter" = true ] || find_server
 
 # rename_member UNIT FILE INSTALLED: stops a server that was another member until now, and gives it its new lines.
 rename_member() {
@@ -91,6 +110,10 @@ done | sort | xargs -r install -m 640 -g primacy -t /etc/primacy
 if [ -d certs ] && [ ! -d /etc/primacy/certs ]; then
     install -d /etc/primacy/certs
     install -m 640 -g primacy certs/* /etc/primacy/certs/
+fi
+if [ "$is_arbiter" = true ]; then
+    start_node
+    exit
 fi
 # The service may write only where its unit says.
 store=$(sed -n 's|^url *= "\(/[^"]*\)".*|\1|p' node.toml | head -n 1)
@@ -204,17 +227,7 @@ EOF
 done
 systemctl daemon-reload
 
-# start UNIT: enables and starts it, or fails with the end of its log. The last error of a node has its remedy.
-start() {
-    since=$(date +%s)
-    systemctl enable --quiet --now "$1" && return
-    journalctl --sync || true
-    log=$(journalctl --quiet --no-pager --output cat --since "@$since" --unit "$1" || true)
-    cause=$(printf '%s\n' "$log" | awk '/^error: / { text = $0 } /^ / && text { text = text "\n" $0 } END { print text }')
-    printf '%s\n' "${cause:-$log}" | tail -n 20 >&2
-    fail "$1 does not start; when that is mended, run this script again. Its log: journalctl -u $1"
-}
-for name in "$@" primacy-passwords.path primacy; do
+for name in "$@" primacy-passwords.path; do
     start "$name"
 done
-echo "The node runs. When all hosts are set up: primacy status --as-node /etc/primacy/node.toml"
+start_node

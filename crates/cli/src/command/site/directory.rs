@@ -1,4 +1,5 @@
-//! The directory of `primacy init`: `SITE/` for the host of each site, and `former/SITE-ID/` for those before.
+//! The directory of `primacy init`: `SITE/` for the host of each site, `SITE-2/` for a second one, and `former/NAME-ID/`
+//! for those before.
 
 use super::host_of;
 use crate::command::cert::{self, unwritten};
@@ -6,7 +7,7 @@ use crate::command::init::hosts::{self, File, PUBLIC};
 use crate::command::{invalid_file, now_us};
 use crate::exit::Failure;
 use primacy_config::{NodeConfig, NodeSection, Peer, read_text, rewrite};
-use primacy_core::{GroupSpec, Settings, SiteName, WallTime};
+use primacy_core::{GroupSpec, NodeId, Settings, SiteName, WallTime};
 use primacy_tls::NodeNames;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,15 +20,19 @@ const JOINED: &str = ".joined";
 /// A new directory is written here first, so that an interruption leaves no half of one.
 const DRAFT: &str = ".draft";
 
+/// The default has no hosts, and stands for a deployment without such a directory.
+#[derive(Default)]
 pub(super) struct InitDirectory {
     pub(super) path: PathBuf,
     pub(super) present: Vec<HostDirectory>,
     pub(super) former: Vec<HostDirectory>,
     /// Two commands must not choose the same id.
-    lock: fs::File,
+    lock: Option<fs::File>,
 }
 
 pub(super) struct HostDirectory {
+    /// The name that the directory has, or had while it was a present one.
+    pub(super) name: SiteName,
     pub(super) path: PathBuf,
     pub(super) node: NodeSection,
     pub(super) names: NodeNames,
@@ -53,16 +58,21 @@ impl InitDirectory {
         // Some network file systems have no locks.
         let _ = lock.lock();
         let mut present = hosts_in(path)?;
-        present.retain(|host| host.path.ends_with(host.node.site.as_str()));
+        present.retain(|host| host.path.ends_with(host.name.as_str()));
         if present.is_empty() {
             return Err(foreign());
         }
-        Ok(InitDirectory { path: path.to_owned(), present, former: hosts_in(&path.join(FORMER))?, lock })
+        Ok(InitDirectory {
+            path: path.to_owned(),
+            present,
+            former: hosts_in(&path.join(FORMER))?,
+            lock: Some(lock),
+        })
     }
 
     pub(super) fn unlock(&self) {
         // The directory may never have been locked.
-        let _ = self.lock.unlock();
+        let _ = self.lock.as_ref().map(fs::File::unlock);
     }
 
     pub(super) fn admin(&self) -> PathBuf {
@@ -73,28 +83,34 @@ impl InitDirectory {
         self.present.iter().chain(&self.former)
     }
 
-    pub(super) fn of(&self, site: &SiteName) -> Option<&HostDirectory> {
-        self.present.iter().find(|host| host.node.site == *site)
+    pub(super) fn of(&self, name: &SiteName) -> Option<&HostDirectory> {
+        self.present.iter().find(|host| host.name == *name)
     }
 
-    /// Writes the directory of a site.
-    pub(super) fn write(&self, site: &SiteName, files: &[File]) -> Result<(), Failure> {
+    /// The name of a node's directory. A node without one counts as the first host of its site.
+    pub(super) fn name_of<'a>(&'a self, node: &'a Peer) -> &'a SiteName {
+        self.all().find(|host| host.node.id == node.id).map_or(&node.site, |host| &host.name)
+    }
+
+    /// Writes the directory of a host.
+    pub(super) fn write(&self, name: &SiteName, files: &[File]) -> Result<(), Failure> {
         let draft = self.path.join(DRAFT);
         // Only an interruption leaves one.
         let _ = fs::remove_dir_all(&draft);
         hosts::write(&draft, files)?;
-        self.install(site, &draft.join(site.as_str()))?;
+        self.install(name, &draft.join(name.as_str()))?;
         fs::remove_dir(&draft).map_err(|error| unwritten(&draft, &error))
     }
 
-    /// Makes `from` the directory of a site.
-    pub(super) fn install(&self, site: &SiteName, from: &Path) -> Result<(), Failure> {
-        self.set_aside(site)?;
-        rename(from, &self.path.join(site.as_str()))
+    /// Makes `from` the directory of a host.
+    pub(super) fn install(&self, name: &SiteName, from: &Path) -> Result<(), Failure> {
+        self.set_aside(name)?;
+        rename(from, &self.path.join(name.as_str()))
     }
 
-    pub(super) fn set_aside(&self, site: &SiteName) -> Result<(), Failure> {
-        self.of(site).map_or(Ok(()), |host| rename(&host.path, &self.path.join(former_path(&host.peer()))))
+    pub(super) fn set_aside(&self, name: &SiteName) -> Result<(), Failure> {
+        self.of(name)
+            .map_or(Ok(()), |host| rename(&host.path, &self.path.join(former_path(name, host.node.id))))
     }
 
     /// Gives a node that was installed by hand a former directory. Nothing else names it after its removal.
@@ -107,8 +123,11 @@ impl InitDirectory {
             node,
             std::slice::from_ref(node),
         );
-        hosts::write(&self.path, &[hosts::file(&format!("{}/node.toml", former_path(node)), &text, PUBLIC)])
-            .map(drop)
+        hosts::write(
+            &self.path,
+            &[hosts::file(&format!("{}/node.toml", former_path(&node.site, node.id)), &text, PUBLIC)],
+        )
+        .map(drop)
     }
 
     /// The text of groups.toml for these groups.
@@ -161,8 +180,17 @@ pub(super) fn read(file: &Path) -> Result<String, Failure> {
     read_text(file).map_err(|error| Failure::usage(format!("{} cannot be read: {error}", file.display())))
 }
 
-fn former_path(node: &Peer) -> String {
-    format!("{FORMER}/{}-{}", node.site, node.id)
+fn former_path(name: &SiteName, id: NodeId) -> String {
+    format!("{FORMER}/{name}-{id}")
+}
+
+/// The site, unless the directory at `path` is that of a further host.
+fn name_in(path: &Path, node: &NodeSection) -> SiteName {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let is_former = path.parent().is_some_and(|parent| parent.ends_with(FORMER));
+    let name = name.strip_suffix(&format!("-{}", node.id)).filter(|_| is_former).unwrap_or(&name);
+    let number = name.strip_prefix(&format!("{}-", node.site)).and_then(|number| number.parse::<u8>().ok());
+    number.and_then(|_| name.parse().ok()).unwrap_or_else(|| node.site.clone())
 }
 
 /// The host directories in `dir`, in the order of their node ids.
@@ -178,7 +206,7 @@ fn hosts_in(dir: &Path) -> Result<Vec<HostDirectory>, Failure> {
                 .into_iter()
                 .find(|(mark, _)| path.join(mark).exists())
                 .map_or(HostStage::Original, |(_, stage)| stage);
-            hosts.push(HostDirectory { path, node, names, stage });
+            hosts.push(HostDirectory { name: name_in(&path, &node), path, node, names, stage });
         }
     }
     hosts.sort_by_key(|host| host.node.id);

@@ -14,29 +14,45 @@ use primacy_core::{Address, GroupSpec, MemberName, MemberSpec, NodeId, Probe, Si
 use primacy_redis::{ApplicationUsers, ConfSecrets};
 use std::collections::BTreeSet;
 
+/// What a new host gets besides its node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum HostRole {
+    /// Servers and gates.
+    Full,
+    /// Nothing.
+    Arbiter,
+}
+
 /// Gives the goal a new node on `host`. Writes nothing.
 pub(super) fn complete(
     mut goal: Goal,
     host: &str,
+    role: HostRole,
     directory: &InitDirectory,
     cluster: &ClusterSnapshot,
 ) -> Result<Goal, Failure> {
     let servers =
         |of: &HostDirectory| cluster.members().filter(|member| member.address.host == of.host()).count();
-    let models = || directory.all().filter(|of| of.path.join("redis.conf").exists());
+    let models = || {
+        directory.all().filter(|of| match role {
+            HostRole::Full => of.path.join("redis.conf").exists(),
+            HostRole::Arbiter => of.node.is_arbiter,
+        })
+    };
     let fullest = models()
         .max_by_key(|of| servers(of))
         .ok_or_else(|| unsupported("no directory of a site has a redis.conf"))?;
-    let model = models().find(|of| of.node.site == goal.site).unwrap_or(fullest);
+    let model = models().find(|of| of.name == goal.name).unwrap_or(fullest);
     let ids = directory.all().map(|of| of.node.id).chain(cluster.peers().map(|node| node.id));
     let id = NodeId(ids.chain(cluster.settings.retired_nodes.iter().copied()).max().map_or(1, |id| id.0 + 1));
     let address = Address { host: host.to_owned(), port: model.node.listen.port(), tls: false }.authority();
     let node = Peer { id, site: goal.site.clone(), address };
     goal.node = Some(node.clone());
     let name = unused_name(&goal.site, directory, cluster)?;
-    let is_new_site = cluster.members().all(|member| member.site != goal.site);
-    for spec in cluster.groups.iter().map(|group| &group.spec) {
-        let like = if is_new_site { standby_like(spec, &fullest.host()) } else { predecessor(&goal, spec)? };
+    let is_new_host = cluster.members().all(|member| member.site != goal.site)
+        || (goal.name != goal.site && directory.of(&goal.name).is_none());
+    for spec in cluster.groups.iter().map(|group| &group.spec).filter(|_| role == HostRole::Full) {
+        let like = if is_new_host { standby_like(spec, &fullest.host()) } else { predecessor(&goal, spec)? };
         let Some(like) = like else { continue };
         if spec.shard().is_some() {
             return Err(unsupported(&format!(
@@ -55,7 +71,7 @@ pub(super) fn complete(
         };
         goal.members.insert(spec.name.clone(), member);
     }
-    if goal.members.values().all(|member| member.address.port != SERVER_PORT) {
+    if role == HostRole::Full && goal.members.values().all(|member| member.address.port != SERVER_PORT) {
         return Err(unsupported(&format!("`setup` needs a member on the port {SERVER_PORT} of the host")));
     }
     goal.directory = Some(NextDirectory::New(files(&goal, &node, model, directory, cluster)?));
@@ -133,12 +149,14 @@ fn files(
     directory: &InitDirectory,
     cluster: &ClusterSnapshot,
 ) -> Result<Vec<File>, Failure> {
-    let (site, host) = (&goal.site, super::host_of(&node.address));
+    let (site, dir, host) = (&goal.site, &goal.name, super::host_of(&node.address));
     let of_model = |name| read(&model.path.join(name));
     let specs: Vec<GroupSpec> = cluster.groups.iter().map(|group| goal.final_spec(&group.spec)).collect();
     // The new node takes the members of a site that it does not list from the cluster, and those may be about to change.
     let is_joining = |peer: &Peer| {
-        directory.of(&peer.site).is_some_and(|of| of.node.id == peer.id && of.stage == HostStage::Joining)
+        directory
+            .of(directory.name_of(peer))
+            .is_some_and(|of| of.node.id == peer.id && of.stage == HostStage::Joining)
     };
     let mut peers: Vec<Peer> =
         cluster.peers().filter(|peer| peer.site != *site && !is_joining(peer)).collect();
@@ -148,34 +166,37 @@ fn files(
     let password = model.path.join("redis.password");
     let password = Secret::load(&password).map_err(|problems| invalid_file(&password, &problems))?;
     let secrets = ConfSecrets { username: USERNAME.to_owned(), password: Some(password.expose().into()) };
-    let mut common = of_model("redis.conf")?;
-    if specs.iter().filter(|spec| spec.is_redis()).all(GroupSpec::copies_users) {
-        common = without_users(&common);
+    let mut files = vec![hosts::setup(dir)];
+    if !model.node.is_arbiter {
+        let mut common = of_model("redis.conf")?;
+        if specs.iter().filter(|spec| spec.is_redis()).all(GroupSpec::copies_users) {
+            common = without_users(&common);
+        }
+        files.extend(hosts::servers(dir, &host, &specs, &secrets, &common)?);
     }
-    let mut files = hosts::servers(site, &host, &specs, &secrets, &common)?;
     files.extend([
         file(
-            &format!("{site}/node.toml"),
+            &format!("{dir}/node.toml"),
             &rewrite::node(&of_model("node.toml")?, &model.node, node, &peers),
             PUBLIC,
         ),
-        file(&format!("{site}/groups.toml"), &directory.groups_text(&specs, &cluster.settings)?, PUBLIC),
-        file(&format!("{site}/redis.password"), &of_model("redis.password")?, SECRET),
-        file(&format!("{site}/{JOINING}"), "", PUBLIC),
+        file(&format!("{dir}/groups.toml"), &directory.groups_text(&specs, &cluster.settings)?, PUBLIC),
+        file(&format!("{dir}/redis.password"), &of_model("redis.password")?, SECRET),
+        file(&format!("{dir}/{JOINING}"), "", PUBLIC),
     ]);
     for name in
         ["app.password", "app.password.old", "redis.password.old"].into_iter().chain(backup::HOST_FILES)
     {
         if model.path.join(name).exists() {
-            files.push(file(&format!("{site}/{name}"), &of_model(name)?, SECRET));
+            files.push(file(&format!("{dir}/{name}"), &of_model(name)?, SECRET));
         }
     }
     if model.path.join("certs").exists() {
         let authority = cert::authority_in(directory.admin())
             .map_err(|failure| failure.remedy("put ca.crt and ca.key of `primacy init` back there"))?;
-        files.extend(hosts::node_certificate(&authority, site, node.id, &model.names.of(node.id), &host)?);
+        files.extend(hosts::node_certificate(&authority, dir, node.id, &model.names.of(node.id), &host)?);
         for name in ["ca.crt", "ca.crl"] {
-            files.push(file(&format!("{site}/certs/{name}"), &read(&directory.admin().join(name))?, PUBLIC));
+            files.push(file(&format!("{dir}/certs/{name}"), &read(&directory.admin().join(name))?, PUBLIC));
         }
     }
     Ok(files)

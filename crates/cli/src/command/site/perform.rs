@@ -11,10 +11,11 @@ use crate::command::{Ask, cert, failure_of, requested_by};
 use crate::exit::{Exit, Failure};
 use primacy_client::ClientError;
 use primacy_config::Peer;
-use primacy_core::decide::check::Rule;
+use primacy_core::decide::check::{Rule, stops_with_one_site};
 use primacy_core::{Address, GroupName, GroupSpec, MemberName};
 use primacy_wire::refusal::{MISSING_ROLE, NO_IDENTITY};
 use primacy_wire::v1;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -113,15 +114,19 @@ impl SiteChange<'_> {
             cluster = self.look().await.map_err(|failure| unfinished(&step, failure))?;
         }
         self.directory.unlock();
-        let directory = InitDirectory::open(&self.options.dir)?;
-        let is_joining = directory.of(&self.goal.site).is_some_and(|own| own.stage == HostStage::Joining);
-        let mut lines = self.finish(&directory, &cluster)?;
+        let (mut lines, mut is_joining) = (Vec::new(), false);
+        if !self.directory.present.is_empty() {
+            let directory = InitDirectory::open(&self.options.dir)?;
+            is_joining = directory.of(&self.goal.name).is_some_and(|own| own.stage == HostStage::Joining);
+            lines = self.finish(&directory, &cluster)?;
+        }
+        let name = &self.goal.name;
         lines.extend(match &self.goal.node {
             _ if last.is_some() || is_joining => self.summary(&cluster),
-            Some(Peer { id, site, address }) => vec![format!(
-                "no step was left: n{id} runs at {address}; to replace that host once more: primacy site replace {site} --again"
+            Some(Peer { id, address, .. }) => vec![format!(
+                "no step was left: n{id} runs at {address}; to replace that host once more: primacy site replace {name} --again"
             )],
-            None => vec![format!("no step was left: {} is removed", self.goal.site)],
+            None => vec![format!("no step was left: {} is removed", self.subject())],
         });
         say(self.ask.screen, lines)
     }
@@ -139,12 +144,19 @@ impl SiteChange<'_> {
     }
 
     fn instruction(&self, step: &SiteStep) -> Option<String> {
-        let SiteStep::AddNode(Peer { site, address, .. }) = step else { return None };
+        let SiteStep::AddNode(Peer { address, .. }) = step else { return None };
+        let (name, redis) = (&self.goal.name, if self.goal.members.is_empty() { "" } else { " and Redis" });
         Some(format!(
-            "Next, on {}: install the package and Redis, copy the directory {} there, and run as root: {site}/setup",
+            "Next, on {}: install the package{redis}, copy the directory {} there, and run as root: {name}/setup",
             host_of(address),
-            self.directory.path.join(site.as_str()).display()
+            self.directory.path.join(name.as_str()).display()
         ))
+    }
+
+    /// The directory of the host, or without one its node.
+    fn subject(&self) -> String {
+        let node = self.goal.former.first().filter(|_| self.directory.present.is_empty());
+        node.map_or_else(|| self.goal.name.to_string(), |node| format!("n{} at {}", node.id, node.site))
     }
 
     async fn perform(&mut self, step: &SiteStep, cluster: &ClusterSnapshot) -> Result<(), Setback> {
@@ -220,7 +232,7 @@ impl SiteChange<'_> {
         let request = v1::AddNodeRequest { id: id.0, site: site.to_string(), address: address.clone() };
         match self.ask.client.admin().add_node(request).await {
             Err(ClientError::Refused { rule, .. }) if rule == "known_elsewhere" => {
-                InitDirectory::open(&self.options.dir)?.set_aside(site)?;
+                InitDirectory::open(&self.options.dir)?.set_aside(&self.goal.name)?;
                 Err(Setback::End(Failure::refused(
                     rule,
                     format!("another node has had the id {id}, so the host needs a new directory"),
@@ -290,8 +302,12 @@ impl SiteChange<'_> {
             Some(_) if self.goal.skipped(cluster).next().is_some() => {
                 lines.extend(self.goal.skipped(cluster));
             }
-            Some(_) => directory.of(&self.goal.site).map_or(Ok(()), HostDirectory::note_joined)?,
-            None => directory.set_aside(&self.goal.site)?,
+            Some(_) => directory.of(&self.goal.name).map_or(Ok(()), HostDirectory::note_joined)?,
+            None => {
+                let mut removed =
+                    directory.present.iter().filter(|host| self.goal.former.contains(&host.peer()));
+                removed.try_for_each(|host| directory.set_aside(&host.name))?;
+            }
         }
         Ok(lines)
     }
@@ -301,7 +317,7 @@ impl SiteChange<'_> {
         let Goal { site, node, former, .. } = &self.goal;
         let mut lines = vec![match node {
             Some(node) => format!("done: {site} has n{} at {}", node.id, node.address),
-            None => format!("done: {site} is removed"),
+            None => format!("done: {} is removed", self.subject()),
         }];
         let endpoints: Vec<&str> = cluster.nodes.iter().map(|node| node.address.as_str()).collect();
         lines.push(format!("for commands: export PRIMACY_ENDPOINTS={}", endpoints.join(",")));
@@ -318,13 +334,24 @@ impl SiteChange<'_> {
             {
                 lines.push(format!("to move {name} to its home {}: primacy failback {name}", home.name));
             }
+            let sites: BTreeSet<_> = group.spec.members.iter().map(|member| &member.site).collect();
+            if self.goal.members.contains_key(name) && group.spec.may_degrade() && sites.len() > 2 {
+                lines.push(format!(
+                    "note: {name} now keeps a second site when one is lost; to acknowledge no write without one, remove \
+                     on_no_site from groups.toml and apply it"
+                ));
+            }
+            lines.extend(stops_with_one_site(&group.spec).map(|finding| format!("note: {name}: {finding}")));
             if let Some(member) =
                 self.goal.members.get(name).filter(|member| !group.spec.has_data() && !group.has_copy(member))
             {
                 lines.push(format!("note: start the server of {name} at {}", member.address));
             }
         }
-        if let Some(last) = former.last().filter(|last| !endpoints.contains(&last.address.as_str())) {
+        if let Some(last) = former
+            .last()
+            .filter(|last| !last.address.is_empty() && !endpoints.contains(&last.address.as_str()))
+        {
             lines.push(format!(
                 "note: switch {} off; its servers keep their data, and the Redis passwords",
                 host_of(&last.address)

@@ -38,7 +38,7 @@ pub(super) fn steps(goal: &Goal, cluster: &ClusterSnapshot) -> Vec<SiteStep> {
         let goes = if still_runs { Goal::is_on_host } else { is_reinstalled };
         steps.extend(cluster.groups.iter().filter_map(|group| move_primary(goal, group, goes)));
         steps.extend(reinstalled_node(goal, cluster).and_then(|node| move_leader(goal, cluster, node)));
-        steps.extend(goal.directory.as_ref().map(|_| SiteStep::WriteDirectory(goal.site.clone())));
+        steps.extend(goal.directory.as_ref().map(|_| SiteStep::WriteDirectory(goal.name.clone())));
         let joined = cluster.node(new.id);
         steps.extend(joined.is_none().then(|| SiteStep::AddNode(new.clone())));
         // A voter that is gone leaves before the new one votes: three of four voters could lose no other.
@@ -96,16 +96,16 @@ pub(super) fn check(goal: &Goal, cluster: &ClusterSnapshot) -> Result<(), Failur
 
 /// A copy must stay. A working copy goes only if a standby stays too, or the new host brings one before.
 fn check_copies(goal: &Goal, cluster: &ClusterSnapshot, group: &GroupSnapshot) -> Result<(), Failure> {
-    let (name, site) = (&group.spec.name, &goal.site);
+    let (name, site) = (&group.spec.name, &goal.name);
     let (going, staying): (Vec<_>, Vec<_>) =
         group.spec.members.iter().partition(|member| goal.removes(member) || is_reinstalled(goal, member));
     let copies = |members: &[&MemberSpec]| members.iter().filter(|member| group.has_copy(member)).count();
     // No new member becomes a candidate while a node is silent.
-    let mut others = cluster.nodes.iter().filter(|node| node.site != site.as_str());
+    let mut others = cluster.nodes.iter().filter(|node| !is_former(goal, node) && !is_new(goal, node));
     let is_copied_first = goal.members.get(name).is_some_and(|new| !is_reinstalled(goal, new))
         && others.all(|node| node.reachable);
     // After `refound` a server may follow again while its site has no node. Only this command gives it one.
-    let gets_node_back = goal.node.is_some() && cluster.peers().all(|node| node.site != *site);
+    let gets_node_back = goal.node.is_some() && cluster.peers().all(|node| node.site != goal.site);
     let (rule, message) = match (copies(&going), copies(&staying)) {
         _ if going.is_empty() || !group.spec.has_data() || goal.skips(group) => return Ok(()),
         (1.., _) if is_copied_first => return Ok(()),
@@ -132,12 +132,16 @@ fn check_majority(goal: &Goal, cluster: &ClusterSnapshot) -> Result<(), Failure>
         return Ok(());
     }
     let message =
-        format!("without {} only {answering} of {counted} voters answer, which is no majority", goal.site);
+        format!("without {} only {answering} of {counted} voters answer, which is no majority", goal.name);
     Err(Failure::refused("quorum_would_be_lost", message).remedy("start, replace or add other sites first"))
 }
 
 fn is_former(goal: &Goal, node: &v1::NodeStatus) -> bool {
     goal.former.iter().any(|former| former.id == NodeId(node.id).original())
+}
+
+fn is_new(goal: &Goal, node: &v1::NodeStatus) -> bool {
+    goal.node.as_ref().is_some_and(|new| new.id == NodeId(node.id).original())
 }
 
 /// Whether the operator is about to be told to install the host of this member anew.

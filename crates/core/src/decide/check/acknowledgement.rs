@@ -1,10 +1,12 @@
-//! Whether the gates of a Redis group would still acknowledge writes after a change of its members, its keys or the nodes.
+//! Whether the gates of a Redis group would still acknowledge writes after a change of its members, its keys or the nodes,
+//! or after the loss of a site.
 
 use crate::decide::standby_confirmation;
 use crate::decide::writes::absent;
-use crate::state::findings::Remedy;
+use crate::state::findings::{Finding, FindingKind, Remedy};
 use crate::view::Facts;
-use crate::{Group, GroupSpec, MemberSpec, NodeId};
+use crate::{CollectOrdered, Durability, Group, GroupSpec, MemberSpec, NodeId};
+use std::collections::BTreeSet;
 
 /// Why a change would stop writes that pass now.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +62,22 @@ pub fn would_stop(
     })
 }
 
+/// The finding for a Redis group whose gates would acknowledge no write after the loss of one of its sites.
+pub fn stops_with_one_site(spec: &GroupSpec) -> Option<Finding> {
+    let candidates = spec.members.iter().filter(|member| member.priority > 0);
+    let sites: BTreeSet<&str> = candidates.map(|member| member.site.as_str()).collect_ordered();
+    let waits = spec.is_redis() && spec.durability() == Durability::Site && !spec.may_degrade();
+    (waits && sites.len() < 3).then(|| {
+        let sites = Vec::from_iter(sites).join(" or ");
+        let detail = format!(
+            "If {sites} were lost, writes would stop until it is back. Each write needs a copy at a second site, and no \
+             other site has a member"
+        );
+        Finding::new(FindingKind::StopsWithOneSite, detail)
+            .remedies([Remedy::edit_groups("add a member at a third site"), Remedy::degrade()])
+    })
+}
+
 /// Whether replies need no second site under `spec`, or would get it from the standbys that follow now.
 fn has_second_site(
     &Facts { view, now, .. }: &Facts<'_>,
@@ -74,8 +92,8 @@ fn has_second_site(
         answer.is_some_and(|(_, status)| standby_confirmation::offset(primary, home, status.into()).is_ok())
     };
     // One node is the witness, and another one outside the primary's site keeps the copy.
-    let nodes =
-        || view.nodes.iter().filter(|(node, _)| Some(**node) != leaving && view.is_heard(**node, now));
+    let stays = |node: NodeId| Some(node) != leaving && view.is_heard(node, now);
+    let nodes = || view.nodes.iter().filter(|(node, _)| stays(**node) && !view.arbiters.contains(node));
     let has_nodes = nodes().count() > 1 && nodes().any(|(_, site)| *site != home.site);
     let standbys = || spec.members.iter().filter(|member| member.name != home.name);
     let all_confirm = standbys().all(follows);

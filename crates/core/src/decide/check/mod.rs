@@ -12,7 +12,7 @@ mod redis;
 mod rule;
 mod seen;
 
-pub use acknowledgement::{WouldStop, would_stop};
+pub use acknowledgement::{WouldStop, stops_with_one_site, would_stop};
 pub(crate) use kafka::blocking_differences;
 pub use kafka::standby_findings;
 pub(crate) use lost_host::lost_majority;

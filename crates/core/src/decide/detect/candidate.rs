@@ -27,7 +27,8 @@ pub struct Candidate<'a> {
 /// The members that can replace the present primary, best first. The order: those that completed their link
 /// in the present lineage, those that would accept writes, the highest offset read live, priority, the order
 /// of the file. Among those that would lose no more than the first, a member that fewer standbys could follow
-/// comes last, then one that is avoided, and one that differs from the primary comes after those that differ less.
+/// comes last, then one that is avoided, and one that differs from the primary comes after those that differ less. Then a
+/// primary that has failed is replaced at its own site, unless a member elsewhere has a higher priority.
 pub fn candidates<'a>(group: &'a Group, view: &View, now: Moment) -> Vec<Candidate<'a>> {
     let Some(primary) = &group.primary else { return vec![] };
     let mut found: Vec<Candidate<'a>> =
@@ -39,11 +40,14 @@ pub fn candidates<'a>(group: &'a Group, view: &View, now: Moment) -> Vec<Candida
 }
 
 fn order_equals(group: &Group, view: &View, found: &mut [Candidate<'_>], now: Moment) {
+    let beside = beside_failed_primary(group, view, found, now);
     let drawbacks = |c: &Candidate<'_>| {
         let cut_off = standbys_cut_off(group, c.member, view, now);
-        (cut_off, view.avoids_member(group, c.member), compare::rank(group, view, &c.member.name))
+        let moves =
+            beside.is_some_and(|near| near.site != c.member.site && near.priority >= c.member.priority);
+        (cut_off, view.avoids_member(group, c.member), compare::rank(group, view, &c.member.name), moves)
     };
-    let Some(best) = found.first().filter(|best| drawbacks(best) != (0, false, None)).cloned() else {
+    let Some(best) = found.first().filter(|best| drawbacks(best) != (0, false, None, false)).cloned() else {
         return;
     };
     // A witness that has lost its connection may have less than a standby.
@@ -64,6 +68,29 @@ fn order_equals(group: &Group, view: &View, found: &mut [Candidate<'_>], now: Mo
         let is_as_good = c.in_lineage == best.in_lineage && accepts(c) >= accepts(&best) && gets_as_much(c);
         (!is_as_good, is_as_good.then(|| drawbacks(c)))
     });
+}
+
+/// The most preferred candidate at the site of a Redis primary that has failed. An answer from about the time at which
+/// the primary fell silent does not count, because the whole site may be lost.
+fn beside_failed_primary<'a>(
+    group: &Group,
+    view: &View,
+    found: &[Candidate<'a>],
+    now: Moment,
+) -> Option<&'a MemberSpec> {
+    let primary = group.primary_member().filter(|_| group.spec.is_redis())?;
+    let mut beside = found.iter().map(|c| c.member).filter(|member| member.site == primary.site).peekable();
+    beside.peek()?;
+    let failure = verdict(group, &primary.name, view, now);
+    let runs_from = match failure.health {
+        Health::Dead | Health::Restarted => Moment(0),
+        Health::Silent => failure.since?.after(Duration::from_millis(group.spec.down_after_ms / 2)),
+        Health::Up | Health::Unseen | Health::Suspected | Health::Busy | Health::Demoted => return None,
+    };
+    let runs = |member: &&MemberSpec| {
+        view.answer(&group.spec.name, &member.name, now).is_some_and(|(at, _)| at >= runs_from)
+    };
+    beside.filter(runs).max_by_key(|member| member.priority)
 }
 
 /// The candidate that would be promoted after a fault. A node then has the last writes, so a lead of some bytes counts for nothing.

@@ -11,7 +11,8 @@ const EMERGENCY_SHOWN: Duration = Duration::from_hours(24);
 /// A webhook that works has an alert by then.
 const ALERT_WITHIN: Duration = Duration::from_secs(15);
 
-pub(super) fn findings(&Facts { state, view, wall, .. }: &Facts<'_>, around: &Surroundings) -> Vec<Finding> {
+pub(super) fn findings(facts: &Facts<'_>, around: &Surroundings) -> Vec<Finding> {
+    let &Facts { state, view, wall, .. } = facts;
     let named = |is: fn(&NodeFacts) -> bool| {
         let names: Vec<_> =
             around.nodes.iter().filter(|(_, node)| is(node)).map(|(id, _)| format!("n{id}")).collect();
@@ -47,6 +48,7 @@ pub(super) fn findings(&Facts { state, view, wall, .. }: &Facts<'_>, around: &Su
     single
         .chain(tokens)
         .chain(around.nodes.iter().flat_map(|(id, node)| node_findings(around, *id, node)))
+        .chain(around.nodes.iter().filter_map(|(id, node)| failing_server(facts, around, *id, node)))
         .collect()
 }
 
@@ -77,6 +79,23 @@ fn node_findings(around: &Surroundings, id: NodeId, node: &NodeFacts) -> Vec<Fin
     });
     let files = files.map(|detail| Finding::new(FindingKind::FileNotInForce, detail));
     files.chain(ends).chain(unknown).chain(removed).collect()
+}
+
+/// A supervisor that gets no log of its server cannot tell that a start has worked. So an error ends when the server answers.
+fn failing_server(facts: &Facts<'_>, around: &Surroundings, id: NodeId, node: &NodeFacts) -> Option<Finding> {
+    let why = node.server_error.as_ref().filter(|_| node.answers)?;
+    let specs = facts.state.groups.values().map(|group| &group.spec).filter(|spec| spec.is_redis());
+    let members = specs.flat_map(|spec| spec.members.iter().map(move |member| (&spec.name, member)));
+    let answers: Vec<bool> = members
+        .filter(|(_, member)| member.site == node.site)
+        .map(|(group, member)| facts.view.answer(group, &member.name, facts.now).is_some())
+        .collect();
+    (answers.is_empty() || answers.contains(&false)).then(|| {
+        let host = around.host(id);
+        let detail = format!("The last start of the server on {host} has failed: {why}");
+        Finding::new(FindingKind::ServerFails, detail)
+            .remedy(Remedy::repair(format!("correct that on {host}")))
+    })
 }
 
 /// A gate is named by its address, because a caller may not know of every group.

@@ -1,5 +1,6 @@
 //! What weakens the fence of a group or its copies: the layout, settings, strangers and detours.
 
+use crate::decide::check::stops_with_one_site;
 use crate::decide::detect::{self, Health};
 use crate::decide::writes::absent;
 use crate::state::findings::{Finding, FindingKind, Remedy};
@@ -15,6 +16,8 @@ pub(super) fn findings(facts: &Facts<'_>, group: &Group) -> Vec<Finding> {
         let detail = "All members are at one site: its loss leaves no member to fail over to";
         found.push(Finding::new(FindingKind::WeakSetting, detail));
     }
+    let has_gates = facts.state.admin.journal.progress.gate_nodes.contains_key(&spec.name);
+    found.extend(stops_with_one_site(spec).filter(|_| has_gates && group.needs_second_site()));
     found.extend(sites.iter().filter(|site| view.is_evacuated(site)).map(|site| {
         Finding::new(FindingKind::Evacuated, format!("{site} is evacuated"))
             .remedy(Remedy::run("end that", format!("return {site}")))
@@ -101,22 +104,19 @@ fn remote_copy(&Facts { view, now, .. }: &Facts<'_>, group: &Group, primary: &Pr
     }
     let lacks_copy = |effect: &str| {
         let (cause, remedies) = absent::second_site(group, view, now);
-        Finding::new(
-            FindingKind::NoRemoteCopy,
-            format!("{effect} a copy at a second site, but none confirms one{cause}"),
-        )
-        .remedies(remedies)
+        Finding::new(FindingKind::NoRemoteCopy, format!("{effect}, but none confirms one{cause}"))
+            .remedies(remedies)
     };
     match primary.copy_node {
         _ if primary.degraded => Some(lacks_copy(
-            "Gates go on as with durability = \"local\", so a lost site can lose writes. Each should have",
+            "Gates acknowledge writes without a second copy, so a lost site can lose writes. Each should have a copy at a second site",
         )),
         Some(node) => view.copy_node(group).filter(|(_, report)| !report.covers).map(|_| {
             let detail = format!("Replies at the gates wait: n{node} acknowledges no copy at the moment");
             Finding::new(FindingKind::Replication, detail)
         }),
         None => Some(
-            lacks_copy("Replies at the gates wait, and after 5 s the gates close. Each write needs")
+            lacks_copy("Replies at the gates wait, and after 5 s the gates close. Each write needs a copy at a second site")
                 .remedy(Remedy::degrade()),
         ),
     }

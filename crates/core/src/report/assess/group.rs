@@ -80,7 +80,11 @@ pub(super) fn assemble(
     findings.extend(backup.iter().flat_map(|one| backup::findings(group, one, around, facts.wall)));
     let backup = backup.map(|backup| backup.status(facts.wall));
     findings.extend(outlook.iter().flat_map(|outlook| objectives::findings(group, outlook, writes)));
-    if findings.iter().any(|finding| finding.kind == FindingKind::ServesAlone) {
+    // Gates that acknowledge nothing are not said to do so without a second copy.
+    let is_degraded = group.spec.is_redis() && group.primary.as_ref().is_some_and(|primary| primary.degraded);
+    if findings.iter().any(|finding| finding.kind == FindingKind::ServesAlone)
+        || (is_degraded && writes == WriteAccess::Fail)
+    {
         findings.retain(|finding| !matches!(finding.kind, FindingKind::Degraded | FindingKind::NoRemoteCopy));
     }
     let is_ready = |member: &&&MemberSpec| standbys::could_lead(facts, group, member, &findings);

@@ -61,8 +61,9 @@ pub(super) fn all(
         let all_confirm = standby_confirmation::standbys(group).is_some_and(|all| all.len() == left.len());
         let lacks_lease = ends_majority && group.spec.gates_need_lease() && !all_confirm;
         let holds_copy = |standby: &&MemberSpec| {
-            let mut keepers =
-                view.nodes.iter().filter(|(node, at)| **at != home.site && primary.witness != Some(**node));
+            let mut keepers = view.nodes.iter().filter(|(node, at)| {
+                **at != home.site && primary.witness != Some(**node) && !view.arbiters.contains(node)
+            });
             let has_node = keepers
                 .any(|(node, _)| stays(node) && !view.misses(*node, &group.spec.name, &standby.name, now));
             standby.site != home.site && standby.priority > 0 && (has_node || !group.spec.is_redis())

@@ -66,6 +66,8 @@ pub struct NodeFacts {
     pub tls_problem: Option<String>,
     /// Why the node does not use other files as they are.
     pub file_problems: Vec<String>,
+    /// Why the last start of the server on its host has failed.
+    pub server_error: Option<String>,
     /// The addresses of its gates whose group does not exist, and is not known to have existed.
     pub gates_without_group: Vec<String>,
     /// The addresses of its gates whose group was removed.

@@ -406,22 +406,23 @@ fn need_operator<'a>(forecasts: impl IntoIterator<Item = &'a mut Forecast>, reme
 /// Why more is at risk now than the objective allows.
 pub(super) fn above_rpo(facts: &Facts<'_>, group: &Group, at_risk: Option<AtRisk>) -> Option<Finding> {
     let rpo = group.spec.policy.rpo?;
-    let Some(AtRisk { bytes, records, ms }) = at_risk else {
+    let second_site = || {
         let work = Remedy::any_of(&absent::second_site(group, facts.view, facts.now).1).unwrap_or_default();
-        let remedy = Remedy::repair(format!("{work}, so that a standby follows"));
-        return Some(misses_rpo(rpo, "no standby at another site follows", remedy));
+        Remedy::repair(format!("{work}, so that a standby follows"))
+    };
+    let Some(AtRisk { bytes, records, ms }) = at_risk else {
+        return Some(misses_rpo(rpo, "no standby at another site follows", second_site()));
     };
     let amount = records.map_or(Rpo::Bytes(bytes), Rpo::Records);
-    let change =
-        if records.is_some() { "raise mirror_rate, or the bandwidth between the sites" } else { BY_GATES };
+    let is_degraded = group.primary.as_ref().is_some_and(|primary| primary.degraded);
+    let remedy = match records {
+        Some(_) => Remedy::edit_groups("raise mirror_rate, or the bandwidth between the sites"),
+        None if is_degraded => second_site(),
+        None => Remedy::edit_groups(BY_GATES),
+    };
     let is_within = rpo.allows(Some(bytes), records, Some(ms)) == Some(true);
-    (!is_within).then(|| {
-        misses_rpo(
-            rpo,
-            &format!("an estimated {amount} of the last {ms} ms are at risk"),
-            Remedy::edit_groups(change),
-        )
-    })
+    (!is_within)
+        .then(|| misses_rpo(rpo, &format!("an estimated {amount} of the last {ms} ms are at risk"), remedy))
 }
 
 const BY_GATES: &str = "set durability = \"site\", and write through gates";

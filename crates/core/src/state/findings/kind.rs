@@ -61,6 +61,7 @@ kinds! {
     LostMemberBack = "lost_member_back", Risk, "A server of a lost site is back, and keeps its data until its site has a node.";
     Degraded = "degraded", Risk, "Kafka gates acknowledge records that only one site has.";
     NoRemoteCopy = "no_remote_copy", Risk, "No second site gets a copy of the writes of a Redis group that asks for that.";
+    ServerFails = "server_fails", Risk, "The last start of the server beside a node has failed.";
     StandbyDown = "standby_down", Risk, "A standby does not answer.";
     StandbyUnready = "standby_unready", Risk, "A standby answers, but does not follow the primary or cannot be promoted.";
     CannotAttach = "cannot_attach", Risk, "A standby fails to attach to the primary.";
@@ -71,6 +72,7 @@ kinds! {
     RefusesNodes = "refuses_nodes", Risk, "A member refuses the queries of nodes.";
     NotCopied = "not_copied", Risk, "A mirror does not reach a cluster, or leaves out topics.";
     WouldBlock = "would_block", Risk, "The loss of the primary's host would leave the group waiting for an operator.";
+    StopsWithOneSite = "stops_with_one_site", Risk, "A Redis group needs two sites for each write, and has members at no third one.";
     WouldMiss = "would_miss", Risk, "A fault would miss `rto` or `rpo`.";
     WeakFence = "weak_fence", Risk, "The primary could go on accepting writes when it is cut off.";
     WrongRestart = "wrong_restart", Risk, "A server would restart without its fence or its data, with wrong passwords, or not at all.";

@@ -202,10 +202,12 @@ impl Api {
         Ok((changes, turn.commit(requester, operation, command).await?.revision.0))
     }
 
-    /// New members at sites without a node: no node there could observe them. A site may have lost its node since.
+    /// New members at sites without a node, or with only an arbiter: no node there could be their witness. A site may have lost
+    /// its node since.
     fn unknown_sites(&self, groups: &[GroupSpec]) -> Vec<Problem> {
         let nodes = self.consensus.membership().nodes;
-        let sites: BTreeSet<&SiteName> = nodes.values().map(|n| &n.site).collect_ordered();
+        let with_data = nodes.iter().filter(|(id, _)| !self.cluster_view.is_arbiter(**id));
+        let sites: BTreeSet<&SiteName> = with_data.map(|(_, node)| &node.site).collect_ordered();
         let listed: Vec<&str> = sites.iter().map(|s| s.as_str()).collect();
         let mut problems = Vec::new();
         for group in groups {
@@ -218,10 +220,18 @@ impl Api {
                 .iter()
                 .filter(|m| !sites.contains(&m.site) && site_before(&m.name).as_ref() != Some(&m.site))
             {
+                let (reason, work) = if nodes.values().any(|node| node.site == m.site) {
+                    (
+                        format!("{} has only an arbiter", m.site),
+                        format!("first make it a full site: primacy site add {}", m.site),
+                    )
+                } else {
+                    (format!("no node is at site {}", m.site), "add a node there first".to_owned())
+                };
                 problems.push(Problem {
                     key: format!("{}.{}.member.{}.site", group.kind, group.name, m.name),
-                    reason: format!("no node is at site {}", m.site),
-                    remedy: format!("use one of {}, or add a node there first", listed.join(", ")),
+                    reason,
+                    remedy: format!("use one of {}, or {work}", listed.join(", ")),
                 });
             }
         }

@@ -30,7 +30,8 @@ pub(super) fn notes(
         Some((spec.name.clone(), format!("note: {note}")))
     };
     let stops = |spec: &GroupSpec| {
-        Some((spec.name.clone(), format!("note: {}", sync_standby::stops_after_failover(spec)?)))
+        let of_redis = check::stops_with_one_site(spec).map(|finding| finding.to_string());
+        Some((spec.name.clone(), format!("note: {}", of_redis.or(sync_standby::stops_after_failover(spec))?)))
     };
     groups.iter().filter_map(note).chain(groups.iter().filter_map(stops)).collect()
 }

@@ -117,6 +117,8 @@ struct ViewState {
     groups_with_news: BTreeSet<GroupName>,
     /// The version of each other node, by its last report to this node.
     versions: BTreeMap<NodeId, String>,
+    /// The nodes that have said that they are arbiters, which may include this one.
+    arbiters: BTreeSet<NodeId>,
     /// The nodes that this leader is about to remove.
     removing: BTreeSet<NodeId>,
     leader_state: Option<LeaderState>,
@@ -170,6 +172,13 @@ impl ClusterView {
         }
         let before = view_state.gates.insert(group.clone(), report.clone());
         before.is_none_or(|before| report.is_news_after(&before))
+    }
+
+    /// The groups that this node has gates to, and whether those pass replies.
+    pub fn passing_gates(&self) -> Vec<(GroupName, bool)> {
+        let view_state = self.lock();
+        let reports = view_state.gates.all().filter(|(_, report)| report.has_gates());
+        reports.map(|(group, report)| (group.clone(), report.shut_since.is_none())).collect()
     }
 
     /// Forgets the gates of a removed group.
@@ -480,6 +489,21 @@ impl ClusterView {
     /// Whether this node is about to stop.
     pub fn is_leaving(&self) -> bool {
         self.is_leaving.load(Ordering::Relaxed)
+    }
+
+    /// Whether a node has said that it is an arbiter.
+    pub fn is_arbiter(&self, node: NodeId) -> bool {
+        self.lock().arbiters.contains(&node)
+    }
+
+    /// Notes whether a node is an arbiter. Call it before the rules hear of that node, so that they give it no data.
+    pub fn report_arbiter(&self, node: NodeId, is_arbiter: bool) {
+        let ViewState { arbiters, leader_state, .. } = &mut *self.lock();
+        let is_news = if is_arbiter { arbiters.insert(node) } else { arbiters.remove(&node) };
+        if let Some(leader_state) = leader_state.as_mut().filter(|_| is_news) {
+            leader_state.view.arbiters.clone_from(arbiters);
+            leader_state.all_due();
+        }
     }
 
     /// Notes whether a node is about to stop, which may be this one.

@@ -53,6 +53,7 @@ struct NodeReports {
     tls_problem: Option<String>,
     revoked_certificates: Option<v1::RevokedCertificates>,
     file_problems: BTreeMap<&'static str, String>,
+    server_error: Option<String>,
     /// The last runs of this node's hooks.
     hooks: Vec<v1::HookStatus>,
 }
@@ -131,6 +132,11 @@ impl Neighbours {
         problems.extend(problem.map(|problem| (file, problem)));
     }
 
+    /// Notes why the last start of the server on this host has failed, or that it has not.
+    pub(crate) fn note_server_error(&self, error: Option<String>) {
+        self.known.lock().server_error = error;
+    }
+
     /// What this node says about itself.
     pub fn own_facts(&self) -> v1::NodeFacts {
         let tls = self.config.tls.as_ref();
@@ -157,6 +163,7 @@ impl Neighbours {
             records: None,
             retired_nodes: Vec::new(),
             unreached_nodes: known.unreached.clone(),
+            server_error: known.server_error.clone(),
             file_problems: known.file_problems.values().cloned().collect(),
         }
     }

@@ -175,6 +175,7 @@ impl Reporter<'_> {
             leader_time_age_us: at.since(time.ours).as_micros() as u64,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             leaving: self.cluster_view.is_leaving(),
+            arbiter: self.cluster_view.is_arbiter(self.me),
         }
     }
 }

@@ -16,7 +16,7 @@ const LEADS_NO_MORE: &str = "this node is no longer the leader: its quorum lease
 impl SiteServices {
     /// Has the candidate read the tail, and promotes it afterwards if the action asks for that. The node at
     /// the candidate's site does the work, so that no Redis handshake crosses between sites. This node does
-    /// it when there is no such node, or when that one fails.
+    /// it when there is no such node, or when that one fails. An arbiter asks the node with the tail instead.
     pub(crate) async fn have_rescued(
         self: &Arc<Self>,
         action: &Action,
@@ -36,12 +36,21 @@ impl SiteServices {
             rescued.outcome()
         };
         let mut failures = Vec::new();
-        if let Some(node) = by.filter(|node| *node != self.me) {
+        let is_arbiter = self.config.node.is_arbiter;
+        let stand_in = Some(*tail_node).filter(|node| is_arbiter && Some(*node) != *by);
+        for node in by.iter().copied().chain(stand_in).filter(|node| *node != self.me) {
+            // The first node may have taken long, and there may be another leader by now.
+            if !failures.is_empty() && !self.consensus.has_authority() {
+                return Err(failed(action, LEADS_NO_MORE));
+            }
             match self.ask_rescue(action, node, within).await {
                 Ok(rescued) => return Ok(outcome(rescued)),
                 Err(why) => failures.push(format!("n{node}: {why}")),
             }
             note_failure();
+        }
+        if is_arbiter {
+            return Err(failed(action, &failures.join("; ")));
         }
         let asked = RescueRequest { of: *of, then: then.as_ref(), leads: true };
         // The other node may have taken long, and there may be another leader by now. A leader whose lease only

@@ -295,7 +295,7 @@ impl SiteServices {
             RepliesOn::RemoteCopy(node) => (false, has_gate.then_some(node)),
             RepliesOn::NoNode => (false, None),
         };
-        let mirrors = mirrors::mirrored_to(group);
+        let mirrors = if self.config.node.is_arbiter { Vec::new() } else { mirrors::mirrored_to(group) };
         (witness || !mirrors.is_empty() || has_gate).then_some(LeaseNeed {
             epoch: primary.epoch,
             sync_since: lease::terms(group),

@@ -79,6 +79,7 @@ fn identity(follower: Arc<Follower>) -> Identity {
         address: "east:1".to_owned(),
         cluster: "test".to_owned(),
         founding: vec![],
+        needs_all_founders: false,
         timings: Timings { heartbeat: ms(1_000), election_min: ms(5_000), election_max: ms(60_000) },
         data_dir: "unused".into(),
         snapshot_every: 1,

@@ -1,7 +1,7 @@
 //! The nodes found one cluster in any order of their start. A node with an emptied data directory is refused.
 
 use crate::support::{ClusterSetup, all_hold, eventually, leader, propose, registered, within};
-use primacy_consensus::{HaltReason, StartError};
+use primacy_consensus::{Config, HaltReason, StartError};
 use primacy_core::NodeId;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -31,6 +31,21 @@ async fn nodes_found_the_cluster_in_any_order_and_a_late_one_joins() {
         })
         .await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_that_may_be_new_to_a_cluster_found_none_while_a_peer_is_silent() {
+    let site = ClusterSetup::new(3);
+    let start =
+        async |id| site.try_start(Config { needs_all_founders: true, ..site.config(id) }).await.unwrap();
+    let mut nodes = vec![start(1).await, start(2).await];
+    eventually("the reason why the node waits", async || match nodes[0].consensus.waiting() {
+        Some(said) if said.starts_with("2 of the 3 nodes") => Ok(()),
+        other => Err(format!("{other:?}")),
+    })
+    .await;
+    nodes.push(start(3).await);
+    leader(&nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

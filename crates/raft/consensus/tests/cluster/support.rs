@@ -146,6 +146,7 @@ impl ClusterSetup {
             address: me.address,
             cluster: "test".to_owned(),
             founding: self.founding.clone(),
+            needs_all_founders: false,
             timings: TIMINGS,
             data_dir: self.dir(id),
             snapshot_every: self.snapshot_every,

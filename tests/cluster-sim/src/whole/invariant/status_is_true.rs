@@ -22,7 +22,7 @@ const AROUND_US: u64 = 2 * SECOND_US;
 
 /// The findings that stay for a while after their cause, or follow from the layout or from a routine change.
 const LASTING: &str = "loss_in_backup backup_gap drill_failed failover_pauses majority_at_risk open_cluster primary_keeps_failing \
-    site_keeps_failing standby_keeps_failing would_block would_miss writes_saved";
+    site_keeps_failing standby_keeps_failing stops_with_one_site would_block would_miss writes_saved";
 
 /// Lets the run rest, and compares. Returns the answer of `status`, if a node gave one.
 pub(in crate::whole) async fn after_rest(scene: &Scene) -> Option<Report> {

@@ -105,6 +105,7 @@ pub(super) fn witness_for(
     };
     let is_away = |id: NodeId| {
         c.view.leaving.contains(&id)
+            || c.view.arbiters.contains(&id)
             || c.view.without_log.contains(&id)
             || c.now.since(c.view.heard_at(id)) > WITNESS_AWAY
             || is_cut_off(id)

@@ -8,7 +8,7 @@
 //! keep its node. When that acknowledges again, the group returns to it and no reply waits.
 
 use super::write_access::answers;
-use crate::decide::detect::{self, Candidate};
+use crate::decide::detect::{self, Candidate, Health};
 use crate::decide::plan::{Context, Step, StepKind};
 use crate::decide::short_leases;
 use crate::view::failing_sites::Instability;
@@ -70,8 +70,8 @@ fn wanted(c: &Context<'_>, primary: &Primary, site: &SiteName) -> (Option<NodeId
         (false, _) | (true, None) => false,
         (true, Some(unable)) => {
             let no_new_replica = node.is_none() || node == primary.copy_node;
-            primary.degraded
-                || (no_new_replica && unable >= Duration::from_millis(c.group.spec.down_after_ms))
+            let has_waited = unable >= Duration::from_millis(c.group.spec.down_after_ms);
+            primary.degraded || (no_new_replica && (has_waited || is_alone(c, site)))
         }
     };
     (node, degraded)
@@ -89,6 +89,13 @@ fn unable_since(c: &Context<'_>, primary: &Primary) -> Option<Moment> {
         (_, Some((_, report))) => Some(report.since.max(appointed)),
         (_, None) => Some(known),
     }
+}
+
+/// Whether all members outside `site` are down, so that a wait for a copy would be in vain.
+fn is_alone(c: &Context<'_>, site: &SiteName) -> bool {
+    let health = |member: &MemberSpec| detect::verdict(c.group, &member.name, c.view, c.now).health;
+    let elsewhere = c.group.spec.members.iter().filter(|member| member.site != *site);
+    elsewhere.map(health).all(|health| matches!(health, Health::Dead | Health::Silent))
 }
 
 /// Whether a node at another site can receive the stream, and a candidate there could continue from it.
@@ -149,7 +156,9 @@ fn best_site<'a>(c: &'a Context<'_>, site: &SiteName) -> Option<&'a SiteName> {
 
 /// A witness that stands in at another site keeps no second copy.
 fn may_keep_copy(c: &Context<'_>, primary: &Primary, node: NodeId, site: &SiteName) -> bool {
-    c.view.nodes.get(&node).is_some_and(|at| at != site) && primary.witness != Some(node)
+    c.view.nodes.get(&node).is_some_and(|at| at != site)
+        && primary.witness != Some(node)
+        && !c.view.arbiters.contains(&node)
 }
 
 fn is_avoided(c: &Context<'_>, node: NodeId) -> bool {

@@ -53,6 +53,7 @@ impl LeaderState {
         for (group, report) in view_state.gates.all() {
             self.take_in_gates(me, group, report.clone());
         }
+        self.view.arbiters.clone_from(&view_state.arbiters);
         self.view.comparisons.clone_from(&view_state.comparisons);
         let canaries = view_state.canaries.all();
         self.view.canaries.extend(canaries.map(|(group, report)| ((group.clone(), me), report.clone())));

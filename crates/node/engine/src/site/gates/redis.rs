@@ -101,8 +101,9 @@ impl Gates {
             primary: server(member),
             is_far: member.site != *site,
             standbys: standbys().map(server).collect(),
-            local_standby: standbys()
-                .find(|other| other.site == *site && member.site != *site)
+            local_standby: (member.site != *site)
+                .then(|| services.config.node.members_beside(&group.spec).first().copied())
+                .flatten()
                 .filter(|_| !self.are_slots_moving(name, at))
                 .map(server),
             tracker,

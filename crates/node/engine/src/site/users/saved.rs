@@ -1,4 +1,4 @@
-//! Keeps the users of the server at this site in the data directory, for `primacy redis-conf --save-users`.
+//! Keeps the users of the server beside this node in the data directory, for `primacy redis-conf --save-users`.
 //!
 //! The node may not write the files of a server. A unit of systemd runs that command when this file changes.
 
@@ -32,7 +32,7 @@ pub fn users_file(data_dir: &Path, group: &GroupName) -> PathBuf {
 impl SiteServices {
     pub(super) async fn save_users(&self, group: &Group, profiles: &Profiles, saved: &mut SavedUsers) {
         let (spec, config) = (&group.spec, self.latest());
-        let beside = spec.members.iter().find(|member| member.site == config.node.site);
+        let beside = config.node.members_beside(spec).first().copied();
         // A server that has just started has the users of its files, until the leader has given it those of the group.
         let profile = beside.and_then(|member| profiles.get(&member.name));
         let profile = profile.filter(|profile| !spec.copies_users() || users::has_ledger(profile));
