@@ -70,16 +70,16 @@ def wait_for(what, attempt, seconds=120):
     raise AssertionError(f"waited {seconds} s for {what}: {last}")
 
 
-def whole(primacy, seconds=120):
-    """Waits until all nodes vote and both standbys are ready, and returns the group. `primacy` asks."""
+def whole(primacy, seconds=120, nodes=3, standbys=2):
+    """Waits until so many nodes vote and standbys are ready, and returns the group. `primacy` asks."""
 
     def attempt():
         text = primacy("status -o json").stdout
         status = json.loads(text)
-        assert [node["reachable"] and node["voter"] for node in status["nodes"]] == [True] * 3, text
+        assert [node["reachable"] and node["voter"] for node in status["nodes"]] == [True] * nodes, text
         assert primacy("switchover features --dry-run")
         group = next((group for group in status["groups"] if group["group"] == "features"), None)
-        assert group and group["state"] == "serving" and group["standbys_ready"] == 2, text
+        assert group and group["state"] == "serving" and group["standbys_ready"] == standbys, text
         return group
 
     return wait_for("all sites to serve", attempt, seconds)

@@ -9,6 +9,7 @@ cases:
       image: &image {registry: images.example, repository: other, tag: "1.2", pullPolicy: Never}
       imagePullSecrets: [{name: own}]
       sites: [{name: east}, {name: north}, {name: west}]
+      previousSites: [{name: a}, {name: b}, {name: c}, {name: d}]
       topologyKey: kubernetes.io/hostname
       clusterDomain: cluster.example
       clusterName: stage
@@ -31,11 +32,13 @@ cases:
         onMissedMessages: ignore
         users: compare
         entrance: direct
+        supervised: false
         settings: rto = "30s"
         config: loglevel verbose
         resources: &resources {requests: {cpu: 1, memory: 1Gi}}
       groups: "[[endpoint]]"
       gates: [{group: model, port: 8400}]
+      nodeKeys: {cluster: {leader_placement: manual}}
       nodeToml: "[web]"
       extraSecret: brokers
       service:

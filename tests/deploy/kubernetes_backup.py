@@ -28,6 +28,7 @@ class Backup(kubernetes_chart.OwnRelease):
         self.upgrade("--set backup.existingClaim=store,backup.existingSecret=key")
         release.rolled_out()
         flush_and_restore(release.primacy, self.client())
+        release.helm("test primacy")
         self.assertIn("NOAUTH", release.kubectl("exec primacy-0 -c scratch -- redis-cli -p 6390 ping").stdout)
         self.rehearse(release.get("pvc", "store")["spec"]["volumeName"], claim, spec, key)
 

@@ -1,12 +1,16 @@
-"""Releases with one site each, one without servers, and one as Argo CD deploys it."""
+"""Releases with one site each, two without servers, and one as Argo CD deploys it."""
 
 import http.server
 import json
 import re
+import subprocess
 import tempfile
 import threading
 import unittest
 import urllib.request
+from pathlib import Path
+
+import redis
 
 from common import Writer, manual_commands, package, sh, wait_for
 from release import CHART, UNPLANNED_PAUSE_MAX_S, VALKEY, Release, add_volumes, alone
@@ -71,6 +75,53 @@ class OtherServers(unittest.TestCase):
         release.helm("test primacy")
         wait_for("the switchover", lambda: release.primacy("switchover model"))
         wait_for("the second endpoint", lambda: urllib.request.urlopen(url, timeout=2).reason == "8002")
+
+
+class RedisCluster(unittest.TestCase):
+    def test_clients_reach_every_shard_through_the_service(self):
+        release, files = Release("shards"), self.enterContext(tempfile.TemporaryDirectory())
+        sh("kubectl create namespace shards")
+        release.helm(f"template primacy {CHART} --set renderSecret=true -s templates/secret.yaml >{files}/s")
+        release.kubectl(f"create -f {files}/s")
+        password, ports = release.password(), range(17000, 17006)
+        for port in ports:
+            lines = f"port {port}\nbind 10.88.0.1\ndir {files}\ndbfilename {port}.rdb\n"
+            lines += f"cluster-enabled yes\ncluster-config-file {port}.nodes\n"
+            Path(files, f"{port}.conf").write_text(f"{lines}requirepass {password}\nmasterauth {password}\n")
+            server = subprocess.Popen(["redis-server", f"{files}/{port}.conf"], stdout=subprocess.DEVNULL)
+            self.addCleanup(server.wait)
+            self.addCleanup(server.kill)
+            wait_for("the server", redis.Redis("10.88.0.1", port, password=password).ping)
+        addresses = " ".join(f"10.88.0.1:{port}" for port in ports)
+        sh(f"redis-cli -a {password} --cluster create {addresses} --cluster-replicas 1 --cluster-yes")
+
+        def shards():
+            slots = redis.Redis("10.88.0.1", ports[0], password=password).execute_command("CLUSTER", "SLOTS")
+            return all(len(shard) == 4 for shard in slots) and [(shard[2][1], shard[3][1]) for shard in slots]
+
+        groups = '[[redis]]\nname = "shop"\n'
+        for number, pair in enumerate(wait_for("the replicas", shards), 1):
+            groups += f"[[redis.shard]]\nnumber = {number}\n"
+            for port, site in zip(pair, "abca"[number - 1 :], strict=False):
+                groups += f'[[redis.shard.member]]\nname = "m{port}"\nsite = "{site}"\n'
+                groups += f'address = "10.88.0.1:{port}"\n'
+        gate = {"cluster": "shop", "port": 6400, "shardPorts": "6401-6403"}
+        values = {"existingSecret": "primacy", "redis": {"enabled": False}, "groups": groups, "gates": [gate]}
+        Path(files, "values.json").write_text(json.dumps(values))
+        release.install(
+            f"-f {files}/values.json --set gates[0].announce=10.96.0.200,service.clusterIP=10.96.0.200 --wait"
+        )
+        self.addCleanup(release.remove)
+        adopt = manual_commands("kubernetes.md", "Adopt its servers from a pod")
+        sh(adopt.replace("kubectl", "kubectl -n shards"))
+
+        def write():
+            with redis.RedisCluster(release.address(), 6400, password=password) as client:
+                return all(client.set(key, 1) for key in "abc") and {
+                    node.port for node in client.get_primaries()
+                }
+
+        self.assertEqual(wait_for("a write to each shard", write), {6401, 6402, 6403})
 
 
 class Rendered(unittest.TestCase):

@@ -67,9 +67,33 @@ class Pods(SharedRelease):
                     os.kill(pid, signal.SIGCONT)
         self.assertLessEqual(self.finish(writer, "the primary's pod is frozen"), UNPLANNED_PAUSE_MAX_S)
 
+    def test_a_stalled_standby_leaves_its_gate_in_the_service_and_holds_evictions_and_rollouts(self):
+        release, writer = self.release, self.writer()
+        stalled, last = (pod for pod in ("primacy-0", "primacy-1", "primacy-2") if pod != self.primary)
+
+        def readiness():
+            return [of for of in release.get("pod", stalled)["status"]["conditions"] if of["type"] == "Ready"]
+
+        wait_for("a budget", lambda: release.may_evict(last))
+        before, pid = readiness(), release.server_pid(stalled)
+        os.kill(pid, signal.SIGSTOP)
+        try:
+            wait_for("the budget to protect the last standby", lambda: not release.may_evict(last), 30)
+            self.assertIn("1 of 2 standbys ready", release.kubectl("logs deployment/primacy-budget").stdout)
+            # A rollout could take the last standby. The hook's wait outlasts the probes of the pod.
+            hook = "check-whole"
+            self.assertIn("1 of 2", release.refusal(release.install, "--set podLabels.new=label", hook))
+            rendered = release.install("--set podLabels.new=label,check.whole=false --dry-run=server").stdout
+            self.assertNotIn(hook, rendered)
+        finally:
+            os.kill(pid, signal.SIGCONT)
+        wait_for("a budget", lambda: release.may_evict(last))
+        self.assertEqual(readiness(), before)
+        self.finish(writer, "a standby stalls")
+
     def test_all_pods_at_once(self):
         writer = self.writer()
-        self.release.kubectl("delete pod primacy-0 primacy-1 primacy-2")
+        self.release.replace_all_pods()
         self.finish(writer, "all pods are deleted")
 
     def test_lost_volume(self):

@@ -1,6 +1,7 @@
 """Settings that would harm all servers together: mistakes, a memory limit, a first append-only file."""
 
 import os
+import secrets
 import signal
 import unittest
 
@@ -19,6 +20,31 @@ def findings(release):
 def restarts(release, pod):
     status = release.get("pod", pod)["status"]
     return sum(of["restartCount"] for of in status["initContainerStatuses"] + status["containerStatuses"])
+
+
+def starts(release, pod):
+    return release.kubectl(f"logs {pod} -c redis").stdout.count("Ready to accept")
+
+
+class FirstInstallation(unittest.TestCase):
+    def test_a_mistake_is_refused_or_repaired_and_a_broken_backup_fails_the_test(self):
+        release, mistake = Release("first"), "--set-literal 'redis.config=maxmemory-polcy allkeys-lru'"
+        self.assertIn("Bad directive", release.refusal(release.install, mistake))
+        self.assertEqual(release.get("statefulset", "")["items"], [])
+        self.addCleanup(release.remove)
+        release.install("--set persistence.storageClassName=mistyped")
+        wait_for("the claims", lambda: len(release.get("pvc", "")["items"]) == 3)
+        release.install(f"{mistake} --set check.enabled=false")
+        wait_for("the error of the server", lambda: "Bad directive" in release.primacy("status").stdout)
+
+        login = 'endpoint = "http://127.0.0.1:9"\naccess_key_id = "a"\nsecret_access_key = "b"'
+        keys = f"--from-literal backup.key={secrets.token_hex(32)} --from-literal 's3.toml={login}'"
+        release.kubectl(f"create secret generic store {keys}")
+        release.install("--set backup.url=s3://backups,backup.existingSecret=store --wait")
+        release.whole()
+        self.assertRaisesRegex(AssertionError, "primacy-test", release.helm, "test primacy")
+        logs = release.kubectl("logs primacy-test --all-containers").stdout
+        self.assertRegex(logs, r"(?s)OK.*backup")
 
 
 class Mistakes(SharedRelease):
@@ -49,19 +75,18 @@ class Mistakes(SharedRelease):
 
     def test_servers_restart_after_a_mistake_that_was_not_checked(self):
         release, writer = self.release, self.writer()
+        kept = release.get("pod", "primacy-1")["metadata"]["uid"]
         release.install("--no-hooks --set-literal 'redis.config=maxmemory-polcy allkeys-lru'")
         try:
-            wait_for(
-                "the new pod", lambda: "Bad directive" in release.kubectl("logs primacy-2 -c redis").stdout
-            )
+            wait_for("the error of the new pod", lambda: "Bad directive" in release.primacy("status").stdout)
             # A change of the pod makes the kubelet renew its volumes at once.
             release.kubectl("annotate pod primacy-1 --overwrite renewed=now")
             writer.goes_on()
-            before = restarts(release, "primacy-1")
+            before = starts(release, "primacy-1")
             os.kill(release.server_pid("primacy-1"), signal.SIGKILL)
-            wait_for("a new server", lambda: restarts(release, "primacy-1") > before)
+            wait_for("a new server", lambda: starts(release, "primacy-1") > before)
             writer.goes_on()
-            self.assertIn("Ready to accept", release.kubectl("logs primacy-1 -c redis").stdout)
+            self.assertEqual(release.get("pod", "primacy-1")["metadata"]["uid"], kept, "the rollout waits")
         finally:
             release.install()
             release.kubectl("delete pod primacy-2")
@@ -96,7 +121,7 @@ class Limits(unittest.TestCase):
                 server.config_set("appendonly", "no")
         wait_for("a write", lambda: client.set("before", "changed"))
         wait_for("the warning", lambda: "wrong_restart" in release.primacy("status -o json").stdout)
-        release.kubectl(f"delete pod {' '.join(PODS)}")
+        release.replace_all_pods()
         release.rolled_out()
         release.whole()
         self.assertEqual(wait_for("the key", lambda: client.get("before")), b"changed")
@@ -110,6 +135,6 @@ class Limits(unittest.TestCase):
         keys = [key for key in range(200) if wait_for("an answer", lambda key=key: write(key)) == "written"]
         self.assertIn(len(keys), range(25, 51))
         self.assertEqual(wait_for("the keys", lambda: client.exists(*keys)), len(keys))
-        self.assertEqual([restarts(release, pod) for pod in PODS], [0] * 3)
+        self.assertEqual([(restarts(release, pod), starts(release, pod)) for pod in PODS], [(0, 1)] * 3)
         smaller = "--set redis.resources.limits.memory=64Mi"
         self.assertIn("maxmemory of 16 MiB would refuse", release.refusal(release.install, smaller))

@@ -8,7 +8,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from common import IMAGES, Writer, package, sh, whole
+from common import IMAGES, Writer, package, sh, wait_for, whole
 
 CHART = package("primacy-*.tgz")
 VALKEY = "--set redis.image.repository=localhost/valkey,redis.image.tag=test"
@@ -72,7 +72,7 @@ class Release:
         return self.helm(f"upgrade primacy {CHART} {flags} {options}")
 
     def remove(self):
-        self.kubectl("delete statefulset primacy")
+        self.kubectl("delete statefulset,deployment --all")
         self.kubectl("delete pods --all --force")
 
     def get(self, kind, name):
@@ -88,8 +88,8 @@ class Release:
         return base64.b64decode(self.get("secret", secret)["data"][key]).decode().strip()
 
     def refusal(self, upgrade, options, hook="check-redis"):
-        """The log of the hook that fails this upgrade."""
-        with unittest.TestCase().assertRaisesRegex(AssertionError, "pre-upgrade"):
+        """The log of the hook that fails this installation or upgrade."""
+        with unittest.TestCase().assertRaisesRegex(AssertionError, "pre-(install|upgrade)"):
             upgrade(options)
         return self.kubectl(f"logs primacy-{hook} --all-containers").stdout
 
@@ -101,12 +101,30 @@ class Release:
     def server_pid(self, pod):
         return next(pid for pid in self.pids(pod) if "-server" in Path(f"/proc/{pid}/comm").read_text())
 
+    def replace_all_pods(self):
+        """Given several pods, `kubectl delete` can wait for ever for one that was created again."""
+
+        def uids():
+            pods = self.get("pods", "-l statefulset.kubernetes.io/pod-name")["items"]
+            return {pod["metadata"]["uid"] for pod in pods}
+
+        before = uids()
+        self.kubectl("delete pods -l statefulset.kubernetes.io/pod-name --wait=false")
+        wait_for("new pods", lambda: len(uids() - before) == len(before), 180)
+
+    def may_evict(self, pod):
+        eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}})
+        path = f"/api/v1/namespaces/{self.namespace}/pods/{pod}/eviction?dryRun=All"
+        done = sh(f"kubectl create --raw '{path}' -f -", check=False, input=eviction)
+        assert done.returncode == 0 or "disruption budget" in done.stderr, done.stderr
+        return done.returncode == 0
+
     def rolled_out(self):
         self.kubectl("rollout status statefulset/primacy --timeout 9m")
 
-    def whole(self):
+    def whole(self, **counts):
         self.kubectl("wait --for condition=Ready pod -l app.kubernetes.io/name=primacy --timeout 5m")
-        return whole(self.primacy)
+        return whole(self.primacy, **counts)
 
 
 @functools.cache

@@ -1,5 +1,6 @@
 """Renders the Helm chart without a cluster. Started by the lints of deploy/."""
 
+import functools
 import json
 import re
 import shutil
@@ -78,6 +79,7 @@ class Rendering:
         self.group = tomllib.loads(self.files["groups.toml"])["redis"][0]
         self.server = dict(line.split(" ", 1) for line in self.files["redis.conf"].splitlines() if line)
         self.hooks = [one for one in self.objects if one["kind"] == "Pod"]
+        self.hooks.append(self.get("Deployment", "primacy-budget")["spec"]["template"])
         self.pods = [self.get("StatefulSet")["spec"]["template"], *self.hooks]
 
     def get(self, kind, name="primacy"):
@@ -113,7 +115,9 @@ class Values(unittest.TestCase):
             for path, rendering in zip(paths, others, strict=True):
                 self.assertTrue(rendering and rendering != first, path)
                 untried -= {path[: n + 1] for n in range(len(path))}
-        self.assertEqual(untried, {("enabled",), ("renderSecret",)}, "the next two tests have these")
+        self.assertEqual(
+            untried, {("enabled",), ("renderSecret",), ("check", "whole")}, "other tests have these"
+        )
 
     def test_as_a_subchart_with_a_condition(self):
         parent = parent_of([{"condition": "primacy.enabled"}])
@@ -135,6 +139,30 @@ class Values(unittest.TestCase):
         self.assertRaisesRegex(AssertionError, "existingSecret", helm)
         self.assertRaisesRegex(AssertionError, r"tls\.existingSecret", helm, SECRET, tls)
         self.assertEqual(helm(tls, {"renderSecret": True}).count("kind: Secret"), 2)
+
+    def test_each_key_of_node_toml_has_a_value(self):
+        """The tests of the program compare these tables of the manual with the keys that the node reads."""
+        page = Path("deploy/manual/configuration.md").read_text().partition("\n## groups.toml")[0]
+        given = {
+            "backup": {"url": "s3://backups", "existingSecret": "key"},
+            "gates": [{"group": "a", "port": 1}],
+        }
+        written = Rendering(given).files["node.toml"]
+        keys = {}
+        for section in re.split(r"\n### ", page):
+            headers = re.findall(r"(?m)^(?:Keys of )?`(\[\S+\])`", section)
+            for header in filter(written.splitlines().count, headers):
+                rows = re.findall(r"(?m)^\| (`.*?`) \|", section)
+                keys[header.strip("[]")] = dict.fromkeys(re.findall(r"`(\w+)`", " ".join(rows)), "given")
+        self.assertGreater(len(keys["gate"]), 15)
+        # `sites` fills this list. `nodeToml` takes the sections that the chart does not write.
+        del keys["cluster.peer"]
+        gates = [{**given["gates"][0], "keys": keys["gate"]}]
+        node = Rendering(given, {"nodeKeys": keys, "gates": gates}).node
+        for section, expected in keys.items():
+            found = functools.reduce(dict.get, section.split("."), node)
+            for table in found if isinstance(found, list) else [found]:
+                self.assertLessEqual(expected.items(), table.items(), section)
 
     def test_the_examples_of_the_manual(self):
         page = Path("deploy/manual/kubernetes.md").read_text()
@@ -202,6 +230,47 @@ class Defaults(unittest.TestCase):
             self.assertEqual(new.demands({}, secrets), [], "a first sync")
 
 
+class Sites(unittest.TestCase):
+    @staticmethod
+    def sites(*changes):
+        """Three releases. Each of `changes` changes an entry, or adds one."""
+        entries = {name: {"name": name} for name in ("east", "west", "north")}
+        entries |= {change["name"]: change for change in changes}
+        return [{"address": f"{name}.example.com", **entry} for name, entry in entries.items()]
+
+    def test_an_arbiter_has_a_node_and_no_data(self):
+        values = {
+            "sites": self.sites({"name": "north", "arbiter": True}),
+            "gates": [{"group": "a", "port": 1}],
+        }
+        values["backup"] = {"url": "s3://backups", "existingSecret": "key"}
+        north, east = (Rendering(values, {"localSite": site}) for site in ("north", "east"))
+        self.assertEqual(
+            (north.node["node"]["arbiter"], north.node.keys() & {"gate", "backup"}), (True, set())
+        )
+        pod = north.pods[0]["spec"]
+        self.assertEqual([one["name"] for one in pod["containers"] + pod.get("initContainers", [])], ["node"])
+        self.assertEqual(north.group, east.group)
+        self.assertEqual((east.group["on_no_site"], len(east.group["member"])), ("degrade", 2))
+
+    def test_an_unsafe_layout_or_change_is_refused_with_its_remedy(self):
+        before = {"localSite": "east", "previousSites": self.sites()}
+        for sites, says in (
+            (self.sites({"name": "east-2", "site": "east"}), "the loss of east would end the majority"),
+            (self.sites({"name": "west", "address": "other"}), "add `generation: 1`"),
+            (self.sites({"name": "west", "address": "east.example.com"}), "give each its own"),
+            (self.sites()[::-1], "add `id: 3`"),
+            (self.sites(*({"name": name} for name in "abcd")), "could found a second cluster"),
+        ):
+            self.assertRaisesRegex(AssertionError, says, helm, SECRET, before, {"sites": sites})
+        moved = Rendering(
+            before, {"sites": self.sites({"name": "west", "address": "other", "generation": 1})}
+        )
+        self.assertEqual(
+            moved.node["cluster"]["peer"][1], {"id": 102, "site": "west", "address": "other:7101"}
+        )
+
+
 class Clusters(unittest.TestCase):
     def test_a_hook_takes_only_the_claims_that_it_mounts_and_goes_to_their_node(self):
         claims = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in ("lib", "logs")]
@@ -218,7 +287,7 @@ class Clusters(unittest.TestCase):
         ids = {"runAsUser": None, "runAsGroup": None, "fsGroup": ""}
         grown = {"persistence": {"initialSize": "1Gi", "kubectlImage": {"repository": "kubectl"}}}
         rendering = Rendering(company, grown, {"podSecurityContext": ids})
-        self.assertEqual(len(rendering.pods), 6)
+        self.assertEqual(len(rendering.pods), 7)
         for one in rendering.objects + rendering.pods:
             self.assertEqual(one["metadata"]["labels"]["team"], "shop", one["metadata"])
         for pod in rendering.pods:
@@ -240,7 +309,8 @@ class Clusters(unittest.TestCase):
             ({"tls": {"enabled": True, "existingSecret": "own"}}, {26379, 6380}),
         ):
             policy = Rendering(values, {"networkPolicy": {"enabled": True}}).get("NetworkPolicy")["spec"]
-            nodes, clients = policy["ingress"]
+            nodes, clients, commands = policy["ingress"]
+            self.assertEqual(commands["ports"], [{"port": 7101}])
             self.assertEqual(nodes, {"from": [{"podSelector": policy["podSelector"]}]})
             self.assertEqual({port["port"] for port in clients["ports"]}, ports)
 

@@ -22,15 +22,22 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# One pod for each site. The first site begins as the primary.
-# sites, localSite, clusterName and redis.group cannot change after the installation.
-# For one site in each Kubernetes cluster, give each site an `address`, and name the own one in localSite.
-# With an IP address instead of a name, a node cannot recognise the process of its server.
+# One pod for each entry. The first one begins as the primary. An upgrade may add and remove entries.
+# localSite, clusterName and redis.group cannot change after the installation.
+# For a release at each site, give each entry an `address`, and name the own one in localSite.
+# With an IP address instead of a name, a node cannot recognise the process of its server. An entry may then also have:
+#   arbiter: true   a node and no data, as beside two data centres
+#   site: NAME      the site, for a second server in the data centre of that entry
+# The refusal of an upgrade says when an entry needs one of these:
+#   id: N           the number of its node, instead of its place in the list
+#   generation: N   gives it a new node and a new member, as for a new address
 sites:
   - name: a
   - name: b
   - name: c
 localSite: ""
+# `sites` before a change. Only a rendering without a cluster needs it.
+previousSites: []
 # No two pods share a value of this node label. Use kubernetes.io/hostname in a cluster with one zone.
 # A Kubernetes node without the label takes any number of pods.
 topologyKey: topology.kubernetes.io/zone
@@ -93,7 +100,7 @@ redis:
   # `share_connections` of its gates: busy, never or always. Empty is busy.
   shareConnections: ""
 
-  # If one of the next seven is empty, a new installation takes its first word, and an upgrade keeps what the release has.
+  # If one of the next eight is empty, a new installation takes its first word, and an upgrade keeps what the release has.
   # That holds also after you remove a value. 0.4.0 has server, ignore, compare, direct and no maxmemory.
   # `helm template` assumes a new installation, or with --is-upgrade one of 0.4.0. Its hook needs sh in this image.
   # `durability` of the group: site, local or async.
@@ -111,6 +118,8 @@ redis:
   users: ""
   # `entrance` of the group: gate or direct. Set direct if an application connects to port 6379 of a pod.
   entrance: ""
+  # yes: a script starts the server again, so that the gate stays in the Service. no: Kubernetes does, and the image needs no sh.
+  supervised: ""
 
   # Further keys of the group in groups.toml, and further lines of redis.conf, each as a text.
   # A line replaces only the default with its name. A value above replaces the line.
@@ -141,9 +150,14 @@ backup:
 
 # For servers, brokers and endpoints that the chart does not run: sections of groups.toml, and a gate for each.
 groups: ""
-# Each is {group, port}. A gate for Kafka also has brokerPorts, such as "9200-9215". One for Redis may have reads, staleMax,
-# standbyCommands, shareConnections and onMissedMessages. With `tls: true` a gate for Redis or Kafka has the certificate of tls.enabled.
+# Each is {group, port}. A gate for Kafka also has brokerPorts, such as "9200-9215". One for a Redis Cluster is
+# {cluster, port, shardPorts}. Both may have `announce`, the host that clients are told, such as that of a load balancer.
+# One for Redis may have reads, staleMax, standbyCommands, shareConnections and onMissedMessages.
+# With `tls: true` a gate for Redis or Kafka has the certificate of tls.enabled. `keys` has any other key of [[gate]].
 gates: []
+# Further keys of the sections that the chart writes into node.toml, such as {cluster: {leader_placement: manual}}.
+# `gate` is for the gates of redis.group. A key replaces that of the chart.
+nodeKeys: {}
 # Further sections of node.toml, such as [kafka.default] or [[webhook]].
 nodeToml: ""
 # A Secret with the files that these name. It is mounted at /etc/primacy/extra.
@@ -217,7 +231,7 @@ monitoring:
   rules: false
   labels: {}
 
-# The hooks that try the new configuration before an upgrade. With extraVolumeMounts they run extraInitContainers too.
+# The hooks that try the configuration before an installation or an upgrade. With extraVolumeMounts they run extraInitContainers too.
 # Under Helm, a claim with ReadWriteOncePod is empty for them. They refuse a limit of memory that the data fills to
 # more than 90%, and a maxmemory below the data unless keys are evicted. If the Service does not answer, both pass.
 check:
@@ -225,11 +239,15 @@ check:
   # The Secrets, claims and ConfigMaps that these values name must exist before an upgrade.
   # Set false if a parent chart creates one in the same upgrade. Without a cluster, only Secrets are checked.
   references: true
+  # An upgrade that replaces the pods waits a minute until every node and standby is there, and otherwise fails.
+  # Set false for an upgrade that repairs one of them. Without a cluster, or without the budget's pod, nothing waits.
+  whole: true
 
 # Of the node. Also of init containers and hooks, unless those have their own.
 resources:
   requests: {cpu: 100m, memory: 128Mi}
 initResources: {}
+# These hold also for the pod of the disruption budget.
 hooks:
   resources: {}
   podLabels: {}
@@ -270,6 +288,7 @@ podAnnotations: {}
 workloadAnnotations: {}
 topologySpreadConstraints: []
 terminationGracePeriodSeconds: 120
+# A further pod uses the budget up while any site lacks its node or its standby. With --wait, Helm waits for that pod too.
 podDisruptionBudget:
   enabled: true
   maxUnavailable: 1

@@ -2,6 +2,7 @@
 # Fails if a rendering without a cluster would change what the release has, although no value asks for that.
 # Runs in the directory of the release's ConfigMap. The arguments are its new entries `fixed` and `tls.servers`, and
 # KEY=WORD for each assumption. WORD may be several, such as auto,none. NEEDED has patterns for the files of Secrets.
+# PREVIOUS is `fixed` with the value previousSites.
 set -fu
 [ -f groups.toml ] || exit 0
 
@@ -35,8 +36,8 @@ in_force() {
 
 status=0 were=$1 before=none
 [ ! -f fixed ] || read -r were <fixed
-if [ "$were" != "$1" ]; then
-    echo "clusterName, redis.group, sites and localSite cannot change; they were $were"
+if [ "$were" != "$1" ] && [ "$were" != "${PREVIOUS:-}" ]; then
+    echo "clusterName, redis.group and localSite cannot change. To change sites, set previousSites to the list in $were"
     status=1
 fi
 [ ! -f tls.servers ] || read -r before <tls.servers

@@ -1,6 +1,6 @@
-{{/* The name of the Secret of the backup. Empty without a backup. */}}
+{{/* The name of the Secret of the backup. Empty without a backup, and on an arbiter. */}}
 {{- define "primacy.backupSecret" -}}
-{{- with .Values.backup }}
+{{- with and (not (include "primacy.isArbiter" .)) .Values.backup }}
 {{- if and .url .existingClaim }}
 {{- fail "backup: it has both url and existingClaim; remove one" }}
 {{- else if or .url .existingClaim }}
@@ -14,29 +14,18 @@
 {{/* Its sections of node.toml. */}}
 {{- define "primacy.backupToml" -}}
 {{- if include "primacy.backupSecret" . }}
-
-[backup.stores.default]
-url   = {{ .Values.backup.url | default "/backup" | quote }}
-prune = {{ ne (toString .Values.backup.prune) "false" }}
-{{- if .Values.backup.readOnly }}
-read_only = true
-{{- end }}
-{{- if .Values.backup.url }}
-credentials_file = "/etc/primacy/backup/s3.toml"
-{{- end }}
-
-[backup.keys.default]
-file = "/etc/primacy/backup/backup.key"
-
-[backup.scratch]
-address       = "127.0.0.1:6390"
-password_file = "/run/primacy/scratch.password"
+{{- $store := dict "url" (.Values.backup.url | default "/backup") "prune" (ne (toString .Values.backup.prune) "false") }}
+{{- if .Values.backup.readOnly }}{{ $_ := set $store "read_only" true }}{{ end }}
+{{- if .Values.backup.url }}{{ $_ := set $store "credentials_file" "/etc/primacy/backup/s3.toml" }}{{ end }}
+{{- include "primacy.table" (list . "backup.stores.default" $store) }}
+{{- include "primacy.table" (list . "backup.keys.default" (dict "file" "/etc/primacy/backup/backup.key")) }}
+{{- include "primacy.table" (list . "backup.scratch" (dict "address" "127.0.0.1:6390" "password_file" "/run/primacy/scratch.password")) }}
 {{- end }}
 {{- end }}
 
 {{/* Its keys of the group. */}}
 {{- define "primacy.backupKeys" -}}
-{{- if include "primacy.backupSecret" . }}
+{{- if or (.Values.backup).url (.Values.backup).existingClaim }}
 backup_store = "default"
 {{- range $key, $value := pick .Values.backup "retention" "test" }}
 backup_{{ $key }} = {{ quote $value }}

@@ -8,8 +8,8 @@ redis.config, what the release has, and the default of a new installation.
 {{- if not .chosen }}
 {{- $redis := .Values.redis }}
 {{- $found := lookup "v1" "ConfigMap" .Release.Namespace (include "primacy.name" .) }}
-{{- $defaults := dict "durability" "site" "appendonly" "yes" "maxmemory" "auto" "users" "copy" "onMissedMessages" "close" "sentinelPrimary" "gate" "entrance" "gate" }}
-{{- $withoutLine := dict "durability" "local" "appendonly" "no" "maxmemory" "none" "users" "compare" "onMissedMessages" "ignore" "sentinelPrimary" "server" "entrance" "direct" }}
+{{- $defaults := dict "durability" "site" "appendonly" "yes" "maxmemory" "auto" "users" "copy" "onMissedMessages" "close" "sentinelPrimary" "gate" "entrance" "gate" "supervised" "yes" }}
+{{- $withoutLine := dict "durability" "local" "appendonly" "no" "maxmemory" "none" "users" "compare" "onMissedMessages" "ignore" "sentinelPrimary" "server" "entrance" "direct" "supervised" "no" }}
 
 {{- $named := include "primacy.readLines" (pick $redis "settings" "config") | fromJson }}
 {{- range $key := keys $defaults }}
@@ -38,6 +38,8 @@ redis.config, what the release has, and the default of a new installation.
 {{- $kept = pick $withoutLine "users" "onMissedMessages" "sentinelPrimary" }}
 {{- end }}
 
+{{- /* The image of an earlier release may have no shell. */}}
+{{- if $found }}{{ $_ := merge $kept (pick $withoutLine "supervised") }}{{ end }}
 {{- /* Only a new installation is known to have no client that uses a server itself. */}}
 {{- if or $kept (eq (get $named "sentinelPrimary") "server") }}{{ $_ := merge $kept (pick $withoutLine "entrance") }}{{ end }}
 {{- $chosen := merge dict $named $kept $defaults }}

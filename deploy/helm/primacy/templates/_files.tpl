@@ -1,126 +1,107 @@
-{{/* node.toml and groups.toml. A key of 0.5.0 has no line for its default, because a node of 0.4.0 refuses it. */}}
+{{/* node.toml and groups.toml. A key of a later version has no line for its default, because an earlier node refuses it. */}}
 
-{{/* The lines of a gate for its reads, its connections and its subscribers. */}}
+{{/* A section of node.toml. Takes its header, the chart's keys, and those of the values. An empty key has no line. */}}
+{{- define "primacy.section" }}
+{{- $keys := deepCopy (index . 1) }}
+{{- range $key, $value := index . 2 | default dict }}{{ $_ := set $keys $key $value }}{{ end }}
+
+{{ first . }}
+{{- range $key, $value := $keys }}
+{{- if not (has (toJson $value) (list "null" `""` "[]")) }}
+{{ $key }} = {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* A section that nodeKeys can change. Takes the root, the name of the section, and the chart's keys. */}}
+{{- define "primacy.table" }}
+{{- $name := index . 1 }}
+{{- include "primacy.section" (list (printf "[%s]" $name) (index . 2) (get ((first .).Values.nodeKeys | default dict) $name)) }}
+{{- end }}
+
+{{/* The keys of a gate for its reads, its connections and its subscribers, as JSON. */}}
 {{- define "primacy.gateKeys" -}}
-{{- with .reads }}
-reads  = {{ quote . }}
-{{- end }}
-{{- with .staleMax }}
-stale_max = {{ quote . }}
-{{- end }}
-{{- with .standbyCommands }}
-standby_commands = {{ toJson . }}
-{{- end }}
-{{- if has .shareConnections (list "never" "always") }}
-share_connections = {{ quote .shareConnections }}
-{{- end }}
-{{- if eq (toString .onMissedMessages) "close" }}
-on_missed_messages = "close"
-{{- end }}
+{{- $keys := dict "reads" .reads "stale_max" .staleMax "standby_commands" .standbyCommands }}
+{{- if has .shareConnections (list "never" "always") }}{{ $_ := set $keys "share_connections" .shareConnections }}{{ end }}
+{{- if eq (toString .onMissedMessages) "close" }}{{ $_ := set $keys "on_missed_messages" "close" }}{{ end }}
+{{- toJson $keys }}
 {{- end }}
 
-{{- define "primacy.certificateKeys" }}
-cert_file = "/etc/primacy/tls/tls.crt"
-key_file  = "/etc/primacy/tls/tls.key"
-{{- end }}
-
-{{- define "primacy.gateTls" -}}
-{{- include "primacy.certificateKeys" . }}
-{{- if .Values.tls.requireClientCertificate }}
-client_ca_file = "/etc/primacy/tls/ca.crt"
-{{- end }}
-{{- end }}
-
-{{/* The ports of all gates in a pod, without those for single brokers, as a JSON list. */}}
+{{/* The ports of all gates in a pod, without those for single brokers and shards, as a JSON list. */}}
 {{- define "primacy.gatePorts" -}}
 {{- $ports := list }}
-{{- if .Values.redis.enabled }}
+{{- if include "primacy.hasServer" . }}
 {{- $ports = compact (list (and (include "primacy.hasPlainGate" .) 6400) (and .Values.tls.enabled 6380)) }}
 {{- end }}
-{{- range .Values.gates }}{{ $ports = append $ports .port }}{{ end }}
+{{- range include "primacy.gates" . | fromJsonArray }}{{ $ports = append $ports .port }}{{ end }}
 {{- toJson $ports }}
+{{- end }}
+
+{{- define "primacy.peers" }}
+{{- range include "primacy.nodes" . | fromJsonArray }}
+{{- include "primacy.section" (list "[[cluster.peer]]" (dict "id" (int .id) "site" .site "address" (print .authority ":7101")) nil) }}
+{{- end }}
 {{- end }}
 
 {{- define "primacy.nodeToml" -}}
 {{- include "primacy.choose" . }}
 {{- $hasServerTls := ne (include "primacy.serverTls" .) "none" }}
+{{- $certificate := dict "cert_file" "/etc/primacy/tls/tls.crt" "key_file" "/etc/primacy/tls/tls.key" }}
 {{- /* A listener on all addresses of IPv6 takes IPv4 too. */}}
-{{- $any := ternary "[::]" "0.0.0.0" (regexMatch "IPv6|DualStack" (print .Values.service.ipFamilies .Values.service.ipFamilyPolicy)) -}}
-[node]
-data_dir    = "/var/lib/primacy"
-listen      = "{{ $any }}:7101"
-witness     = "{{ $any }}:7102"
-http        = "{{ $any }}:7103"
-sentinel    = "{{ $any }}:26379"
-rejoin      = {{ quote .Values.rejoin }}
-groups_file = "groups.toml"
+{{- $any := ternary "[::]:" "0.0.0.0:" (regexMatch "IPv6|DualStack" (print .Values.service.ipFamilies .Values.service.ipFamilyPolicy)) }}
 
-[cluster]
-name    = {{ quote .Values.clusterName }}
-profile = {{ quote .Values.profile }}
-{{- range include "primacy.nodes" . | fromJsonArray }}
-[[cluster.peer]]
-id      = {{ .id }}
-site    = {{ quote .site }}
-address = "{{ .authority }}:7101"
+{{- $node := dict "data_dir" "/var/lib/primacy" "rejoin" .Values.rejoin "groups_file" "groups.toml" }}
+{{- range $key, $port := dict "listen" "7101" "witness" "7102" "http" "7103" "sentinel" "26379" }}
+{{- $_ := set $node $key (print $any $port) }}
 {{- end }}
+{{- if include "primacy.isCurrent" . }}{{ $_ := set $node "peers_file" "peers.toml" }}{{ end }}
+{{- if and (include "primacy.isCurrent" .) (include "primacy.isSupervised" .) }}{{ $_ := set $node "server_error_file" "/run/server/error" }}{{ end }}
+{{- if include "primacy.isArbiter" . }}{{ $_ := set $node "arbiter" true }}{{ end }}
+{{- include "primacy.table" (list . "node" $node) | trim }}
+
+{{- include "primacy.table" (list . "cluster" (dict "name" .Values.clusterName "profile" .Values.profile)) }}
+{{- include "primacy.peers" . }}
+
 {{- if ne .Values.tls.source "none" }}
-
-[tls]
-ca_file   = "/etc/primacy/secret/ca.crt"
-cert_file = "/etc/primacy/secret/node-{id}.crt"
-key_file  = "/etc/primacy/secret/node-{id}.key"
+{{- $stem := "/etc/primacy/secret/node-{id}" }}
+{{- include "primacy.table" (list . "tls" (dict "ca_file" "/etc/primacy/secret/ca.crt" "cert_file" (print $stem ".crt") "key_file" (print $stem ".key"))) }}
 {{- end }}
 
-[sentinel]
-tls           = {{ empty (include "primacy.hasPlainGate" .) }}
-password_file = "/etc/primacy/secret/app.password"
-{{- if .Values.tls.enabled }}{{ include "primacy.certificateKeys" . }}{{ end }}
-{{- if eq .chosen.sentinelPrimary "gate" }}
-primary = "gate"
-{{- end }}
+{{- $sentinel := dict "tls" (empty (include "primacy.hasPlainGate" .)) "password_file" "/etc/primacy/secret/app.password" }}
+{{- if .Values.tls.enabled }}{{ $_ := merge $sentinel $certificate }}{{ end }}
+{{- if eq .chosen.sentinelPrimary "gate" }}{{ $_ := set $sentinel "primary" "gate" }}{{ end }}
+{{- include "primacy.table" (list . "sentinel" $sentinel) }}
 
-[redis.default]
-username      = "primacy"
-password_file = "/etc/primacy/secret/redis.password"
-{{- if $hasServerTls }}
-ca_file   = "/etc/primacy/tls/ca.crt"
-{{- include "primacy.certificateKeys" . }}
-{{- end }}
-{{- $keys := include "primacy.gateKeys" (merge (pick .chosen "onMissedMessages") .Values.redis) }}
-{{- if and .Values.redis.enabled (include "primacy.hasPlainGate" .) }}
+{{- $login := dict "username" "primacy" "password_file" "/etc/primacy/secret/redis.password" }}
+{{- if $hasServerTls }}{{ $_ := merge $login $certificate (dict "ca_file" "/etc/primacy/tls/ca.crt") }}{{ end }}
+{{- include "primacy.table" (list . "redis.default" $login) }}
 
-[[gate]]
-group  = {{ quote .Values.redis.group }}
-listen = "{{ $any }}:6400"
-{{- $keys }}
-{{- if $hasServerTls }}
-plain_clients = true
+{{- $gateTls := merge (dict "client_ca_file" (ternary "/etc/primacy/tls/ca.crt" "" (not (not .Values.tls.requireClientCertificate)))) $certificate }}
+{{- if include "primacy.hasServer" . }}
+{{- $own := set (include "primacy.gateKeys" (merge (pick .chosen "onMissedMessages") .Values.redis) | fromJson) "group" .Values.redis.group }}
+{{- if include "primacy.hasPlainGate" . }}
+{{- $plain := dict "listen" (print $any "6400") "plain_clients" (ternary true "" $hasServerTls) }}
+{{- include "primacy.section" (list "[[gate]]" (merge $plain $own) (.Values.nodeKeys).gate) }}
+{{- end }}
+{{- if .Values.tls.enabled }}
+{{- include "primacy.section" (list "[[gate]]" (merge (dict "listen" (print $any "6380")) $gateTls $own) (.Values.nodeKeys).gate) }}
 {{- end }}
 {{- end }}
-{{- if and .Values.redis.enabled .Values.tls.enabled }}
-
-[[gate]]
-group  = {{ quote .Values.redis.group }}
-listen = "{{ $any }}:6380"
-{{- $keys }}
-{{- include "primacy.gateTls" . }}
-{{- end }}
-{{- range .Values.gates }}
-
-[[gate]]
-group  = {{ quote .group }}
-listen = "{{ $any }}:{{ int .port }}"
-{{- include "primacy.gateKeys" . }}
+{{- range include "primacy.gates" . | fromJsonArray }}
+{{- $gate := merge (dict "listen" (print $any (toString (int .port)))) (pick . "group" "cluster") (include "primacy.gateKeys" . | fromJson) }}
 {{- if and .tls (not $.Values.tls.enabled) }}
-{{- fail (printf "gates: the gate of %s has tls, but there is no certificate; set tls.enabled" .group) }}
+{{- fail (printf "gates: the gate of %s has tls, but there is no certificate; set tls.enabled" (.group | default .cluster)) }}
 {{- else if .tls }}
-{{- include "primacy.gateTls" $ }}
+{{- $_ := merge $gate $gateTls }}
 {{- end }}
-{{- with .brokerPorts }}
-ports    = {{ quote . }}
-announce = "{host}"
+{{- if .cluster }}
+{{- /* Each gate leads to every shard, so the clients stay at the Service. */}}
+{{- $service := printf "%s.%s.svc.%s" (include "primacy.name" $) $.Release.Namespace $.Values.clusterDomain }}
+{{- $_ := merge $gate (dict "ports" .shardPorts "announce" (.announce | default $service)) }}
+{{- else if .brokerPorts }}
+{{- $_ := merge $gate (dict "ports" .brokerPorts "announce" (.announce | default "{host}")) }}
 {{- end }}
+{{- include "primacy.section" (list "[[gate]]" $gate .keys) }}
 {{- end }}
 {{- include "primacy.backupToml" . }}
 
@@ -129,13 +110,17 @@ announce = "{host}"
 {{ .Values.nodeToml }}
 {{- end }}
 
+{{/* With equal priorities a failover stays at its site, and the first member is the home. */}}
 {{- define "primacy.members" -}}
-{{- range include "primacy.nodes" . | fromJsonArray }}
+{{- $nodes := list }}
+{{- range include "primacy.nodes" . | fromJsonArray }}{{ if not .arbiter }}{{ $nodes = append $nodes . }}{{ end }}{{ end }}
+{{- $areEqual := gt (len $nodes) (include "primacy.dataSiteCount" . | int) }}
+{{- range $n, $_ := $nodes }}
 [[redis.member]]
-name     = {{ quote .site }}
+name     = {{ quote .member }}
 site     = {{ quote .site }}
 address  = "{{ if eq (include "primacy.serverTls" $) "require" }}rediss://{{ end }}{{ .authority }}:6379"
-priority = {{ ternary 100 50 (eq .id "1") }}
+priority = {{ ternary 100 50 (or $areEqual (eq $n 0)) }}
 {{- end }}
 {{- end }}
 
@@ -150,6 +135,9 @@ name = {{ quote .Values.redis.group }}
 {{- if ne (get $.chosen $key) (get $said $key | default $withoutLine) }}
 {{ $key }} = {{ get $.chosen $key | quote }}
 {{- end }}
+{{- end }}
+{{- if and (include "primacy.degrades" .) (not (regexMatch (include "primacy.line" "on_no_site") $settings)) }}
+on_no_site = "degrade"
 {{- end }}
 {{- include "primacy.backupKeys" . }}
 {{ $settings }}

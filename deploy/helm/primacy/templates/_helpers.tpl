@@ -30,28 +30,14 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{ tpl (.Values.existingSecret | default "") . | default (include "primacy.name" .) }}
 {{- end }}
 
-{{/* The values that cannot change after the installation. */}}
-{{- define "primacy.fixed" -}}
-{{ toJson (list .Values.clusterName .Values.redis.group .Values.sites .Values.localSite) }}
+{{/* Not empty unless the image of the node has a version before 0.6.0, which lacks some keys, paths and commands. */}}
+{{- define "primacy.isCurrent" -}}
+{{ if not (regexMatch `^0\.[45]($|[^0-9])` (toString .Values.image.tag)) }}true{{ end }}
 {{- end }}
 
-{{/* The nodes as a JSON list. Each has id, site, host, that host as it stands before a port, and whether this release runs it. */}}
-{{- define "primacy.nodes" -}}
-{{- $name := include "primacy.name" . }}
-{{- $nodes := list }}
-{{- range $n, $site := .Values.sites }}
-{{- if ne (empty $site.address) (empty $.Values.localSite) }}
-{{- fail "sites: with localSite every site needs an address, and without it none may have one" }}
-{{- end }}
-{{- $host := $site.address | default (printf "%s-%d.%s-nodes.%s.svc.%s" $name $n $name $.Release.Namespace $.Values.clusterDomain) }}
-{{- $isLocal := or (not $.Values.localSite) (eq $site.name $.Values.localSite) }}
-{{- $authority := ternary (printf "[%s]" $host) $host (contains ":" $host) }}
-{{- $nodes = append $nodes (dict "id" (add1 $n | toString) "site" $site.name "host" $host "authority" $authority "isLocal" $isLocal) }}
-{{- end }}
-{{- if not (contains "\"isLocal\":true" (toJson $nodes)) }}
-{{- fail (printf "localSite: sites has no entry with the name %s" .Values.localSite) }}
-{{- end }}
-{{- toJson $nodes }}
+{{/* The ports of a range such as 6401-6416, as a JSON list. */}}
+{{- define "primacy.portsOf" -}}
+{{ untilStep (splitList "-" . | first | int) (splitList "-" . | last | add1 | int) 1 | toJson }}
 {{- end }}
 
 {{/* Not empty for an IP address. */}}

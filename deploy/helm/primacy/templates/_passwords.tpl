@@ -25,7 +25,9 @@
 {{- if .Values.redis.enabled }}
 {{- $section := printf "passwords.%q" .Values.redis.group }}
 [{{ $section }}]
+{{- if include "primacy.hasServer" . }}
 server_file = "/run/primacy/primacy.conf"
+{{- end }}
 [[{{ $section }}.user]]
 name          = "default"
 password_file = "/etc/primacy/secret/app.password"

@@ -111,3 +111,52 @@ serviceAccountName: {{ quote . }}
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{- define "primacy.budgetSelector" -}}
+app.kubernetes.io/name: {{ .Values.nameOverride | default "primacy" | trunc 56 }}-budget
+app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end }}
+
+{{/* For a pod that asks the nodes: the certificate of this release's first node, as a JSON list of volumes. */}}
+{{- define "primacy.identityVolumes" -}}
+{{- $id := (include "primacy.localNodes" . | fromJsonArray | first).id }}
+{{- $stem := ternary "tls" (print "node-" $id) (eq .Values.tls.source "certManager") }}
+{{- $name := ternary (printf "%s-node-%s" (include "primacy.name" .) $id) (include "primacy.secret" .) (eq $stem "tls") }}
+{{- $items := list }}
+{{- range $path, $key := dict "ca.crt" "ca.crt" "tls.crt" (print $stem ".crt") "tls.key" (print $stem ".key") }}
+{{- $items = append $items (dict "key" $key "path" $path) }}
+{{- end }}
+{{- $volume := dict "name" "identity" "secret" (dict "secretName" $name "defaultMode" 0440 "items" $items) }}
+{{- ternary list (list $volume) (eq .Values.tls.source "none") | toJson }}
+{{- end }}
+
+{{/* The container of such a pod, without its name and its arguments. */}}
+{{- define "primacy.command" -}}
+{{- $endpoints := list }}
+{{- range concat (include "primacy.localNodes" . | fromJsonArray) (include "primacy.nodes" . | fromJsonArray) }}
+{{- $endpoints = append $endpoints (print .authority ":7101") }}
+{{- end -}}
+{{ include "primacy.nodeImage" . }}
+terminationMessagePolicy: FallbackToLogsOnError
+resources: {{ include "primacy.hookResources" . }}
+env:
+  - {name: PRIMACY_ENDPOINTS, value: {{ uniq $endpoints | join "," | quote }}}
+  {{- if ne .Values.tls.source "none" }}
+  - {name: PRIMACY_CA_FILE, value: /identity/ca.crt}
+  - {name: PRIMACY_CERT_FILE, value: /identity/tls.crt}
+  - {name: PRIMACY_KEY_FILE, value: /identity/tls.key}
+volumeMounts: [{name: identity, mountPath: /identity, readOnly: true}]
+  {{- end }}
+{{- end }}
+
+{{/* The arguments of the command that waits until a pod can be spared, as a JSON list. */}}
+{{- define "primacy.waitForWhole" -}}
+{{ ternary (list "wait" .Values.redis.group "--for=whole") (list "wait" "--for=nodes") .Values.redis.enabled | toJson }}
+{{- end }}
+
+{{/* Changes when the pods of the sites do. Empty without a cluster. */}}
+{{- define "primacy.podsDigest" -}}
+{{- if include "primacy.canLookUp" . }}
+{{- (include (print .Template.BasePath "/statefulset.yaml") . | fromYaml).spec.template | toJson | sha256sum }}
+{{- end }}
+{{- end }}

@@ -45,3 +45,15 @@ include /run/primacy/primacy.conf
 {{- define "primacy.derivedMiB" -}}
 {{ max (div (sub . 32) 2) (div . 4) }}
 {{- end }}
+
+{{/* Not empty if a script starts the server again within its container. */}}
+{{- define "primacy.isSupervised" -}}
+{{- include "primacy.choose" . }}
+{{- if and (include "primacy.hasServer" .) (eq .chosen.supervised "yes") }}true{{ end }}
+{{- end }}
+
+{{/* Not empty if the group needs on_no_site = "degrade" to outlast the loss of a site. */}}
+{{- define "primacy.degrades" -}}
+{{- include "primacy.choose" . }}
+{{- if and .Values.redis.enabled (eq .chosen.durability "site") (lt (include "primacy.dataSiteCount" . | int) 3) }}true{{ end }}
+{{- end }}

@@ -44,10 +44,13 @@
 {{- $found := lookup "v1" "Secret" $.Release.Namespace .name }}
 {{- if not $found }}{{ fail (printf "%s: there is no Secret %s; %s" .value .name $remedy) }}{{ end }}
 {{- range .keys }}
-{{- if not (dig "data" . "" $found) }}{{ fail (printf "%s: the Secret %s has no key %s; %s" $secret.value $secret.name . $remedy) }}{{ end }}
+{{- if not (dig "data" . "" $found) }}
+{{- $issue := ternary "; `primacy cert create-node` issues it: see deploy/manual/kubernetes.md#change-the-sites" "" (hasPrefix "node-" .) }}
+{{- fail (printf "%s: the Secret %s has no key %s; %s%s" $secret.value $secret.name . $remedy $issue) }}
 {{- end }}
 {{- end }}
-{{- $others := list (list "backup.existingClaim" "PersistentVolumeClaim" (.Values.backup).existingClaim) }}
+{{- end }}
+{{- $others := list (list "backup.existingClaim" "PersistentVolumeClaim" (and (include "primacy.backupSecret" .) .Values.backup.existingClaim)) }}
 {{- range .Values.extraVolumes }}
 {{- $others = append $others (list "extraVolumes" "PersistentVolumeClaim" (.persistentVolumeClaim).claimName) }}
 {{- $others = append $others (list "extraVolumes" "ConfigMap" (and (not (.configMap).optional) (.configMap).name)) }}

@@ -2,7 +2,8 @@
 
 {{- define "primacy.templateSize" -}}
 {{- $size := .Values.persistence.initialSize | default .Values.persistence.size }}
-{{- range ((lookup "apps/v1" "StatefulSet" .Release.Namespace (include "primacy.name" .)).spec).volumeClaimTemplates }}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "primacy.name" .) }}
+{{- range and (not (include "primacy.isBlank" .)) ($set.spec).volumeClaimTemplates | default list }}
 {{- $size = .spec.resources.requests.storage }}
 {{- $has := merge (pick .metadata "labels" "annotations") (pick .spec "storageClassName" "accessModes") }}
 {{- $wanted := merge dict $.Values.persistence (dict "accessModes" (list "ReadWriteOnce")) }}
@@ -22,7 +23,7 @@
 {{- define "primacy.smallClaims" -}}
 {{- $claims := list }}
 {{- $ofTemplate := include "primacy.templateSize" . }}
-{{- range until (ternary (len .Values.sites) 1 (empty .Values.localSite)) }}
+{{- range until (ternary (include "primacy.localNodes" . | fromJsonArray | len) 0 (empty (include "primacy.isBlank" .))) }}
 {{- $claim := printf "data-%s-%d" (include "primacy.name" $) . }}
 {{- $size := dig "spec" "resources" "requests" "storage" $ofTemplate (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim) }}
 {{- if lt (include "primacy.quantity" $size | float64) (include "primacy.quantity" $.Values.persistence.size | float64) }}

@@ -1,16 +1,15 @@
 {{- /*
-Two pods try the new files before an upgrade: one node.toml and groups.toml, the other redis.conf with a real server.
+Two pods try the new files before an installation or an upgrade: one node.toml and groups.toml, the other redis.conf with a real server.
 The upgrade may be about to create the Secrets, so these pods make passwords and a certificate of their own.
 */}}
 {{- if ne (toString (.Values.check).enabled) "false" }}
-{{- $node := dict }}
-{{- range include "primacy.nodes" . | fromJsonArray }}
-{{- if and .isLocal (not $node) }}{{ $node = . }}{{ end }}
-{{- end }}
+{{- $node := include "primacy.localNodes" . | fromJsonArray | first }}
+{{- /* A parent chart may be about to create what any pod needs, such as the Secret of a registry. */}}
+{{- $events := ternary "pre-upgrade" "pre-install,pre-upgrade" (contains "/charts/" .Template.BasePath) }}
 {{- /* The chart alone writes the sections of the backup, and they need its Secret. */}}
 {{- $files := dict "node.toml" (include "primacy.nodeToml" . | replace (include "primacy.backupToml" .) "") "groups.toml" (include "primacy.groupsToml" .) }}
 {{- $pods := list "check" }}
-{{- if and .Values.redis.enabled (not (hasPrefix "0.4" (toString .Values.image.tag))) }}
+{{- if and (include "primacy.hasServer" .) (not (hasPrefix "0.4" (toString .Values.image.tag))) }}
 {{- $pods = append $pods "check-redis" }}
 {{- $_ := set $files "redis.conf" (include "primacy.redisConf" .) }}
 {{- end }}
@@ -18,7 +17,7 @@ The upgrade may be about to create the Secrets, so these pods make passwords and
 {{- $_ := set $standIns `(secret/node-\{id\}|tls/tls)\.` (printf "/run/primacy/certs/node-%s." $node.id) }}
 {{- $_ := set $standIns `(secret/(redis|app)\.password|users/[-.\w]+)` "/etc/primacy/config/password" }}
 
-{{- $env := list (dict "name" "PRIMACY_SITE" "value" $node.site) }}
+{{- $env := list (dict "name" "PRIMACY_ID" "value" $node.id) }}
 {{- $env = append $env (dict "name" "POD_IP" "valueFrom" (dict "fieldRef" (dict "fieldPath" "status.podIP"))) }}
 {{- $env = concat $env (include "primacy.env" . | fromJsonArray) }}
 {{- $extraVolumes := include "primacy.hookVolumes" . | fromJsonArray }}
@@ -55,7 +54,7 @@ metadata:
   name: {{ include "primacy.name" $ }}-{{ $pod }}
   labels: {{ include "primacy.hookLabels" $ }}
   annotations:
-    helm.sh/hook: pre-upgrade
+    helm.sh/hook: {{ $events }}
     helm.sh/hook-weight: {{ quote $weight }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
@@ -122,13 +121,14 @@ spec:
         - {{ $config }}
         - {{ $groups }}
         - --group={{ $.Values.redis.group }}
-        - --member={{ $node.site }}
+        - --member={{ $node.member }}
         - --app-password-file=/etc/primacy/config/password
         - --write=/run/primacy/primacy.conf
       {{- $primacy | nindent 6 }}
   containers:
     - name: redis
-      command: {{ concat (list "redis-server" "/etc/primacy/config/redis.conf" "--dir" "/data" "--pidfile" "/data/trial.pid") $port | toJson }}
+      {{- $shell := ternary list (list "sh" "-c" `exec "$0" "$@"`) (empty (include "primacy.isSupervised" $)) }}
+      command: {{ concat $shell (list "redis-server" "/etc/primacy/config/redis.conf" "--dir" "/data" "--pidfile" "/data/trial.pid") $port | toJson }}
       terminationMessagePolicy: FallbackToLogsOnError
       {{- include "primacy.redisImage" $ | nindent 6 }}
       {{- $shared | nindent 6 }}

@@ -1,9 +1,14 @@
 {{- include "primacy.choose" . }}
 {{- $name := include "primacy.name" . }}
 {{- $fixed := include "primacy.fixed" . }}
-{{- $before := dig "metadata" "annotations" "fixed" $fixed .found }}
-{{- if ne $before $fixed }}
-{{- fail (printf "clusterName, redis.group, sites and localSite cannot change; they were %s" $before) }}
+{{- include "primacy.checkSites" . }}
+{{- $before := dig "metadata" "annotations" "fixed" $fixed .found | fromJsonArray }}
+{{- if and (ne (toJson $before) (include "primacy.fixedWith" (dict "root" . "sites" (index $before 2)))) (not (include "primacy.isBlank" .)) }}
+{{- fail (printf "clusterName, redis.group and localSite cannot change; they were %q, %q and %q" (first $before) (index $before 1) (last $before)) }}
+{{- end }}
+{{- with and (not (include "primacy.mayCorrectSites" .)) (include "primacy.whySitesCannotChange" .) }}{{ fail (print "sites: " .) }}{{ end }}
+{{- if and (not (include "primacy.isCurrent" .)) (or (include "primacy.isArbiter" .) (ne (include "primacy.nodesBefore" .) (include "primacy.nodes" .))) }}
+{{- fail "sites: an arbiter and a change of sites need the version 0.6.0; raise image.tag first" }}
 {{- end }}
 
 {{- if and .Release.IsUpgrade (not .found) }}
@@ -45,6 +50,8 @@ data:
     {{ $key }}: {{ quote $word }}
     {{- end }}
   fixed: {{ quote $fixed }}
+  pods: {{ include "primacy.podsDigest" . | quote }}
+  retiredIds: {{ include "primacy.retiredIds" . | quote }}
   tls.servers: {{ $tls }}
   {{- range $file, $text := $files }}
   {{ $file }}: |
@@ -52,6 +59,8 @@ data:
   {{- end }}
   groups.toml: |
     {{- include "primacy.groupsToml" . | trim | nindent 4 }}
+  peers.toml: |
+    {{- include "primacy.peers" . | trim | nindent 4 }}
   # For redis-conf, so that no mistake in groups.toml keeps a pod from starting.
   members.toml: |
     [[redis]]

@@ -1,6 +1,6 @@
 {{- if and (not (include "primacy.canLookUp" .)) (ne (toString (.Values.check).enabled) "false") }}
 {{- include "primacy.choose" . }}
-{{- $assumed := ternary (deepCopy .chosen) (pick .chosen "sentinelPrimary") .Values.redis.enabled }}
+{{- $assumed := ternary (omit .chosen "supervised") (pick .chosen "sentinelPrimary") .Values.redis.enabled }}
 {{- if and (has $assumed.maxmemory (list "auto" "none")) (not ((.Values.redis.resources).limits).memory) }}
 {{- $_ := set $assumed "maxmemory" "auto,none" }}
 {{- end }}
@@ -40,7 +40,9 @@ spec:
         - {{ $key }}={{ $word }}
         {{- end }}
         {{- end }}
-      env: [{name: NEEDED, value: {{ join " " $needed | quote }}}]
+      env:
+        - {name: NEEDED, value: {{ join " " $needed | quote }}}
+        - {name: PREVIOUS, value: {{ include "primacy.fixedWith" (dict "root" . "sites" .Values.previousSites) | quote }}}
       workingDir: /release
       terminationMessagePolicy: FallbackToLogsOnError
       resources: {{ include "primacy.hookResources" . }}

@@ -25,14 +25,18 @@ spec:
         {{- range include "primacy.gatePorts" . | fromJsonArray }}
         - port: {{ int . }}
         {{- end }}
-        {{- range .Values.gates }}
-        {{- with .brokerPorts }}
+        {{- range include "primacy.gates" . | fromJsonArray }}
+        {{- with .brokerPorts | default .shardPorts }}
         - {port: {{ splitList "-" . | first }}, endPort: {{ splitList "-" . | last }}}
         {{- end }}
         {{- end }}
         {{- if eq .chosen.sentinelPrimary "server" }}
         - port: 6379
         {{- end }}
+    - from:
+        - podSelector: {matchLabels: {{ toJson $hooks }}}
+        - podSelector: {matchLabels: {{ include "primacy.budgetSelector" . | fromYaml | toJson }}}
+      ports: [{port: 7101}]
     {{- if or $policy.monitoring .Values.monitoring.serviceMonitor }}
     - from: {{ $policy.monitoring | default (list (dict "namespaceSelector" dict)) | toJson }}
       ports: [{port: 7103}]

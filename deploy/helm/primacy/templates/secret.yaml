@@ -11,15 +11,20 @@
 {{- range list "redis.password" "app.password" }}
 {{- $_ := set $data . (get $data . | default (randAlphaNum 48 | b64enc)) }}
 {{- end }}
-{{- if and (eq .Values.tls.source "secret") (not (hasKey $data "ca.crt")) }}
-{{- /* Nothing renews these, so they last ten years. The key of the authority is not kept. */}}
-{{- $ca := genCA "Primacy CA" 3650 }}
-{{- $_ := set $data "ca.crt" (b64enc $ca.Cert) }}
+{{- $uncertified := list }}
+{{- range include "primacy.nodes" . | fromJsonArray }}
+{{- /* The names of a release that has never run may have changed. */}}
+{{- if or (not (hasKey $data (printf "node-%s.crt" .id))) (include "primacy.isBlank" $) }}{{ $uncertified = append $uncertified . }}{{ end }}
+{{- end }}
+{{- if and (eq .Values.tls.source "secret") $uncertified }}
+{{- /* Nothing renews these, so they last ten years. The key of the authority is not kept, so later nodes get another one. */}}
+{{- $ca := genCA (ternary (print "Primacy CA " (first $uncertified).id) "Primacy CA" (hasKey $data "ca.crt")) 3650 }}
+{{- $_ := set $data "ca.crt" (print (get $data "ca.crt" | b64dec | trim) "\n" $ca.Cert | trimPrefix "\n" | b64enc) }}
 {{- $issued := dict }}
 {{- range list "admin" "prometheus" }}
-{{- $_ := set $issued (print "client-" .) (genSignedCert . nil nil 3650 $ca) }}
+{{- if not (hasKey $data (printf "client-%s.crt" .)) }}{{ $_ := set $issued (print "client-" .) (genSignedCert . nil nil 3650 $ca) }}{{ end }}
 {{- end }}
-{{- range include "primacy.nodes" . | fromJsonArray }}
+{{- range $uncertified }}
 {{- $hosts := include "primacy.certifiedHosts" (dict "root" $ "node" .) | fromJsonArray }}
 {{- $_ := set $issued (print "node-" .id) (genSignedCert (first $hosts) (list "127.0.0.1") $hosts 3650 $ca) }}
 {{- end }}

@@ -6,7 +6,8 @@
 {{- fail "service.tlsPort: it is set, but there is no certificate; set tls.enabled" }}
 {{- end }}
 {{- $reads := list (ternary .Values.redis.reads "" .Values.redis.enabled) }}
-{{- range .Values.gates }}
+{{- $gates := include "primacy.gates" . | fromJsonArray }}
+{{- range $gates }}
 {{- $reads = append $reads .reads }}
 {{- end }}
 # The gates of all ready pods.
@@ -32,9 +33,13 @@ spec:
   # The gate in the client's zone, while it is ready.
   trafficDistribution: PreferClose
   {{- end }}
+  {{- if and .Values.localSite (eq $service.type "ClusterIP") }}
+  # There is no other pod to lead to, and the gate serves while its server still takes a copy.
+  publishNotReadyAddresses: true
+  {{- end }}
   selector: {{- include "primacy.selector" . | nindent 4 }}
   ports:
-    {{- if .Values.redis.enabled }}
+    {{- if include "primacy.hasServer" . }}
     - name: redis
       port: {{ int $service.port }}
       # By its name, the port with TLS leads only to the pods that have it already.
@@ -45,8 +50,13 @@ spec:
     {{- end }}
     {{- end }}
     - {name: sentinel, port: {{ int $service.sentinelPort }}, targetPort: 26379}
-    {{- range .Values.gates }}
+    {{- range $gates }}
     - {name: gate-{{ int .port }}, port: {{ int .port }}}
+    {{- with .shardPorts | default (and .announce .brokerPorts) }}
+    {{- range include "primacy.portsOf" . | fromJsonArray }}
+    - {name: gate-{{ int . }}, port: {{ int . }}}
+    {{- end }}
+    {{- end }}
     {{- end }}
 ---
 # The names of the pods. They must resolve before a pod is ready, because it needs the others for that.
@@ -84,7 +94,7 @@ spec:
     - {name: grpc, port: 7101}
     - {name: witness, port: 7102}
     - {name: sentinel, port: 26379}
-    {{- if .Values.redis.enabled }}
+    {{- if include "primacy.hasServer" . }}
     - {name: redis, port: 6379}
     {{- end }}
     {{- if eq .chosen.sentinelPrimary "gate" }}
@@ -92,11 +102,10 @@ spec:
     - {name: gate-{{ int . }}, port: {{ int . }}}
     {{- end }}
     {{- end }}
-    {{- range .Values.gates }}
+    {{- range $gates }}
     {{- with .brokerPorts }}
-    {{- $ends := splitList "-" . }}
-    {{- range untilStep (first $ends | int) (last $ends | add1 | int) 1 }}
-    - {name: broker-{{ . }}, port: {{ . }}}
+    {{- range include "primacy.portsOf" . | fromJsonArray }}
+    - {name: broker-{{ int . }}, port: {{ int . }}}
     {{- end }}
     {{- end }}
     {{- end }}

@@ -1,11 +1,13 @@
 {{- $name := include "primacy.name" . }}
-{{- $local := list }}
-{{- range include "primacy.nodes" . | fromJsonArray }}
-{{- if .isLocal }}{{ $local = append $local . }}{{ end }}
-{{- end }}
+{{- $local := include "primacy.localNodes" . | fromJsonArray }}
+{{- /* The node of this release, if it has only one. */}}
+{{- $own := and .Values.localSite (first $local) | default dict }}
+{{- $hasServer := include "primacy.hasServer" . }}
+{{- $isSupervised := include "primacy.isSupervised" . }}
+{{- $isCurrent := include "primacy.isCurrent" . }}
 {{- $image := include "primacy.nodeImage" . }}
 {{- $config := "/etc/primacy/config/node.toml" }}
-{{- $env := list (dict "name" "PRIMACY_AS_NODE" "value" $config) (dict "name" "PRIMACY_SITE" "value" .Values.localSite) }}
+{{- $env := list (dict "name" "PRIMACY_AS_NODE" "value" $config) (dict "name" "PRIMACY_ID" "value" ($own.id | default "")) }}
 {{- $extraEnv := include "primacy.env" . | fromJsonArray }}
 {{- $env = concat $env $extraEnv }}
 {{- $tlsVolume := include "primacy.tlsVolume" . }}
@@ -27,11 +29,16 @@
 {{- range compact (list "secret" (and .Values.extraSecret "extra") (and $usersSecret "users") (and $backupSecret "backup")) }}
 {{- $mounts = append $mounts (dict "name" . "mountPath" (print "/etc/primacy/" .) "readOnly" true) }}
 {{- end }}
-{{- if (.Values.backup).existingClaim }}
+{{- $backupClaim := and $backupSecret .Values.backup.existingClaim }}
+{{- if $backupClaim }}
 {{- $mounts = append $mounts (dict "name" "backup-store" "mountPath" "/backup") }}
 {{- end }}
 {{- $redisMounts := append $shared (dict "name" "run" "mountPath" "/run/primacy" "readOnly" true) }}
 {{- $redisMounts = append $redisMounts (dict "name" "data" "mountPath" "/data" "subPath" "redis") }}
+{{- if $isSupervised }}
+{{- $redisMounts = append $redisMounts (dict "name" "primacy-server" "mountPath" "/run/server") }}
+{{- $mounts = append $mounts (dict "name" "primacy-server" "mountPath" "/run/server" "readOnly" true) }}
+{{- end }}
 {{- $selector := include "primacy.selector" . | fromYaml }}
 {{- $required := "requiredDuringSchedulingIgnoredDuringExecution" }}
 {{- $affinity := deepCopy (.Values.affinity | default dict) }}
@@ -90,12 +97,18 @@ spec:
       {{- end }}
       volumes:
         - {name: run, emptyDir: {medium: Memory}}
+        {{- if $isSupervised }}
+        - {name: primacy-server, emptyDir: {medium: Memory}}
+        {{- end }}
         - name: config
           projected:
             sources:
               - configMap:
                   name: {{ $name }}
-                  items: [{key: groups.toml, path: groups.toml}, {key: members.toml, path: members.toml}]
+                  items:
+                    {{- range list "groups.toml" "members.toml" "peers.toml" }}
+                    - {key: {{ . }}, path: {{ . }}}
+                    {{- end }}
               - downwardAPI:
                   items:
                     {{- range list "node.toml" "redis.conf" }}
@@ -134,7 +147,7 @@ spec:
         {{- with $backupSecret }}
         - {name: backup, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
         {{- end }}
-        {{- with (.Values.backup).existingClaim }}
+        {{- with $backupClaim }}
         - {name: backup-store, persistentVolumeClaim: {claimName: {{ quote . }}}}
         {{- end }}
         {{- with $usersSecret }}
@@ -142,7 +155,7 @@ spec:
         {{- end }}
         {{- $tlsVolume | nindent 8 }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
-      {{- if or .Values.redis.enabled .Values.extraInitContainers $backupSecret }}
+      {{- if or $hasServer .Values.extraInitContainers $backupSecret }}
       initContainers:
         {{- with .Values.extraInitContainers }}{{ toYaml . | nindent 8 }}{{ end }}
       {{- end }}
@@ -157,7 +170,7 @@ spec:
           resources: {{ .Values.initResources | default .Values.resources | include "primacy.resources" }}
           volumeMounts: [{name: run, mountPath: /run/primacy}]
       {{- end }}
-      {{- if .Values.redis.enabled }}
+      {{- if $hasServer }}
         - name: redis-conf
           {{- $image | nindent 10 }}
           args:
@@ -166,6 +179,9 @@ spec:
             - --file=/etc/primacy/config/members.toml
             - --app-password-file=/etc/primacy/secret/app.password
             - --write=/run/primacy/primacy.conf
+            {{- with $own.member }}
+            - --member={{ . }}
+            {{- end }}
           env: {{ toJson $env }}
           resources: {{ .Values.initResources | default .Values.resources | include "primacy.resources" }}
           volumeMounts: {{ toJson $mounts }}
@@ -173,7 +189,7 @@ spec:
         # A server that starts with its first append-only file would ignore its snapshot.
         - name: redis-prepare
           {{- $image | nindent 10 }}
-          args: [redis-prepare, /etc/primacy/config/redis.conf]
+          args: [redis-prepare, /etc/primacy/config/redis.conf{{ if and $isSupervised $isCurrent }}, --error-file=/run/server/unprepared{{ end }}]
           resources: {{ .Values.initResources | default .Values.resources | include "primacy.resources" }}
           volumeMounts: {{ toJson $redisMounts }}
         {{- end }}
@@ -181,7 +197,9 @@ spec:
         - name: redis
           restartPolicy: Always
           {{- include "primacy.redisImage" . | nindent 10 }}
-          command: [redis-server, /etc/primacy/config/redis.conf]
+          {{- /* Kubernetes would make one dollar sign of two. */}}
+          {{- $supervisor := and $isSupervised (list "sh" "-c" (.Files.Get "files/supervise.sh" | replace "$" "$$") "supervise") | default list }}
+          command: {{ concat $supervisor (list "redis-server" "/etc/primacy/config/redis.conf") | toJson }}
           resources: {{ include "primacy.resources" .Values.redis.resources }}
           env: {{ toJson $extraEnv }}
           volumeMounts: {{ toJson $redisMounts }}
@@ -194,22 +212,31 @@ spec:
           ports:
             - {name: grpc, containerPort: 7101}
             - {name: http, containerPort: 7103}
-            {{- if and .Values.redis.enabled .Values.tls.enabled }}
+            {{- if and $hasServer .Values.tls.enabled }}
             - {name: gate-tls, containerPort: 6380}
             {{- end }}
           resources: {{ include "primacy.resources" .Values.resources }}
-          volumeMounts: {{ toJson (append $mounts (dict "name" "data" "mountPath" "/var/lib/primacy" "subPath" "node")) }}
+          {{- $directory := ternary "node" (print "node-" $own.id) (empty $own.generation) }}
+          volumeMounts: {{ toJson (append $mounts (dict "name" "data" "mountPath" "/var/lib/primacy" "subPath" $directory)) }}
+          {{- $inSync := ternary "/readyz" (print "/ready/" .Values.redis.group (and $own.member (print "?member=" $own.member) | default "")) (empty $hasServer) }}
+          {{- if $isCurrent }}
+          # A rollout waits for this. A full copy may take any time.
+          startupProbe:
+            httpGet: {path: {{ quote $inSync }}, port: http}
+            periodSeconds: 1
+            failureThreshold: 2000000000
+          {{- end }}
           livenessProbe:
             httpGet: {path: /healthz, port: http}
             {{- merge dict (.Values.livenessProbe | default dict) (dict "timeoutSeconds" 5 "failureThreshold" 6) | toYaml | nindent 12 }}
           readinessProbe:
-            httpGet: {path: {{ ternary (print "/ready/" .Values.redis.group) "/readyz" .Values.redis.enabled }}, port: http}
+            httpGet: {path: {{ ternary $inSync "/gate" (empty $isCurrent) | quote }}, port: http}
             {{- merge dict (.Values.readinessProbe | default dict) (dict "periodSeconds" 1 "failureThreshold" 3) | toYaml | nindent 12 }}
-          {{- if .Values.redis.enabled }}
+          {{- if $hasServer }}
           lifecycle:
             preStop:
               exec:
-                command: [primacy, switchover, {{ quote .Values.redis.group }}, --from-node, --reason=the pod stops]
+                command: [primacy, switchover, {{ quote .Values.redis.group }}, {{ with $own.member }}--from={{ . }}{{ else }}--from-node{{ end }}, --reason=the pod stops]
           {{- end }}
         {{- if $backupSecret }}
         {{- $scratch := .Values.backup.scratch | default dict }}
@@ -234,18 +261,3 @@ spec:
           volumeMounts: {{ append (.Values.extraVolumeMounts | default list) $run | toJson }}
         {{- end }}
         {{- with .Values.extraContainers }}{{ toYaml . | nindent 8 }}{{ end }}
-{{- if ne (toString (.Values.podDisruptionBudget).enabled) "false" }}
----
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: {{ $name }}
-  labels: {{- include "primacy.labels" . | nindent 4 }}
-spec:
-  maxUnavailable: {{ dig "maxUnavailable" 1 (.Values.podDisruptionBudget | default dict) }}
-  {{- with (.Values.podDisruptionBudget).unhealthyPodEvictionPolicy }}
-  unhealthyPodEvictionPolicy: {{ . }}
-  {{- end }}
-  selector:
-    matchLabels: {{- include "primacy.selector" . | nindent 6 }}
-{{- end }}

@@ -1,5 +1,6 @@
 {{- $name := include "primacy.name" . }}
 # `helm test`: a write through the Service, or without servers a login at its port for Sentinel clients.
+# A backup must work too.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -8,20 +9,24 @@ metadata:
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation
+    helm.sh/hook-output-log-policy: hook-failed
     {{- include "primacy.hookAnnotations" . | nindent 4 }}
 spec:
   {{- include "primacy.hookPod" . | nindent 2 }}
   activeDeadlineSeconds: 120
   {{- $client := list "redis-cli" "-e" "-h" $name }}
+  {{- $testsBackup := and (include "primacy.isCurrent" .) (include "primacy.backupSecret" .) (not .Values.backup.readOnly) }}
+  {{- $volumes := and $testsBackup (include "primacy.identityVolumes" . | fromJsonArray) | default list }}
   {{- if .Values.tls.enabled }}
   {{- $client = concat $client (list "--tls" "--cacert" "/tls/ca.crt" "--cert" "/tls/tls.crt" "--key" "/tls/tls.key") }}
-  volumes: {{- include "primacy.tlsVolume" . | nindent 4 }}
+  {{- $volumes = concat $volumes (include "primacy.tlsVolume" . | fromYamlArray) }}
   {{- end }}
+  volumes: {{ toJson $volumes }}
   containers:
     - name: client
       {{- include "primacy.redisImage" . | nindent 6 }}
       command: {{ toJson $client }}
-      {{- if .Values.redis.enabled }}
+      {{- if include "primacy.hasServer" . }}
       args: [-p, {{ .Values.service.tlsPort | default .Values.service.port | int | quote }}, SET, "primacy:helm-test", passed, EX, "60"]
       {{- else }}
       args: [-p, {{ int .Values.service.sentinelPort | quote }}, SENTINEL, MASTERS]
@@ -33,3 +38,8 @@ spec:
       env:
         - name: REDISCLI_AUTH
           valueFrom: {secretKeyRef: {name: {{ include "primacy.secret" . }}, key: app.password}}
+    {{- if $testsBackup }}
+    - name: backup
+      args: [wait, --for=backup, --timeout=1m]
+      {{- include "primacy.command" . | nindent 6 }}
+    {{- end }}
