@@ -10,6 +10,7 @@ x-node: &node
   volumes: ["backup:/backup"]
   depends_on: {backup-files: {condition: service_completed_successfully}}
 # For restore tests and restores in place. The image of a node has no server.
+# It ends with the processes of its site, and so does not stay in a network that is gone.
 x-scratch: &scratch
   <<: *shell
   entrypoint: [redis-server, /secrets/backup/scratch.conf]
@@ -37,10 +38,10 @@ services:
       backup-volume: {condition: service_completed_successfully}
 
   east-node: *node
-  east-scratch: {<<: *scratch, network_mode: "service:east"}
+  east-scratch: {<<: *scratch, network_mode: "service:east", pid: "service:east"}
   north-node: *node
-  north-scratch: {<<: *scratch, network_mode: "service:north"}
+  north-scratch: {<<: *scratch, network_mode: "service:north", pid: "service:north"}
   west-node: *node
-  west-scratch: {<<: *scratch, network_mode: "service:west"}
+  west-scratch: {<<: *scratch, network_mode: "service:west", pid: "service:west"}
 
 volumes: {backup: {}}

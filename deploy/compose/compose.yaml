@@ -121,11 +121,13 @@ services:
   east-kafka:
     <<: *kafka
     network_mode: service:east
+    pid: service:east
     environment: {SITE: east, CLUSTER_ID: cHJpbWFjeS1lYXN0LWthZg}
     volumes: [*config, "east-kafka:/var/lib/kafka/data"]
   north-kafka:
     <<: *kafka
     network_mode: service:north
+    pid: service:north
     environment: {SITE: north, CLUSTER_ID: cHJpbWFjeS1ub3J0aC1rYQ}
     volumes: [*config, "north-kafka:/var/lib/kafka/data"]
   # Fails, and is started again, until both brokers answer.

@@ -91,8 +91,26 @@ class Compose(unittest.TestCase):
         writer.finish("down and up")
         flush_and_restore(primacy, redis.Redis(*gates[0], password=password, socket_timeout=10))
 
+    def test_the_commands_of_the_manual_work_in_their_order(self):
+        self.addCleanup(compose, "-f compose.yaml -f backup.yaml down --volumes")
+        blocks = Path("deploy/manual/compose.md").read_text().split("```\n")[1::2]
+        typed = "".join(blocks).partition("-image.tar\n")[2].replace("docker compose", "docker-compose")
+        # A person watches the load until it writes again.
+        watch = "logs -f --tail 0 load | grep -m 1 writing"
+        script = (
+            f"set -e\nexport COMPOSE_FILE=compose.yaml:backup.yaml\n{typed.replace('logs -f load', watch)}"
+        )
+        said = sh(script, stdin=subprocess.DEVNULL).stdout
+        first_status = said.partition("\nOK\n")[0]
+        self.assertIn("3/3 nodes", first_status)
+        self.assertNotRegex(first_status, r"(?im)^\s*(risk|warning)\b|at risk")
+        self.assertRegex(said, r"(?s) 0 lost.*served by east-a.*hello\n$")
+
     def test_kafka_follows_a_switchover(self):
         compose("--profile kafka up -d")
+        wait_for("the Kafka group", lambda: primacy("switchover events --dry-run"), 240)
+        compose("kill north")
+        compose("--profile kafka up -d --no-recreate")
         template = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
         address = sh(f"podman inspect primacy-west-1 --format '{template}'")
         with open("/etc/hosts", "a") as hosts:
