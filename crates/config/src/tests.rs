@@ -59,6 +59,15 @@ fn table(base: &str, problems: impl Fn(&str) -> String, cases: &[(&str, &str, &s
 }
 
 #[test]
+fn an_arbiter_may_have_no_gate() {
+    let arbiter = NODE.replace("[node]", "[node]\narbiter = true");
+    assert_eq!(problems_of_node(&arbiter), "accepted");
+    let problems =
+        problems_of_node(&format!("{arbiter}[[gate]]\ngroup = \"a\"\nlisten = \"0.0.0.0:6400\"\n"));
+    assert!(problems.starts_with("node.arbiter: it is true, but the data would pass"), "{problems}");
+}
+
+#[test]
 fn a_good_node_file_is_read_whole() {
     let config = NodeConfig::parse(NODE, Path::new("/etc/primacy")).unwrap();
     assert_eq!(config.node.id.0, 1);
@@ -217,7 +226,7 @@ fn every_bad_key_of_a_node_file_is_named() {
             (
                 "http =",
                 "qqq =",
-                "node.qqq: there is no such key; remove it; known here: advertise, data_dir, directory, groups_file, http, id, listen, rejoin, replicate_by, sentinel, site, witness",
+                "node.qqq: there is no such key; remove it; known here: advertise, arbiter, data_dir, directory, groups_file, http, id, listen, peers_file, rejoin, replicate_by, sentinel, server_error_file, site, witness",
             ),
             (
                 "http =",
