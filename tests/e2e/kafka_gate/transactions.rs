@@ -1,7 +1,7 @@
 //! A switchover aborts no transaction and keeps its producers. A lost site takes the open transactions, and says so.
 
 use super::*;
-use primacy_testbed::kafka::GROUP;
+use primacy_testbed::kafka::{GROUP, RawTransaction};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_producer_between_two_transactions_goes_on_unless_it_has_a_successor_on_either_cluster() {
@@ -28,6 +28,22 @@ async fn a_producer_between_two_transactions_goes_on_unless_it_has_a_successor_o
     kept.begin_transaction().unwrap();
     assert!(send(&kept, TOPIC, "late".to_owned()).await.is_err(), "a successor did not fence the alias");
     until_exactly(&gate, &committed).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_that_is_repeated_after_a_switchover_gets_its_true_outcome() {
+    let d = deployment(|_| {}).await;
+    let gate = d.gates(&[2]).unwrap();
+    // The coordinators start when a library first asks for them.
+    drop(transactional(&client(&gate), "first"));
+    let begin = async |id| eventually("a transaction", async || RawTransaction::begin(&gate, id).await).await;
+    let (old, new, open) = (begin("old").await, begin("new").await, begin("open").await);
+    let commits = async || [old.commit(&gate, 3).await.unwrap(), new.commit(&gate, 5).await.unwrap()];
+    assert_eq!(commits().await, [0, 0]);
+    d.switch_with("west", &["--abort-transactions"]).await.unwrap();
+    assert_eq!(commits().await, [0, 0]);
+    assert_ne!(open.commit(&gate, 3).await.unwrap(), 0);
+    assert_ne!(open.commit(&gate, 5).await.unwrap(), 0);
 }
 
 async fn until_exactly(gate: &str, committed: &[Seen]) {

@@ -60,7 +60,7 @@ pub(crate) async fn run<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
             (None, true)
         } else {
             let mut request = header(pipe.peek().await?)?;
-            request.peer = connection.peer();
+            (request.peer, request.is_committed) = (connection.peer(), admission.is_committed);
             if let (ApiKey::ApiVersions, 3..) = (request.key, request.version) {
                 library = Some(ClientLibrary::named_in(pipe.peek_some(usize::MAX).await?));
             }
@@ -117,6 +117,8 @@ pub(crate) struct Request {
     pub(crate) is_tagged: bool,
     /// Whether the request has batches with the tag of another epoch.
     pub(crate) is_stale: bool,
+    /// Whether the request ends a transaction that was committed before a switchover.
+    pub(crate) is_committed: bool,
     /// Whether the request has batches of an idempotent producer outside any transaction.
     pub(crate) is_idempotent: bool,
     pub(crate) write: HeldWrite,
@@ -206,6 +208,7 @@ fn header(frame: &mut [u8; 12]) -> io::Result<Request> {
             has_joined: false,
             is_tagged: false,
             is_stale: false,
+            is_committed: false,
             is_idempotent: false,
             write: HeldWrite::default(),
             durable_write_at: None,

@@ -35,6 +35,11 @@ pub(crate) fn fenced() -> i16 {
     ResponseError::InvalidProducerEpoch.code()
 }
 
+/// How much an `EndTxn` of this version raises the epoch of its producer (KIP-890).
+pub(crate) fn epoch_step(version: i16) -> i16 {
+    i16::from(version >= 5)
+}
+
 /// Whether the request names a producer. Only brokers send later versions of `AddPartitionsToTxn`.
 pub(crate) fn names_producer(request: &Request) -> bool {
     matches!(
@@ -84,6 +89,13 @@ pub(crate) fn request(
         }
         ApiKey::EndTxn => {
             let mut body: EndTxnRequest = message.body()?;
+            // The client has not had the answer of the former cluster.
+            if request.is_committed && body.committed {
+                let epoch = body.producer_epoch.wrapping_add(epoch_step(request.version));
+                let success =
+                    EndTxnResponse::default().with_producer_id(body.producer_id).with_producer_epoch(epoch);
+                return refuse(request, &success);
+            }
             let refusal = EndTxnResponse::default().with_error_code(fenced());
             let passes = untag(&mut body.producer_id);
             let end = request.end.insert(end(&body.transactional_id));

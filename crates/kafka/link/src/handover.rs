@@ -16,6 +16,9 @@ use std::collections::BTreeMap;
 /// The id of a producer, and its epoch.
 pub type ProducerEpoch = (i64, i16);
 
+/// The state of a transactional id after a commit.
+const COMMITTED: &str = "CompleteCommit";
+
 /// A coordinator accepts this as the last producer only for a transactional id that it does not know.
 const NO_PRODUCER: ProducerEpoch = (i64::MAX, 0);
 
@@ -74,6 +77,24 @@ impl LaterCluster<'_> {
 }
 
 impl Handover<'_> {
+    /// Whether the former cluster has committed the producer's last transaction, and the id has had no other owner since.
+    /// `epoch_step` is how much that commit has raised the epoch.
+    ///
+    /// # Errors
+    /// A failed connection or request; a missing right.
+    pub fn has_committed(&self, epoch_step: i16) -> BoxFuture<'_, Result<bool, LinkError>> {
+        Box::pin(async move {
+            let after = (self.producer.0, self.producer.1.wrapping_add(epoch_step));
+            let former = state(self.former, self.id).await?;
+            let mut has_committed =
+                former.is_some_and(|state| &*state.transaction_state == COMMITTED && owner(&state) == after);
+            for later in self.skipped.iter().chain([&self.present]) {
+                has_committed &= later.is_unused(state(later.cluster, self.id).await?.as_ref());
+            }
+            Ok(has_committed)
+        })
+    }
+
     /// Returns as which producer it goes on. None if it must stay fenced, or `may_write` says no.
     ///
     /// # Errors
@@ -142,5 +163,5 @@ fn owner(state: &TransactionState) -> ProducerEpoch {
 }
 
 fn is_idle(state: &TransactionState) -> bool {
-    matches!(&*state.transaction_state, "Empty" | "CompleteCommit" | "CompleteAbort")
+    matches!(&*state.transaction_state, "Empty" | COMMITTED | "CompleteAbort")
 }

@@ -22,5 +22,5 @@ pub use clients::{Client, Seen, longest_gap};
 pub use cluster::{KafkaCluster, KafkaOptions};
 pub use deployment::{GROUP, KafkaDeployment, KafkaDeploymentOptions, member};
 pub use install::{Jvm, KafkaVersion, java};
-pub use produce::{write_with_sequence, write_with_transactional_id};
+pub use produce::{RawTransaction, write_with_sequence, write_with_transactional_id};
 pub use rights::{APP_LOGIN, APP_USER, Acl, AclOperation, AclResource, NODE_USER, PASSWORD};

@@ -1,8 +1,11 @@
 //! Writes that the usual libraries do not send, or not at a moment that a test can choose.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{ProduceRequest, TopicName, TransactionalId};
+use kafka_protocol::messages::{
+    AddOffsetsToTxnRequest, EndTxnRequest, GroupId, InitProducerIdRequest, ProduceRequest, TopicName,
+    TransactionalId,
+};
 use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType};
 
 use super::call;
@@ -21,6 +24,35 @@ pub async fn write_with_sequence(
     sequence: i32,
 ) -> Result<i64> {
     write(address, topic, None, producer_id, 0, sequence).await
+}
+
+/// A transaction whose commit can be repeated.
+#[derive(Debug)]
+pub struct RawTransaction(EndTxnRequest);
+
+impl RawTransaction {
+    /// Begins one as a new producer. `address` must lead to the coordinator of `id`.
+    pub async fn begin(address: &str, id: &'static str) -> Result<RawTransaction> {
+        let id = TransactionalId(id.into());
+        let init = InitProducerIdRequest::default().with_transactional_id(Some(id.clone()));
+        let producer = call(address, 4, &init.with_transaction_timeout_ms(60_000)).await?;
+        let add = AddOffsetsToTxnRequest::default()
+            .with_transactional_id(id.clone())
+            .with_producer_id(producer.producer_id)
+            .with_producer_epoch(producer.producer_epoch)
+            .with_group_id(GroupId("readers".into()));
+        let added = call(address, 3, &add).await?;
+        ensure!(added.error_code == 0, "{producer:?} {added:?}");
+        let end = EndTxnRequest::default().with_transactional_id(id).with_committed(true);
+        Ok(RawTransaction(
+            end.with_producer_id(producer.producer_id).with_producer_epoch(producer.producer_epoch),
+        ))
+    }
+
+    /// Sends the commit in this version of `EndTxn`, and returns the error code.
+    pub async fn commit(&self, address: &str, version: i16) -> Result<i16> {
+        Ok(call(address, version, &self.0).await?.error_code)
+    }
 }
 
 async fn write(

@@ -18,7 +18,7 @@ use primacy_base::Epoch;
 use primacy_kafka::handover::{Handover, LaterCluster, ProducerEpoch};
 use primacy_kafka::progress::translated_topics;
 use primacy_kafka::{Cluster, ClusterAccess, LinkError};
-use primacy_runtime::{sleep, timeout};
+use primacy_runtime::{Elapsed, sleep, timeout};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -93,9 +93,7 @@ impl Aliases {
         if request.key == ApiKey::EndTxn {
             return self.table.lock().get(&key)?.get()?.clone();
         }
-        let mut steps = self.steps.iter().enumerate().rev();
-        let (first, producer) =
-            steps.find_map(|(index, step)| Some((index, step.former_producer(request)?)))?;
+        let (first, producer) = self.last_seen(request)?;
         let alias = {
             let mut table = self.table.lock();
             (table.len() < IDS_MAX || table.contains_key(&key))
@@ -106,6 +104,23 @@ impl Aliases {
             Some(Arc::new(Alias::new(request.producer, (ids::tag(self.epoch, id), epoch))))
         };
         alias.get_or_init(create).await.clone()
+    }
+
+    /// Whether a request repeats a commit that a former cluster has carried out. A switchover has copied all of that.
+    pub(super) async fn repeats_commit(&self, request: &TransactionalRequest) -> bool {
+        let Some((first, producer)) = self.last_seen(request) else { return false };
+        let later: Vec<_> = self.steps[first..].iter().map(|step| step.next_cluster(&request.id)).collect();
+        let Some((&present, skipped)) = later.split_last() else { return false };
+        let handover =
+            Handover { id: &request.id, former: &self.steps[first].former, producer, skipped, present };
+        let epoch_step = crate::transactions::epoch_step(request.version);
+        matches!(persist(|| handover.has_committed(epoch_step)).await, Ok(Ok(true)))
+    }
+
+    /// The last step before which the client has sent something, and its producer then.
+    fn last_seen(&self, request: &TransactionalRequest) -> Option<(usize, ProducerEpoch)> {
+        let mut steps = self.steps.iter().enumerate().rev();
+        steps.find_map(|(index, step)| Some((index, step.former_producer(request)?)))
     }
 
     /// Takes a producer through the steps from `first` on.
@@ -119,15 +134,7 @@ impl Aliases {
         let later: Vec<_> = self.steps[first..].iter().map(|step| step.next_cluster(id)).collect();
         let (group, (&present, skipped)) = (&session.options.group, later.split_last()?);
         let handover = Handover { id, former: &self.steps[first].former, producer, skipped, present };
-        let attempts = async {
-            loop {
-                match attempt(&handover, session).await {
-                    Err(error) if error.is_transient() => sleep(AGAIN_AFTER).await,
-                    outcome => return outcome,
-                }
-            }
-        };
-        let why = match timeout(WITHIN, attempts).await {
+        let why = match persist(|| attempt(&handover, session)).await {
             Ok(Ok(Some(alias))) => return Some(alias),
             Ok(Ok(None)) => {
                 "its transaction was aborted, its id is in use, or a topic is translated".to_owned()
@@ -143,6 +150,21 @@ impl Aliases {
         );
         None
     }
+}
+
+/// Asks again after a transient error, until the time is over.
+async fn persist<T, F: Future<Output = Result<T, LinkError>>>(
+    ask: impl Fn() -> F,
+) -> Result<Result<T, LinkError>, Elapsed> {
+    let attempts = async {
+        loop {
+            match ask().await {
+                Err(error) if error.is_transient() => sleep(AGAIN_AFTER).await,
+                outcome => return outcome,
+            }
+        }
+    };
+    timeout(WITHIN, attempts).await
 }
 
 async fn attempt(handover: &Handover<'_>, session: &Session) -> Result<Option<ProducerEpoch>, LinkError> {

@@ -110,6 +110,8 @@ pub(crate) struct Admission {
     pub(crate) alias: Option<Arc<Alias>>,
     /// The transactional id whose transaction it ends, and how.
     ends: Option<(String, Transaction)>,
+    /// Whether it ends a transaction that was committed before a switchover.
+    pub(crate) is_committed: bool,
 }
 
 impl Producers {
@@ -192,7 +194,13 @@ impl Producers {
         pipe.flush().await?;
         let (mut alias, mut renamed) = (None, None);
         if ids::untag(session.epoch, request.producer.0) == ProducerTag::Stale {
-            let Some(found) = self.alias(&request, session).await else { return Ok(Admission::default()) };
+            let aliases = self.state.lock().aliases.clone().filter(|aliases| aliases.epoch == session.epoch);
+            let Some(aliases) = aliases else { return Ok(Admission::default()) };
+            let Some(found) = aliases.of(&request, session).await else {
+                let is_committed =
+                    request.key == ApiKey::EndTxn && Box::pin(aliases.repeats_commit(&request)).await;
+                return Ok(Admission { is_committed, ..Admission::default() });
+            };
             renamed = Some((request.producer, found.to));
             if request.key == ApiKey::Produce {
                 alias = Some(found);
@@ -208,13 +216,13 @@ impl Producers {
         if request.ends_transaction() {
             let is_new = request.key == ApiKey::InitProducerId;
             let after = if is_new { Transaction::NewProducer } else { Transaction::Ended };
-            return Ok(Admission { alias, ends: Some((request.id, after)) });
+            return Ok(Admission { alias, ends: Some((request.id, after)), is_committed: false });
         }
         self.hold_long_transaction(&request.id, session).await;
         loop {
             let ended = self.hold_ended.notified();
             if self.state.lock().note(&request.id, Transaction::Open, now()) {
-                return Ok(Admission { alias, ends: None });
+                return Ok(Admission { alias, ..Admission::default() });
             }
             ended.await;
         }
@@ -255,11 +263,6 @@ impl Producers {
             _ = timeout(hold, ended) => {}
             () = ask_coordinator => {}
         }
-    }
-
-    async fn alias(&self, request: &TransactionalRequest, session: &Session) -> Option<Arc<Alias>> {
-        let aliases = self.state.lock().aliases.clone().filter(|aliases| aliases.epoch == session.epoch)?;
-        aliases.of(request, session).await
     }
 }
 

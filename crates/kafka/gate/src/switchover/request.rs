@@ -16,6 +16,7 @@ pub(super) const PRODUCER: usize = MARK_BYTES - PRODUCER_BYTES;
 /// A request of a transactional producer.
 pub(super) struct TransactionalRequest {
     pub(super) key: ApiKey,
+    pub(super) version: i16,
     pub(super) id: String,
     pub(super) producer: ProducerEpoch,
     /// Where the producer is in the frame.
@@ -33,7 +34,7 @@ impl TransactionalRequest {
         skip_to_producer(&mut fields, key, flexible)?;
         let position = start.len() - fields.0.len();
         let producer = (i64::from_be_bytes(fields.take()?), i16::from_be_bytes(fields.take()?));
-        Some(TransactionalRequest { key, id, producer, position })
+        Some(TransactionalRequest { key, version, id, producer, position })
     }
 
     /// Whether the producer has no open transaction afterwards.
