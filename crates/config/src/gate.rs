@@ -63,6 +63,8 @@ pub struct GateConfig {
     pub listen: SocketAddr,
     /// Whether the gate sends the client's address to the primary, by the PROXY protocol, version 2.
     pub proxy_protocol: bool,
+    /// Whether its group may be missing without a warning.
+    pub is_optional: bool,
     /// The most clients at a time. Further ones are refused.
     pub connections_max: usize,
     /// Whether a gate to Redis passes bytes on without reading them: `relay = "bytes"`.
@@ -318,6 +320,7 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
     };
     let listen = section.required("listen", "listen = \"0.0.0.0:6400\"", socket);
     let proxy_protocol = section.optional("proxy_protocol", boolean).unwrap_or(false);
+    let is_optional = section.optional("optional", boolean).unwrap_or(false);
     let connections_max = section.optional("connections_max", |v| integer(v, 1, 1_000_000));
     let relays = [("commands", false), ("bytes", true)];
     let relays_bytes = section.optional("relay", |v| word(v, &relays)).unwrap_or(false);
@@ -356,6 +359,7 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
         group: group?,
         listen,
         proxy_protocol,
+        is_optional,
         connections_max: connections_max.unwrap_or(CONNECTIONS_MAX) as usize,
         relays_bytes,
         reads,

@@ -115,6 +115,9 @@ impl Api {
     }
 
     fn add_gates(&self, Surroundings { nodes, lost_gates, refused_commits, .. }: &mut Surroundings) {
+        let config = self.services.latest();
+        let is_optional =
+            |group: &str| config.gates.iter().any(|gate| gate.is_optional && gate.group.as_str() == group);
         for (id, node) in nodes {
             let gates = self.neighbours.gates.at(*id);
             self.consensus.read(|state| {
@@ -150,7 +153,7 @@ impl Api {
                         None if is_of_shard(&gate.group) => {}
                         None if was_removed(&gate.group) => node.gates_of_removed_groups.push(gate.listen),
                         // A new cluster has its gates before its groups.
-                        None if !state.groups.is_empty() => {
+                        None if !state.groups.is_empty() && !is_optional(&gate.group) => {
                             node.gates_without_group.push(gate.listen);
                         }
                         None => {}
