@@ -91,7 +91,7 @@ cases:
       workloadAnnotations: {a: b}
       topologySpreadConstraints: [{maxSkew: 1, topologyKey: rack, whenUnsatisfiable: ScheduleAnyway}]
       terminationGracePeriodSeconds: 600
-      podDisruptionBudget: {enabled: false, maxUnavailable: 0, unhealthyPodEvictionPolicy: AlwaysAllow}
+      podDisruptionBudget: {enabled: false, maxUnavailable: 0, unhealthyPodEvictionPolicy: IfHealthyBudget}
       livenessProbe: {timeoutSeconds: 9, failureThreshold: 9}
       readinessProbe: {periodSeconds: 9, failureThreshold: 9}
       extraInitContainers: [{name: modules, image: modules}]

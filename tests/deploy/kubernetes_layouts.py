@@ -113,7 +113,8 @@ class RedisCluster(unittest.TestCase):
         )
         self.addCleanup(release.remove)
         adopt = manual_commands("kubernetes.md", "Adopt its servers from a pod")
-        sh(adopt.replace("kubectl", "kubectl -n shards"))
+        sh("set -e\n" + adopt.replace("kubectl", "kubectl -n shards"))
+        wait_for("the file to be in force", lambda: "groups_file" not in release.primacy("status").stdout)
 
         def write():
             with redis.RedisCluster(release.address(), 6400, password=password) as client:

@@ -36,7 +36,15 @@ class OneRelease(unittest.TestCase):
         sh(re.search(r"run: (kubectl .*)", str(refusal.exception))[1])
         install("abcd", again)
         release.whole(nodes=4, standbys=3)
-        writer.finish("three, five, three and four sites")
+
+        release.helm("rollback primacy")
+        release.rolled_out()
+        remedy = wait_for(
+            "the remedy", lambda: re.search("run: primacy (site remove .*)", release.primacy("status").stdout)
+        )
+        release.primacy(remedy[1])
+        release.whole()
+        writer.finish("three, five, three, four and three sites")
 
 
 class TwoDataCentres(unittest.TestCase):

@@ -292,6 +292,7 @@ terminationGracePeriodSeconds: 120
 podDisruptionBudget:
   enabled: true
   maxUnavailable: 1
+  # Empty is AlwaysAllow. With IfHealthyBudget, a drain that takes a site waits for ever for that further pod.
   unhealthyPodEvictionPolicy: ""
 # The timings of the node's probes.
 livenessProbe: {timeoutSeconds: 5, failureThreshold: 6}

@@ -11,8 +11,12 @@ use tokio::time::{Instant, sleep};
 
 const ASK_EVERY: Duration = Duration::from_millis(250);
 const WATCH_EVERY: Duration = Duration::from_secs(2);
-const BACKUP_FAULTS: [FindingKind; 3] =
-    [FindingKind::BackupBehind, FindingKind::RestoreTestFailed, FindingKind::BackupNodesDiffer];
+const BACKUP_FAULTS: [FindingKind; 4] = [
+    FindingKind::BackupBehind,
+    FindingKind::BackupNodeUnfit,
+    FindingKind::RestoreTestFailed,
+    FindingKind::BackupNodesDiffer,
+];
 
 /// Waits until the cluster can spare a host, or until its backups work
 ///
@@ -44,7 +48,7 @@ enum Condition {
     Nodes,
     /// Also, clients can write, and every standby follows and could take over.
     Whole,
-    /// Each backup keeps up, can restore a moment, and has failed no restore test.
+    /// Each backup keeps up, could move to any node, can restore a moment, and has failed no restore test.
     Backup,
 }
 

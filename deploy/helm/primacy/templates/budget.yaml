@@ -9,9 +9,7 @@ metadata:
   labels: {{- include "primacy.labels" . | nindent 4 }}
 spec:
   maxUnavailable: {{ dig "maxUnavailable" 1 (.Values.podDisruptionBudget | default dict) }}
-  {{- with (.Values.podDisruptionBudget).unhealthyPodEvictionPolicy }}
-  unhealthyPodEvictionPolicy: {{ . }}
-  {{- end }}
+  unhealthyPodEvictionPolicy: {{ (.Values.podDisruptionBudget).unhealthyPodEvictionPolicy | default "AlwaysAllow" }}
   selector:
     matchLabels: {{ pick $sites "app.kubernetes.io/instance" | toJson }}
     matchExpressions:

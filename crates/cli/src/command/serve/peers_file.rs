@@ -47,7 +47,19 @@ async fn add_missing(config: &NodeConfig, consensus: &Consensus, file: &Path) ->
             Failure::failed(format!("n{} at {} has not joined yet: {}", peer.id, peer.site, failure.message))
         }));
     }
-    outcome
+    outcome?;
+    let is_listed = |id: NodeId| listed.iter().any(|peer| peer.id == id.original());
+    if members.keys().all(|id| is_listed(*id)) {
+        return Ok(());
+    }
+    // This file may be older than that of other nodes, so only an operator removes a node without a successor.
+    let nodes = rejoin::status(&client_of_node(config, REQUEST_WITHIN)?).await?.nodes;
+    nodes.iter().find(|node| !node.reachable && !is_listed(NodeId(node.id))).map_or(Ok(()), |node| {
+        let (id, site) = (node.id, &node.site);
+        Err(Failure::failed(format!(
+            "n{id} is down and not listed; if it is gone for good, run: primacy site remove {site} --node {id}"
+        )))
+    })
 }
 
 /// The new node replaces the nodes at its site that are down and not listed. They leave before it votes: four voters,
