@@ -168,7 +168,7 @@ async fn each_route_serves_its_role_and_refuses_every_lesser_caller() {
             assert_eq!(refusal.map(|(_, code)| code), expected, "{who:?} got {status} from {route}");
             assert_eq!(
                 body.contains(GROUP),
-                who >= Who::Viewer && !route.ends_with('z'),
+                who >= Who::Viewer && !route.ends_with('z') && route != "/gate",
                 "{who:?} got {body:?} from {route}"
             );
         }

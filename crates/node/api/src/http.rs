@@ -51,11 +51,8 @@ pub(crate) async fn serve(
         .route("/primary/{group}", get(primary))
         .route("/standby/{group}", get(standby))
         .route("/ready/{group}", get(ready))
-        .route("/gate", get(async |State(api): Node| gate(&api, None)))
-        .route(
-            "/gate/{group}",
-            get(async |State(api): Node, Path(group): Path<String>| gate(&api, Some(&group))),
-        )
+        .route("/gate", get(gate))
+        .route("/gate/{group}", get(gate))
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
@@ -270,27 +267,29 @@ async fn ready(State(api): Node, Path(group): Path<String>, Query(query): Query<
 
 /// 200 if a gate of this node passes replies; with `name`, one to that group or Redis Cluster. While no group has a primary
 /// to lead to, no other node does better, so a node that is ready keeps its clients.
-fn gate(api: &Api, name: Option<&str>) -> Response {
-    let (own, why_unready) = (api.cluster_view.passing_gates(), super::health::unready(api));
-    let gates: Vec<(&GroupName, bool, bool)> = api.consensus.read(|state| {
+///
+/// The answer names no other group, because the caller may not know of every one.
+async fn gate(State(api): Node, name: Option<Path<String>>) -> Response {
+    let name = name.as_ref().map(|Path(name)| name.as_str());
+    let (own, why_unready) = (api.cluster_view.passing_gates(), super::health::unready(&api));
+    let gates: Vec<(bool, bool)> = api.consensus.read(|state| {
         let gates = own.iter().filter_map(|(group, passes)| {
             let known = state.groups.get(group)?;
             let is_meant = name
                 .is_none_or(|name| [group, known.spec.service_name()].iter().any(|it| it.as_str() == name));
-            is_meant.then(|| (group, *passes, open(known)))
+            is_meant.then(|| (*passes, open(known)))
         });
         gates.collect()
     });
-    let passing: Vec<&str> =
-        gates.iter().filter(|(_, passes, _)| *passes).map(|(group, ..)| group.as_str()).collect();
-    let shut = gates.iter().find(|(.., is_open)| *is_open);
-    let why = why_unready.or_else(|| Some(format!("the gate to {} passes no replies", shut?.0)));
-    match (why.filter(|_| passing.is_empty() || api.cluster_view.is_leaving()), name) {
+    let passing = gates.iter().filter(|(passes, _)| *passes).count();
+    let has_primary = gates.iter().any(|(_, is_open)| *is_open);
+    let why = why_unready.or_else(|| has_primary.then(|| "no gate passes replies".to_owned()));
+    match (why.filter(|_| passing == 0 || api.cluster_view.is_leaving()), name) {
         (Some(why), _) => refuse(StatusCode::SERVICE_UNAVAILABLE, why),
         (None, Some(name)) if gates.is_empty() => {
             refuse(StatusCode::NOT_FOUND, format!("this node has no gate to {name}"))
         }
-        (None, _) => Json(json!({ "passing": passing })).into_response(),
+        (None, _) => Json(json!({ "group": name, "passing": passing })).into_response(),
     }
 }
 
