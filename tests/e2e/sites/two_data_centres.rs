@@ -14,7 +14,8 @@ async fn primary_is_on(hosts: &Hosts, host: &str) {
 
 /// The primary at west dies while the standby lags and has no node.
 async fn rescue_under_an_arbiter_that_leads(hosts: &Hosts, writer: &Writer) {
-    hosts.ok("east", "primacy cluster transfer --to 3; systemctl stop primacy").await;
+    hosts.says("east", "primacy cluster transfer --to 3", "leads already").await;
+    hosts.ok("east", "systemctl stop primacy").await;
     hosts.says("west", "primacy status", "without a second copy").await;
     hosts.ok("east", "kill -STOP $(cat /run/redis-server.pid)").await;
     let fill = "REDISCLI_AUTH=$(cat app.password) redis-cli -e -p 6400 -x SET large";

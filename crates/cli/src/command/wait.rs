@@ -48,7 +48,7 @@ enum Condition {
     Nodes,
     /// Also, clients can write, and every standby follows and could take over.
     Whole,
-    /// Each backup keeps up, could move to any node, can restore a moment, and has failed no restore test.
+    /// Each backup keeps up and can restore; no node is unfit, and no test has failed.
     Backup,
 }
 
