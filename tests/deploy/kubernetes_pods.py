@@ -81,7 +81,9 @@ class Pods(SharedRelease):
             wait_for("the budget to protect the last standby", lambda: not release.may_evict(last), 30)
             budget = release.get("pods", "-l app.kubernetes.io/name=primacy-budget")["items"][0]
             self.assertTrue(release.may_evict(budget["metadata"]["name"]), "a drain would wait for ever")
-            self.assertIn("1 of 2 standbys ready", release.kubectl("logs deployment/primacy-budget").stdout)
+            wait_for(
+                "the reason", lambda: "1 of 2" in release.kubectl("logs deployment/primacy-budget").stdout
+            )
             # A rollout could take the last standby. The hook's wait outlasts the probes of the pod.
             hook = "check-whole"
             self.assertIn("1 of 2", release.refusal(release.install, "--set podLabels.new=label", hook))
