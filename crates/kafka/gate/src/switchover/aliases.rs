@@ -108,6 +108,9 @@ impl Aliases {
 
     /// Whether a request repeats a commit that a former cluster has carried out. A switchover has copied all of that.
     pub(super) async fn repeats_commit(&self, request: &TransactionalRequest) -> bool {
+        if self.may_have_begun_transaction(request) {
+            return false;
+        }
         let Some((first, producer)) = self.last_seen(request) else { return false };
         let later: Vec<_> = self.steps[first..].iter().map(|step| step.next_cluster(&request.id)).collect();
         let Some((&present, skipped)) = later.split_last() else { return false };
@@ -115,6 +118,12 @@ impl Aliases {
             Handover { id: &request.id, former: &self.steps[first].former, producer, skipped, present };
         let epoch_step = crate::transactions::epoch_step(request.version);
         matches!(persist(|| handover.has_committed(epoch_step)).await, Ok(Ok(true)))
+    }
+
+    /// Whether the producer may have asked for an alias. Its next commit is then that of a later transaction.
+    fn may_have_begun_transaction(&self, request: &TransactionalRequest) -> bool {
+        let table = self.table.lock();
+        table.len() >= IDS_MAX || table.contains_key(&(request.id.clone(), request.producer))
     }
 
     /// The last step before which the client has sent something, and its producer then.

@@ -30,8 +30,16 @@ async fn switched(change: impl FnOnce(&FakeCluster, &FakeCluster)) -> Harness {
 }
 
 #[tokio::test]
+async fn a_repeated_commit_gets_the_answer_of_the_former_cluster() {
+    let mut gate = switched(|_, _| {}).await;
+    assert_eq!(gate.refused(3, &end_txn(ids::tag(EPOCH, 5))).await.error_code, 0);
+    assert!(gate.session.gate.refused_commits.lock().recent_ids(now()).is_empty());
+}
+
+#[tokio::test]
 async fn a_producer_goes_on_under_an_alias_and_its_commit_waits() {
-    let (mut gate, id) = (switched(|_, _| {}).await, ids::tag(EPOCH, 5));
+    let aborted = |former: &FakeCluster, _: &FakeCluster| former.set_transaction("CompleteAbort", &[]);
+    let (mut gate, id) = (switched(aborted).await, ids::tag(EPOCH, 5));
     gate.hold("orders", FakeStandby::default());
     assert_eq!(
         gate.refused(3, &end_txn(id)).await.error_code,
