@@ -226,7 +226,9 @@ impl Catalogue {
             let until = replaced.unwrap_or(span.last.until).min(span.last.until);
             let from = routes.restorable_from(index)?;
             let from = routes.parent(index).map_or(from, |parent| parent.last.until.min(from));
-            (from <= until).then_some(Window { from, until })
+            // A span before a damaged segment may continue the one after it, if both begin at one offset.
+            let is_before_parent = routes.parent(index).is_some_and(|parent| parent.first().from > until);
+            (from <= until && !is_before_parent).then_some(Window { from, until })
         });
         let of_bases = self.bases.iter().filter(|base| self.leads_at(&base.position.replid, base.time));
         let of_bases = of_bases.map(|base| Window { from: base.time, until: base.time });

@@ -101,6 +101,11 @@ impl Recording {
         self.store(&bytes, marks).await
     }
 
+    /// Stores a segment without writes, and returns its name.
+    pub(crate) async fn idle(&mut self, at_ms: u64) -> String {
+        self.store(&[], vec![mark(&self.data, at_ms, self.timing)]).await
+    }
+
     /// Stores one transaction in three segments, and returns the name of the second.
     pub(crate) async fn write_large(&mut self, at_ms: u64, commands: &str) -> String {
         let bytes = encode(commands);

@@ -1,6 +1,6 @@
 //! What a recorder finds out about its store: damage, lost keys, failed bases, and the rights of folders.
 
-use crate::history::{Recording, in_directory, in_medium, ms};
+use crate::history::{Recording, encode, in_directory, in_medium, ms};
 use async_trait::async_trait;
 use bytes::Bytes;
 use primacy_backup_store::{Backup, Damage, Entry, Medium, MediumResult, Memory};
@@ -38,6 +38,22 @@ async fn damage_cuts_the_window_for_the_next_recorder_too_until_it_is_repaired()
     assert!(windows == cut && said.ends_with("is missing"), "{said}");
     store.0.lock().insert(path, intact);
     assert_eq!(survey(&backup, damage, &[]).await, (vec![[1, 30]], String::new()));
+}
+
+#[tokio::test]
+async fn damage_before_the_first_base_adds_no_window() {
+    let store = Arc::new(Memory::default());
+    let backup = in_medium(store.clone(), "a");
+    let mut chain = Recording::new(&backup, 1, None, &encode("SET first 1"), 1).await;
+    let spoilt = chain.idle(10).await;
+    chain.idle(20).await;
+    chain.base(30).await;
+    chain.write(&[(40, "SET a 1")]).await;
+    let (whole, _) = survey(&backup, &mut Damage::default(), &[]).await;
+    store.0.lock().insert(format!("features/{spoilt}"), "x".into());
+    let (cut, said) = survey(&backup, &mut Damage::default(), &[&spoilt]).await;
+    assert!(said.contains("is damaged"), "{said}");
+    assert_eq!([whole, cut], [[[30, 40]], [[30, 40]]]);
 }
 
 #[tokio::test]
