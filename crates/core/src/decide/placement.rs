@@ -42,14 +42,11 @@ const FIRST_REPORTS_WITHIN: Duration = Duration::from_millis(250);
 /// The voter that should lead instead of this node; none if this node is in the right place or a group is in
 /// trouble.
 pub fn better_leader(state: &State, view: &View, now: Moment) -> Option<NodeId> {
-    if let Some(node) = in_its_place(state, view, now) {
+    if let Some(node) = in_its_place(state, view, now).or_else(|| behind_closed_port(view, now)) {
         return Some(node);
     }
     if now < view.leading_since.after(STAYS) {
         return None;
-    }
-    if let Some(node) = behind_closed_port(view, now) {
-        return Some(node);
     }
     let site = view.nodes.get(&view.me)?;
     let elsewhere = view.nodes.values().filter(|at| *at != site).count();

@@ -18,6 +18,10 @@ use std::sync::Arc;
 impl Scene {
     /// By n2, which leads unless the other nodes are silent.
     fn assessment(&self) -> Assessment {
+        self.assessment_by(if self.view.heard.len() > 1 { Source::Leader } else { Source::OwnView })
+    }
+
+    fn assessment_by(&self, source: Source) -> Assessment {
         let nodes = self.view.nodes.iter().map(|(id, site)| {
             let facts = NodeFacts {
                 site: site.clone(),
@@ -40,10 +44,9 @@ impl Scene {
             };
             (*id, facts)
         });
-        let has_leader = self.view.heard.len() > 1;
         let around = Surroundings {
-            source: if has_leader { Source::Leader } else { Source::OwnView },
-            has_leader,
+            source,
+            has_leader: source == Source::Leader,
             own_proof: assess::AddressProof::Given,
             times: ClusterTimes {
                 timings: Timings::of(Profile::Lan),
@@ -54,6 +57,7 @@ impl Scene {
             orphan_files: BTreeMap::new(),
             failed_hooks: BTreeMap::new(),
             lost_gates: BTreeMap::new(),
+            gate_obstacles: BTreeMap::new(),
             refused_commits: BTreeMap::new(),
         };
         let mut state = self.state();
@@ -193,6 +197,27 @@ fn a_standby_behind_a_closed_port_is_no_first_choice_and_a_cut_line_needs_no_thi
     let forecast = killed(&scene);
     assert_eq!(forecast.ms, None);
     assert_eq!(forecast.remedies[0].to_string(), "let 10.0.0.2 and 10.0.0.3 reach each other");
+}
+
+#[test]
+fn a_standby_that_the_leader_cannot_detach_lengthens_the_forecast_of_a_freeze() {
+    let mut scene = redis();
+    let frozen_ms = |scene: &Scene| scene.assessed().outlook.unwrap().forecasts[1].ms.unwrap();
+    let with_both_ms = frozen_ms(&scene);
+    scene.misses(2, "west", 9_000);
+    assert!(frozen_ms(&scene) > with_both_ms + 2_000, "{with_both_ms} and {}", frozen_ms(&scene));
+}
+
+#[test]
+fn a_node_without_gates_that_misses_only_the_leader_cannot_tell_whether_they_have_leases() {
+    let mut scene = redis();
+    scene.view.gates.insert((scene.name(), NodeId(1)), gate_report(EPOCH, true));
+    scene.silent("west", ago(9_000));
+    scene.without_node(3);
+    let writes = |scene: &Scene| scene.assessment_by(Source::OwnView).groups[&scene.name()].writes;
+    assert_eq!(writes(&scene), WriteAccess::Unknown);
+    scene.without_node(1);
+    assert_eq!(writes(&scene), WriteAccess::DirectOnly);
 }
 
 #[test]

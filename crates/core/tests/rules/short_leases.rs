@@ -1,7 +1,7 @@
 //! Gates fence a silent primary: the stages of short leases, and each condition of the proof.
 
 use crate::common::RedisKeys;
-use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, WEST, ago, gate_report, redis, without};
+use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, WEST, ago, gate_report, redis, without, witness};
 use primacy_core::LeaseStage::{self, Announced, InForce};
 use primacy_core::decide::lease;
 use primacy_core::decide::plan::StepKind;
@@ -269,4 +269,16 @@ fn the_assessment_names_a_direct_client_and_the_time_that_applies() {
     let assessed = scene.assessed();
     let direct = assessed.findings.iter().find(|finding| finding.kind == FindingKind::DirectClient).unwrap();
     assert!(direct.detail.contains("10.0.0.9:4711") && assessed.has(FindingKind::SlowFailover));
+}
+
+#[test]
+fn the_remote_copy_leaves_a_node_that_reports_and_stores_no_entries() {
+    let mut scene = redis();
+    scene.group.spec.keys().durability = Durability::Site;
+    scene.primary().copy_node = Some(NodeId(3));
+    scene.copies(3, 0, witness().end_bytes);
+    assert_eq!(scene.steps(), [""; 0]);
+    scene.view.without_log.insert(NodeId(3));
+    let proposed = scene.proposed();
+    assert!(matches!(proposed, Command::AppointCopyNode { node: Some(NodeId(2)), .. }), "{proposed:?}");
 }

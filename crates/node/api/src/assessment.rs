@@ -3,10 +3,13 @@
 use crate::Api;
 use crate::versions::WITHOUT_AUDIT;
 use primacy_config::{RENEW_BEFORE, TlsMode};
-use primacy_core::report::assess::{AddressProof, HookFailure, LogFault, NodeFacts, Source, Surroundings};
+use primacy_core::report::assess::{
+    AddressProof, GateObstacle, HookFailure, LogFault, NodeFacts, Source, Surroundings,
+};
 use primacy_core::view::{CURRENT_WITHIN, Facts, NODE_SILENCE_MAX};
 use primacy_core::{CollectOrdered, Event, GroupName, Moment, NodeId, WallTime};
 use primacy_runtime::{now, wall};
+use primacy_wire::v1::{self, gate_status::Obstacle};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -47,6 +50,7 @@ impl Api {
             orphan_files: self.neighbours.records.orphan_files(),
             failed_hooks: BTreeMap::new(),
             lost_gates: BTreeMap::new(),
+            gate_obstacles: BTreeMap::new(),
             refused_commits: BTreeMap::new(),
         };
         for run in self.neighbours.hook_runs().into_values().flatten() {
@@ -114,7 +118,8 @@ impl Api {
         nodes.collect_ordered()
     }
 
-    fn add_gates(&self, Surroundings { nodes, lost_gates, refused_commits, .. }: &mut Surroundings) {
+    fn add_gates(&self, around: &mut Surroundings) {
+        let Surroundings { nodes, lost_gates, gate_obstacles, refused_commits, .. } = around;
         let config = self.services.latest();
         let is_optional =
             |group: &str| config.gates.iter().any(|gate| gate.is_optional && gate.group.as_str() == group);
@@ -140,6 +145,9 @@ impl Api {
                         .filter(|group| state.groups.contains_key(group))
                     {
                         Some(group) => {
+                            if let Some(obstacle) = gate_obstacle(&gate) {
+                                gate_obstacles.entry(group.clone()).or_default().push((*id, obstacle));
+                            }
                             if !gate.refused_commits.is_empty() {
                                 refused_commits
                                     .entry(group.clone())
@@ -161,5 +169,14 @@ impl Api {
                 }
             });
         }
+    }
+}
+
+fn gate_obstacle(gate: &v1::GateStatus) -> Option<GateObstacle> {
+    match gate.obstacle() {
+        Obstacle::Unspecified => None,
+        Obstacle::Full => Some(GateObstacle::Full),
+        Obstacle::NoFiles => Some(GateObstacle::NoFiles),
+        Obstacle::PrimaryUnreached => Some(GateObstacle::PrimaryUnreached),
     }
 }

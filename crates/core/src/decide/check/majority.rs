@@ -23,7 +23,8 @@ pub fn removal_needs(view: &View, node: NodeId, now: Moment) -> Option<Remedy> {
 
 /// Whether one of the nodes `left` reaches more than half of so many voters among them.
 fn can_elect(view: &View, left: impl Iterator<Item = NodeId>, voters: usize, now: Moment) -> bool {
-    let left: Vec<NodeId> = left.filter(|node| answers(view, *node, now)).collect();
+    let runs = |node: &NodeId| answers(view, *node, now) || is_behind_line(view, *node);
+    let left: Vec<NodeId> = left.filter(runs).collect();
     let are_linked =
         |one, other| !view.cut_lines.contains(&(one, other)) && !view.cut_lines.contains(&(other, one));
     left.iter().any(|leader| 2 * left.iter().filter(|node| are_linked(*leader, **node)).count() > voters)
@@ -31,7 +32,8 @@ fn can_elect(view: &View, left: impl Iterator<Item = NodeId>, voters: usize, now
 
 /// What lets the majority outlast the loss of any site. `locate` names a node and where it is.
 pub(crate) fn majority_remedy(view: &View, now: Moment, locate: impl Fn(NodeId) -> String) -> Remedy {
-    let silent = view.nodes.keys().filter(|node| !answers(view, **node, now));
+    let silent =
+        view.nodes.keys().filter(|node| !answers(view, **node, now) && !is_behind_line(view, **node));
     let silent: Vec<String> = silent.copied().map(&locate).collect();
     match (&silent[..], view.cut_lines.first()) {
         ([], Some((from, to))) => {
@@ -40,6 +42,11 @@ pub(crate) fn majority_remedy(view: &View, now: Moment, locate: impl Fn(NodeId) 
         ([], None) => Remedy::repair("add nodes at other sites, until each site has less than half of them"),
         _ => Remedy::repair(format!("bring back {}", silent.join(" and "))),
     }
+}
+
+/// Whether a node does not answer this one, and answers another.
+pub(crate) fn is_behind_line(view: &View, node: NodeId) -> bool {
+    view.cut_lines.contains(&(view.me, node))
 }
 
 /// Whether a node reports and acknowledges the log.

@@ -3,9 +3,10 @@
 //! The functions that estimate a real failover do the work, so a forecast cannot differ from the decision. Only the
 //! moment of the fault is made up: the primary and the node beside it fall silent now.
 
-use super::{candidates, fence, kafka, loss, rescue};
+use super::{candidates, fence, kafka, loss, rescue, seal};
 use crate::view::View;
-use crate::{Estimate, Group, GroupKind, MemberName, Moment};
+use crate::{CollectOrdered, Estimate, Group, GroupKind, MemberName, Moment};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The standby that would take over, and the loss. None if no standby could. `election` is the time without a
@@ -39,6 +40,15 @@ pub fn if_host_is_lost<'a>(
         }
         GroupKind::Endpoint => Some((name, Estimate::NOTHING)),
     }
+}
+
+/// Whether the nodes would be certain of it if the process of a Redis primary ended now. Otherwise they wait it out.
+pub(crate) fn would_see_death(group: &Group, view: &View, now: Moment) -> bool {
+    let Some(primary) = group.primary_member() else { return false };
+    let answered =
+        view.current(&group.spec.name, &primary.name, now).filter(|(_, _, seen)| seen.status().is_some());
+    let sites: BTreeSet<_> = answered.map(|(_, site, _)| site).collect_ordered();
+    sites.len() >= view.site_quorum() || seal::is_watched(group, primary, view, now)
 }
 
 /// For how long the primary could go on accepting writes if its host were lost now.

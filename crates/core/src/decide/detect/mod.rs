@@ -31,6 +31,7 @@ pub use endpoint::{candidate as endpoint, gates_shut, nothing_leads};
 pub use fence::{can_be_waited_out, expired, expires_at, to_take_away, unmanaged_replicas, window_max};
 pub(crate) use fence::{shut_at, shuts_at, unmanaged_in};
 pub use forecast::if_host_is_lost;
+pub(crate) use forecast::would_see_death;
 pub(crate) use gate_loss::gates_lose_nothing;
 pub(crate) use home::{HomeFault, home_fault};
 pub use loss::residue;

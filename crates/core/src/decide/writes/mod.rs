@@ -88,7 +88,7 @@ pub(crate) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
         && group.transition.is_none()
         && gates::one_reaches(group, primary, view, now)
     {
-        return gates::writes(facts, group);
+        return refusal(facts, group, primary).unwrap_or_else(|| gates::writes(facts, group));
     }
     if let Some(blocked) = group.outage_block() {
         let since = since.unwrap_or(wall).min(blocked.since);

@@ -1,10 +1,10 @@
-//! The gates of a Redis group that pass no writes, while another gate does.
+//! The gates that pass no writes or take no new clients, while the group serves.
 
-use super::{Source, Surroundings, WriteAccess};
-use crate::Group;
+use super::{GateObstacle, Source, Surroundings, WriteAccess};
 use crate::decide::writes::why_gate_is_shut;
-use crate::state::findings::{Finding, FindingKind};
+use crate::state::findings::{Finding, FindingKind, Remedy};
 use crate::view::{Facts, group_entries};
+use crate::{Group, NodeId};
 use std::time::Duration;
 
 /// After a change of the primary, each gate opens within this time.
@@ -16,8 +16,47 @@ pub(super) fn findings(
     group: &Group,
     writes: WriteAccess,
 ) -> Vec<Finding> {
-    let Facts { view, now, .. } = *facts;
-    if around.source != Source::Leader || writes != WriteAccess::Pass || !group.spec.is_redis() {
+    if writes != WriteAccess::Pass {
+        return Vec::new();
+    }
+    let name = &group.spec.name;
+    let is_shut =
+        |node| facts.view.gates.get(&(name.clone(), node)).is_some_and(|it| it.shut_since.is_some());
+    let obstacles = around.gate_obstacles.get(name).into_iter().flatten().filter(|(node, _)| !is_shut(*node));
+    let refusing = obstacles.filter_map(|(node, obstacle)| refuses_clients(around, group, *node, *obstacle));
+    shut_gates(facts, around, group).into_iter().chain(refusing).collect()
+}
+
+fn refuses_clients(
+    around: &Surroundings,
+    group: &Group,
+    node: NodeId,
+    obstacle: GateObstacle,
+) -> Option<Finding> {
+    let host = around.host(node);
+    let (why, remedy) = match obstacle {
+        GateObstacle::Full => (
+            "it has connections_max clients".to_owned(),
+            format!("close idle connections, or raise connections_max in the node.toml on {host}"),
+        ),
+        GateObstacle::NoFiles => (
+            format!("n{node} has reached its limit of open files"),
+            format!("raise LimitNOFILE on {host}, and restart n{node}"),
+        ),
+        GateObstacle::PrimaryUnreached => {
+            let primary = group.primary_member()?;
+            (
+                format!("new connections from there to the primary {} fail", primary.name),
+                format!("let {host} connect to {}: see its firewall and its listen queue", primary.address),
+            )
+        }
+    };
+    let detail = format!("New clients cannot use the gate on {host}: {why}");
+    Some(Finding::new(FindingKind::RefusesConnections, detail).remedy(Remedy::Repair(remedy)))
+}
+
+fn shut_gates(&Facts { view, now, .. }: &Facts<'_>, around: &Surroundings, group: &Group) -> Vec<Finding> {
+    if around.source != Source::Leader || !group.spec.is_redis() {
         return Vec::new();
     }
     let shut = group_entries(&view.gates, &group.spec.name).filter(|((_, node), report)| {

@@ -36,7 +36,7 @@ pub use orphans::{OrphanFile, OrphanFileState};
 pub use restarts::boot_fence;
 pub use shard::{MovingSlots, ShardAssessment};
 pub use site_loss::{SiteEffect, SiteLoss};
-pub use surroundings::{AddressProof, HookFailure, LogFault, NodeFacts, Source, Surroundings};
+pub use surroundings::{AddressProof, GateObstacle, HookFailure, LogFault, NodeFacts, Source, Surroundings};
 pub use writes::{WriteAccess, committed_reason};
 
 use crate::Group;

@@ -94,6 +94,11 @@ fn at_primary(
     let other_gates = other_gates.filter(|_| !gates.is_some_and(GateReport::has_gates));
     let lack_lease =
         other_gates.is_some() && group.spec.gates_need_lease() && !writes::standbys_confirm(group, view, now);
+    // The others may have a leader that only this node does not reach.
+    let voters = around.nodes.values().filter(|node| node.is_voter);
+    if lack_lease && 2 * voters.clone().filter(|node| node.answers).count() > voters.count() {
+        return Ok(WriteAccess::Unknown);
+    }
     if are_shut || lack_lease {
         return Err(OutageCause { gates_only: true, ..for_all("the gates get no lease".to_owned()) });
     }

@@ -1,7 +1,7 @@
 //! What the loss of each site would do to a group now.
 
-use crate::decide::check::majority::{answers, ends_majority};
-use crate::decide::standby_confirmation;
+use crate::decide::check::majority::{answers, ends_majority, is_behind_line};
+use crate::decide::{detect, standby_confirmation};
 use crate::report::record::Outlook;
 use crate::view::Facts;
 use crate::{Group, MemberSpec, NodeId, SiteName};
@@ -48,13 +48,17 @@ pub(super) fn all(
     let Facts { state, view, now, .. } = *facts;
     let Some((primary, home)) = group.primary.as_ref().zip(group.primary_member()) else { return Vec::new() };
     let gates = state.admin.journal.progress.gate_nodes.get(&group.spec.name);
+    let candidates = detect::candidates(group, view, now);
     let mut sites = view.sites();
     sites.extend(group.spec.members.iter().map(|member| &member.site));
     let loss = |site: &SiteName| {
         let ends_majority = ends_majority(view, site, now);
         let left: Vec<&MemberSpec> =
             following.iter().copied().filter(|standby| standby.site != *site).collect();
-        let stays = |node: &NodeId| view.nodes.get(node) != Some(site) && answers(view, *node, now);
+        // The next leader may reach a node that this one does not.
+        let loses_leader = view.nodes.get(&view.me) == Some(site);
+        let runs = |node: NodeId| answers(view, node, now) || (loses_leader && is_behind_line(view, node));
+        let stays = |node: &NodeId| view.nodes.get(node) != Some(site) && runs(*node);
         // Without a leader there is no lease and no witness, and the fence quorum stays as it is.
         let lacks_replicas =
             ends_majority && group.spec.is_redis() && (left.len() as u64) < primary.fence.min_replicas;
@@ -68,9 +72,11 @@ pub(super) fn all(
                 .any(|(node, _)| stays(node) && !view.misses(*node, &group.spec.name, &standby.name, now));
             standby.site != home.site && standby.priority > 0 && (has_node || !group.spec.is_redis())
         };
-        // A remote copy that has begun goes on for a while without a standby that follows.
-        let keeps_copy = group.spec.members.iter().all(|member| member.site != *site)
-            && view.copy_node(group).is_some_and(|(node, copy)| copy.covers && stays(&node));
+        // While the witness has the stream, a remote copy goes on from a candidate that does not follow.
+        let keeps_copy = view.copy_node(group).is_some_and(|(_, copy)| copy.covers)
+            && candidates
+                .iter()
+                .any(|candidate| candidate.member.site != *site && holds_copy(&candidate.member));
         let lacks_copy =
             group.needs_second_site() && !all_confirm && !keeps_copy && !left.iter().any(holds_copy);
         // A gate that does not reach the present primary may reach the next one.

@@ -33,6 +33,8 @@ pub struct Surroundings {
     pub failed_hooks: BTreeMap<GroupName, Vec<HookFailure>>,
     /// The Kafka gates that leave their clients to other gates: each node, and the address.
     pub lost_gates: BTreeMap<GroupName, Vec<(NodeId, String)>>,
+    /// The gates that take no new clients.
+    pub gate_obstacles: BTreeMap<GroupName, Vec<(NodeId, GateObstacle)>>,
     /// The transactional ids whose commits the Kafka gates of each group have refused lately.
     pub refused_commits: BTreeMap<GroupName, Vec<String>>,
 }
@@ -119,6 +121,17 @@ pub enum LogFault {
     Stalled,
     /// The node lacks entries that it has acknowledged.
     SetBack,
+}
+
+/// Why a gate takes no new clients, although it may serve those that it has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GateObstacle {
+    /// The gate has `connections_max` clients.
+    Full,
+    /// Its node has reached the limit of open files.
+    NoFiles,
+    /// New connections from its node to the primary fail.
+    PrimaryUnreached,
 }
 
 /// A hook whose last attempt failed.

@@ -209,9 +209,14 @@ fn forecasts(
     let repairs = short_leases::obstacle(group, view, now)
         .filter(|_| forecast::SilentFence::intended(spec) == forecast::SilentFence::Gates)
         .map_or_else(|| unlinked.clone(), |obstacle| absent::against_obstacle(group, &obstacle, view, now));
-    let standbys = following.clone().count();
+    // The leader cannot detach a standby that it does not reach.
+    let standbys = following.filter(|link| !view.misses(view.me, &spec.name, &link.member, now)).count();
     let mut forecasts =
         forecast::faults(spec, standbys, fence, &times.timings, times.rtt(), loses_leader, &repairs);
+    let sees_death = spec.is_redis() && detect::would_see_death(group, view, now);
+    if let ([killed, frozen, ..], false) = (&mut forecasts[..], sees_death) {
+        *killed = Forecast { fault: killed.fault, ..frozen.clone() };
+    }
     if let Some(block) = &group.blocked {
         need_operator(&mut forecasts, &block_remedies(facts, group, &block.reason));
     }
@@ -220,10 +225,8 @@ fn forecasts(
     if let Some(block) = would_block.as_ref().and_then(|_| check::lost_host(group, view, Duration::ZERO, now))
     {
         let has_candidate = !detect::candidates(group, view, now).is_empty();
-        need_operator(
-            forecasts.iter_mut().skip(usize::from(spec.is_redis() && has_candidate)),
-            &block.remedies,
-        );
+        let is_fenced = sees_death || (spec.is_redis() && detect::can_be_waited_out(group, view, now));
+        need_operator(forecasts.iter_mut().skip(usize::from(is_fenced && has_candidate)), &block.remedies);
     }
     let would_block = would_block.or_else(|| check::lost_majority(group, view, now));
     if group.needs_second_site() {

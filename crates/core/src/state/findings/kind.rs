@@ -68,7 +68,7 @@ kinds! {
     WouldLockOut = "would_lock_out", Risk, "A standby would lock out a user of applications, or a replica.";
     StandbyDiffers = "standby_differs", Risk, "A standby lacks a module, databases, memory or connections, or has another setting or time.";
     RefusesWrites = "refuses_writes", Risk, "A member refuses writes, or would as the primary.";
-    RefusesConnections = "refuses_connections", Risk, "A member has reached `maxclients`.";
+    RefusesConnections = "refuses_connections", Risk, "A member has reached `maxclients`, or a gate takes no new clients.";
     RefusesNodes = "refuses_nodes", Risk, "A member refuses the queries of nodes.";
     NotCopied = "not_copied", Risk, "A mirror does not reach a cluster, or leaves out topics.";
     WouldBlock = "would_block", Risk, "The loss of the primary's host would leave the group waiting for an operator.";

@@ -158,6 +158,7 @@ impl Neighbours {
             config_file: self.config.file.as_ref().map(|file| file.display().to_string()),
             knows_sentinel_name: true,
             knows_producer_tags: true,
+            knows_unreached_nodes: true,
             hooks: known.hooks.clone(),
             gates: Vec::new(),
             records: None,
@@ -173,7 +174,7 @@ impl Neighbours {
         self.known.lock().facts.iter().map(|(id, (_, at))| (*id, *at)).collect_ordered()
     }
 
-    /// The pairs of nodes that answer this one, and of which the first does not reach the second.
+    /// The pairs of running nodes of which the first does not reach the second.
     pub(crate) fn cut_lines(&self) -> BTreeSet<(NodeId, NodeId)> {
         let known = self.known.lock();
         // The others need a moment to find a node that has just come back.
@@ -188,7 +189,18 @@ impl Neighbours {
                 .map(|to| (*from, NodeId(*to)))
                 .filter(|(from, to)| is_steady(from, *at) && is_steady(to, *at))
         });
-        lines.collect_ordered()
+        // The others take a while to miss a node that has ended.
+        let runs_elsewhere = |missed: &NodeId| {
+            let answered_at = known.facts.get(missed).map(|(_, at)| *at).unwrap_or_default();
+            known.facts.iter().any(|(other, (facts, at))| {
+                is_steady(other, *at)
+                    && at.since(answered_at) > 2 * NODE_SILENCE_MAX
+                    && facts.knows_unreached_nodes
+                    && !facts.unreached_nodes.contains(&missed.0)
+            })
+        };
+        let own = known.unreached.iter().copied().map(NodeId).filter(runs_elsewhere);
+        lines.chain(own.map(|missed| (self.config.node.id, missed))).collect_ordered()
     }
 
     /// Until when another node knows that no unwatched time is missing from the journal.

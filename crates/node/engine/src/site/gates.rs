@@ -15,6 +15,7 @@ mod clients;
 mod cluster;
 mod copy;
 mod entrance;
+mod intake;
 mod kafka;
 mod kafka_peers;
 mod kafka_scope;

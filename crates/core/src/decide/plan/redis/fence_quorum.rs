@@ -38,10 +38,19 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     if !appointed.is_empty() {
         return appointed;
     }
-    if detect::verdict(c.group, &member.name, c.view, c.now).health != Health::Up {
+    let Some((_, status)) = c.view.answer(&c.group.spec.name, &member.name, c.now) else { return vec![] };
+    let health = detect::verdict(c.group, &member.name, c.view, c.now).health;
+    // Most sites miss the primary, and no other member can take over. A gate that reaches it can still serve.
+    if health == Health::Silent
+        && c.group.blocked.is_some()
+        && c.group.spec.may_degrade()
+        && status.accepts_writes()
+    {
+        return remote_copy::steps(c, primary, member);
+    }
+    if health != Health::Up {
         return vec![];
     }
-    let Some((_, status)) = c.view.answer(&c.group.spec.name, &member.name, c.now) else { return vec![] };
     let shut = status.min_replicas == FENCED_MIN_REPLICAS;
     // An `open` action that runs sets the number that was committed when it started.
     let shut = shut || is_under_way(c, primary, ActionVerb::Open);

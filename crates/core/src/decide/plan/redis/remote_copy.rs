@@ -46,7 +46,9 @@ fn wanted(c: &Context<'_>, primary: &Primary, site: &SiteName) -> (Option<NodeId
     let present = primary.copy_node.filter(|id| may_keep_copy(c, primary, *id, site) && !is_away(c, *id));
     let idle = unable_for.is_some_and(|d| d >= IDLE);
     let (fed, refuses) = (can_be_fed(c, site), !c.group.may_degrade());
-    let is_doubtful = |id: NodeId| is_avoided(c, id) || is_isolated(c, id, site);
+    // A node with a full disk ends at each new entry, and reports in each of its short lives.
+    let is_doubtful =
+        |id: NodeId| is_avoided(c, id) || is_isolated(c, id, site) || c.view.without_log.contains(&id);
     let node = match present {
         Some(id) if c.view.leaving.contains(&id) && fed => another(c, primary, site).or(Some(id)),
         Some(id) if idle && fed => {

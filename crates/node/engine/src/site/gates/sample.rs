@@ -2,6 +2,7 @@
 
 use super::cluster;
 use super::entrance::{Entrance, Relay};
+use super::intake::Intake;
 use crate::observe::Neighbours;
 use crate::site::SiteServices;
 use primacy_runtime::interval;
@@ -18,7 +19,12 @@ pub(crate) async fn sample_gates(services: Arc<SiteServices>, neighbours: Arc<Ne
         ticks.tick().await;
         let gates = services.gates.all().into_iter().filter(|gate| !gate.is_spare()).map(|gate| {
             let stats = gate.stats();
-            let before = last.insert(gate.config.listen, stats).unwrap_or(stats);
+            let (before, intake) = last.entry(gate.config.listen).or_insert((stats, Intake::default()));
+            let before = std::mem::replace(before, stats);
+            let primary = services.consensus.read(|state| {
+                let group = state.groups.get(gate.group()).filter(|group| !group.spec.is_kafka())?;
+                Some(group.primary_member()?.address.authority())
+            });
             // A gate that is opened anew counts from 0.
             let held_us = stats.held_us_total.saturating_sub(before.held_us_total);
             v1::GateStatus {
@@ -31,6 +37,7 @@ pub(crate) async fn sample_gates(services: Arc<SiteServices>, neighbours: Arc<Ne
                     Relay::Kafka(gate) => gate.refused_commits().1,
                     Relay::Unknown | Relay::Tcp(_) | Relay::Redis(_) => Vec::new(),
                 },
+                obstacle: intake.obstacle(&gate, primary, before, stats).into(),
                 connections: stats.open as u64,
                 latency_us: held_us.checked_div(stats.holds_total.saturating_sub(before.holds_total)),
             }
