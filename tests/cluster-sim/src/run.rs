@@ -39,7 +39,7 @@ const WANTED: &str = "acknowledged added batches_lost blackout closed_port copie
     replace slow slow_disk snapshot snapshots_by_hand snapshots_sent transfer transferred unanswered";
 
 /// What must occur in hundreds of runs of whole nodes.
-const WANTED_OF_WHOLE_NODES: &str = "all_nodes apply blackout clock_off drill evacuation failed_over flap forecasts_tried freeze \
+const WANTED_OF_WHOLE_NODES: &str = "all_nodes apply blackout clock_off drill evacuation failed_over faults_in_a_phase flap forecasts_tried freeze \
     gaps_compared gate_reads helped host_disk isolate kill line losses member_removed moments_restored node_port \
     node_removed node_stop one_way power_cut power_loss relied_on_vouches remedies_followed rescued routines_tried \
     server_disk server_freeze server_kill server_port server_power_loss site_loss slow slow_disk snapshot statuses_compared \

@@ -6,7 +6,6 @@
 //! writes at once. All other members follow one primary, and all nodes agree on it.
 
 mod asked;
-mod candidate;
 mod clocks;
 mod coordinators;
 mod cut_off;
@@ -22,7 +21,7 @@ mod versions;
 pub(crate) mod vouches;
 
 use crate::harness::{self, BINARY, GROUP, PATIENCE, eventually, start_at_rest, transitions, with_gates};
-use anyhow::{anyhow, bail, ensure};
+use anyhow::{anyhow, ensure};
 use primacy_testbed::load::StaticLocate;
 use primacy_testbed::{
     Cli, Deployment, DeploymentOptions, Load, LoadOptions, PrimaryAnswer, RedisAddress, Target,
@@ -101,15 +100,6 @@ impl Scene {
             last.filter(|member| member != old).ok_or_else(|| anyhow!("{:?}", self.direct.progress()))
         })
         .await
-    }
-
-    /// Waits until a client writes after `since` to the member that is not in `others`.
-    async fn written_at_the_third(&self, since: Instant, others: [&str; 2]) {
-        eventually("writes to the third member", async || match self.direct.progress().last_ack {
-            Some((at, member)) if at > since && !others.contains(&member.as_str()) => Ok(()),
-            other => bail!("{other:?}"),
-        })
-        .await;
     }
 
     /// The present primary.

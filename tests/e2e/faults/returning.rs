@@ -1,8 +1,7 @@
-//! Old primaries that come back early, and new primaries that die early.
+//! Old primaries that come back early.
 
 use super::{ByGate, Scene, fence_is_whole};
-use crate::harness::{eventually, transitions, with_gates};
-use anyhow::bail;
+use crate::harness::with_gates;
 use std::time::Instant;
 
 /// A supervisor restarts the primary at once, without its data.
@@ -25,41 +24,6 @@ async fn a_primary_that_restarts_empty_wipes_no_standby() {
     assert!(t["proof"] != "acknowledged" || t["window_ms"].is_null(), "{t}");
     scene.at_rest_with_fence(2).await;
     scene.reckon("primary restarted empty", ByGate::Nothing).await;
-}
-
-/// Kills the first member that becomes a primary, and returns its name.
-async fn kill_the_candidate(scene: &Scene, old: &str) -> String {
-    eventually("a member to be promoted", async || {
-        for server in scene.d.group.servers().filter(|server| server.name() != old) {
-            if server.info_field("role").await? == "master" {
-                server.kill()?;
-                return Ok(server.name().to_owned());
-            }
-        }
-        bail!("all follow")
-    })
-    .await
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_new_primary_that_is_killed_before_settle_is_replaced() {
-    let mut scene = Scene::start(with_gates()).await;
-    let old = scene.primary().await;
-    let fault = Instant::now();
-    scene.d.group.member(&old).unwrap().kill().unwrap();
-    let second = kill_the_candidate(&scene, &old).await;
-    scene.written_at_the_third(fault, [&old, &second]).await;
-    scene.writes_go_on(50).await;
-    let outage = scene.outage(fault);
-    for member in [&old, &second] {
-        scene.d.group.member_mut(member).unwrap().restart().await.unwrap();
-    }
-    scene.at_rest().await;
-    let all = transitions(&scene.d, scene.transitions + 1).await;
-    scene.transitions = all.len();
-    outage.print_and_check("new primary killed in Redirect", all.last().unwrap());
-    fence_is_whole(&scene.d, 2).await;
-    scene.reckon("new primary killed in Redirect", ByGate::Nothing).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

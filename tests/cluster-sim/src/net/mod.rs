@@ -118,6 +118,8 @@ struct Inner {
     closed_nodes: BTreeSet<u64>,
     /// The addresses at which a firewall refuses other sites.
     closed_ports: BTreeSet<String>,
+    /// The addresses at which a firewall drops the first packet of each connection.
+    deaf_ports: BTreeSet<String>,
     /// The last port that a connection or a listener has taken.
     last_port: u16,
     messages: u64,
@@ -140,6 +142,7 @@ impl Net {
             taking_part: BTreeSet::new(),
             closed_nodes: BTreeSet::new(),
             closed_ports: BTreeSet::new(),
+            deaf_ports: BTreeSet::new(),
             last_port: 0,
             messages: 0,
             snapshots: 0,
@@ -274,6 +277,15 @@ impl Net {
         match firewall {
             Firewall::Refuses => closed.insert(authority.to_owned()),
             Firewall::Admits => closed.remove(authority),
+        };
+    }
+
+    /// Sets whether any host can open a connection to `authority`. A refusal is silent, and old connections go on.
+    pub(crate) fn set_new_connections(&self, authority: &str, firewall: Firewall) {
+        let deaf = &mut self.inner().deaf_ports;
+        match firewall {
+            Firewall::Refuses => deaf.insert(authority.to_owned()),
+            Firewall::Admits => deaf.remove(authority),
         };
     }
 

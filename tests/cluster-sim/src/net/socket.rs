@@ -102,7 +102,7 @@ impl Net {
             // An unknown address belongs to the caller's own host, where no process listens on it.
             let Some(to) = net.host_of(&authority) else { return Err(refused()) };
             net.carry_across(from, to).await;
-            if net.has_no_power(to) {
+            if net.has_no_power(to) || net.inner().deaf_ports.contains(&authority) {
                 std::future::pending::<()>().await;
             }
             let acceptor = net.acceptor(&authority).filter(|_| !net.refuses_site(from, to, &authority));

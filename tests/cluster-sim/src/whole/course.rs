@@ -4,7 +4,7 @@ use super::fault::{self, Kind};
 use super::files::Entrance;
 use super::gate_client::{self, Habit};
 use super::invariant::{converges, forecast_holds, history_is_true, remedy_works, restorable_is_true};
-use super::invariant::{routine_is_harmless, status_is_true};
+use super::invariant::{resumes, routine_is_harmless, status_is_true};
 use super::plan::{Plan, Trial};
 use super::{Scene, direct_client};
 use primacy_runtime::sleep;
@@ -34,6 +34,10 @@ pub(crate) async fn run(scene: Scene, plan: Plan) {
         }
         (Trial::Routine(target, routine, fault), _) => {
             routine_is_harmless::check(&scene, target, routine, fault).await
+        }
+        (Trial::Serves, report) => {
+            resumes::check(&scene, report.as_ref());
+            false
         }
         (Trial::None | Trial::Forecast(..), _) => false,
     };

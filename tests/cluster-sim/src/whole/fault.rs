@@ -1,7 +1,7 @@
 //! The faults of a run with whole nodes. A fault ends at its time, or when an operator repairs one of its hosts.
 
 use super::Scene;
-use super::files::server_address;
+use super::files::{number_of, server_address};
 use super::redis::DiskFault;
 use super::routine::Routine;
 use super::store::StoreFault;
@@ -9,6 +9,7 @@ use crate::cluster::Crash;
 use crate::fault as of_nodes;
 use crate::net::Firewall;
 use futures::FutureExt;
+use primacy_core::{Group, Phase};
 use primacy_runtime::{sleep, watch};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,6 +19,8 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Fault {
     pub(super) at_us: u64,
+    /// The fault waits from its time on until a transition has reached this phase. Without one it does not happen.
+    pub(super) in_phase: Option<Phase>,
     pub(super) lasts: Lasts,
     pub(super) target: Target,
     pub(super) kind: Kind,
@@ -36,6 +39,8 @@ pub(super) enum Lasts {
 pub(super) enum Target {
     Primary,
     Leader,
+    /// The member that a transition promotes, or else the primary.
+    Candidate,
     /// So many sites after that of the primary, in a circle. Never the primary's own.
     AfterPrimary(u64),
     Site(u64),
@@ -54,6 +59,8 @@ pub(super) enum Kind {
     NodePort,
     /// A firewall refuses other sites at the server's port.
     ServerPort,
+    /// The host drops new connections to the server, as when its table of connections is full.
+    ServerBacklog,
     /// The node stops in order.
     NodeStop,
     /// The processes of all nodes are killed.
@@ -90,6 +97,18 @@ pub(super) struct Active {
     pub(super) sites: Vec<u64>,
 }
 
+impl Fault {
+    /// A fault that waits for no transition.
+    pub(super) fn new(at_us: u64, lasts: Lasts, target: Target, kind: Kind) -> Fault {
+        Fault { at_us, in_phase: None, lasts, target, kind }
+    }
+
+    /// This fault, once a transition has reached `phase`.
+    pub(super) fn during(self, phase: Phase) -> Fault {
+        Fault { in_phase: Some(phase), ..self }
+    }
+}
+
 impl ActiveFaults {
     pub(super) fn none() -> ActiveFaults {
         ActiveFaults(watch::channel(BTreeMap::new()).0)
@@ -113,6 +132,7 @@ impl Kind {
             Kind::Line { .. } => "line",
             Kind::NodePort => "node_port",
             Kind::ServerPort => "server_port",
+            Kind::ServerBacklog => "server_backlog",
             Kind::NodeStop => "node_stop",
             Kind::AllNodes => "all_nodes",
             Kind::ServerKill => "server_kill",
@@ -133,7 +153,15 @@ impl Kind {
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:.3} s, {:?}, {:?}: {:?}", self.at_us as f64 / 1e6, self.lasts, self.target, self.kind)
+        let phase = self.in_phase.map(|phase| format!(" and in {phase}")).unwrap_or_default();
+        write!(
+            f,
+            "{:.3} s{phase}, {:?}, {:?}: {:?}",
+            self.at_us as f64 / 1e6,
+            self.lasts,
+            self.target,
+            self.kind
+        )
     }
 }
 
@@ -143,6 +171,11 @@ impl Target {
         match self {
             Target::Primary => primary,
             Target::Leader => scene.cluster.leading().map_or(1, |leader| leader.0),
+            Target::Candidate => {
+                let candidate =
+                    |group: Group| Some(number_of(&group.spec.member(&group.transition?.to)?.site));
+                scene.group().and_then(candidate).unwrap_or(primary)
+            }
             Target::AfterPrimary(steps) => 1 + (primary + (steps - 1) % (sites - 1)) % sites,
             Target::Site(site) => site,
         }
@@ -153,6 +186,15 @@ impl Target {
 pub(super) async fn strike(scene: Scene, number: usize, fault: Fault) {
     let executor = scene.cluster.executor().clone();
     executor.sleep_until_us(fault.at_us).await;
+    let calm_us = scene.cluster.setup().calm_us;
+    if let Some(phase) = fault.in_phase {
+        let mut phases = scene.phases.subscribe();
+        tokio::select! {
+            biased;
+            () = executor.sleep_until_us(calm_us) => return,
+            () = phases.wait_for(|reached| *reached >= Some(phase)).map(drop) => scene.count("faults_in_a_phase"),
+        }
+    }
     let site = fault.target.site(&scene);
     let sites = match fault.kind {
         Kind::Line { to, .. } => vec![site, to.site(&scene)],
@@ -163,7 +205,7 @@ pub(super) async fn strike(scene: Scene, number: usize, fault: Fault) {
     scene.cluster.trace(|| format!("-- {sites:?}: {:?}, {:?}", fault.kind, fault.lasts));
     let mut active = scene.faults.0.subscribe();
     scene.faults.0.send_modify(|all| drop(all.insert(number, Active { fault, sites: sites.clone() })));
-    let until_us = if let Lasts::Us(us) = fault.lasts { fault.at_us + us } else { u64::MAX };
+    let until_us = if let Lasts::Us(us) = fault.lasts { calm_us.min(scene.now_us() + us) } else { u64::MAX };
     let over = async {
         tokio::select! {
             biased;
@@ -190,6 +232,7 @@ fn begin(scene: &Scene, kind: Kind, sites: &[u64]) {
         Kind::Line { one_way, .. } => ways(sites, one_way).for_each(|(from, to)| cluster.net().cut(from, to)),
         Kind::NodePort => cluster.net().set_node_port(site, Firewall::Refuses),
         Kind::ServerPort => cluster.net().set_port(&server_address(site), Firewall::Refuses),
+        Kind::ServerBacklog => cluster.net().set_new_connections(&server_address(site), Firewall::Refuses),
         Kind::NodeStop => scene.stopping.send_modify(|nodes| _ = nodes.insert(site)),
         Kind::AllNodes => cluster.known().into_iter().for_each(|node| cluster.kill(node, Crash::Process)),
         Kind::ServerKill => servers.kill(cluster, site, Crash::Process),
@@ -228,6 +271,7 @@ async fn end(scene: &Scene, number: usize, kind: Kind, sites: &[u64]) {
         }
         Kind::NodePort => cluster.net().set_node_port(site, Firewall::Admits),
         Kind::ServerPort => cluster.net().set_port(&server_address(site), Firewall::Admits),
+        Kind::ServerBacklog => cluster.net().set_new_connections(&server_address(site), Firewall::Admits),
         Kind::NodeStop => {
             while cluster.process(site).is_some() && scene.stopping.borrow().contains(&site) {
                 sleep(Duration::from_millis(100)).await;
@@ -244,20 +288,22 @@ async fn end(scene: &Scene, number: usize, kind: Kind, sites: &[u64]) {
         }
         Kind::SiteLoss => start_both(site),
         Kind::PowerCut => cluster.known().into_iter().for_each(start_both),
-        Kind::ServerDisk(_) => {
-            let lasting = scene.faults.0.borrow().iter().find_map(|(key, other)| match other.fault.kind {
-                Kind::ServerDisk(fault) if *key != number && other.sites[0] == site => Some(fault),
-                _ => None,
-            });
-            servers.set_disk_fault(site, lasting);
-        }
+        Kind::ServerDisk(_) => servers.set_disk_fault(site, other_disk_fault(scene, number, site)),
         Kind::HostDisk => {
-            servers.set_disk_fault(site, None);
+            servers.set_disk_fault(site, other_disk_fault(scene, number, site));
             cluster.disk(site).set_full(false);
         }
         Kind::ClockOff(_) => cluster.executor().set_wall_ahead(site, 0),
         Kind::Store(_) => scene.store.fault.send(None),
     }
+}
+
+/// The fault that a server's disk still has after the end of the fault with this `number`.
+fn other_disk_fault(scene: &Scene, number: usize, site: u64) -> Option<DiskFault> {
+    scene.faults.0.borrow().iter().find_map(|(key, other)| match other.fault.kind {
+        Kind::ServerDisk(fault) if *key != number && other.sites[0] == site => Some(fault),
+        _ => None,
+    })
 }
 
 fn ways(sites: &[u64], one_way: bool) -> impl Iterator<Item = (u64, u64)> {

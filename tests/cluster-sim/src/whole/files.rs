@@ -2,7 +2,7 @@
 //!
 //! A test of the command line keeps the files in `installation/` equal to its output.
 
-use super::servers::NODES_SCRATCH;
+use super::servers::scratch_of;
 use super::store::MemoryStore;
 use crate::net::ip_of;
 use crate::setup::Setup;
@@ -58,7 +58,7 @@ impl Layout {
 pub(crate) struct Files {
     /// Has the passwords, and the data directories without their logs.
     dir: TempDir,
-    nodes: u64,
+    pub(super) nodes: u64,
     layout: Layout,
     profile: &'static str,
     store: Store,
@@ -111,7 +111,7 @@ impl Files {
         for store in config.backup.stores.values_mut() {
             (store.location, store.stand_in) = (bucket(), Some(self.store.clone()));
         }
-        config.backup.scratch = Scratch::Server(scratch_server(NODES_SCRATCH));
+        config.backup.scratch = Scratch::Server(scratch_server(scratch_of(node)));
         Some(config)
     }
 

@@ -6,7 +6,7 @@ use super::plan::{Plan, START_US, Trial};
 use super::redis::DiskFault;
 use super::routine::Routine;
 use super::store::StoreFault;
-use primacy_core::Durability;
+use primacy_core::{Durability, Phase};
 
 /// A staged incident at three sites. The seed draws only delays and the order of tasks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -85,6 +85,26 @@ pub enum Incident {
     StandbyLostBesideArbiter,
     /// Beside an arbiter, the node of the primary is down, and the line between the data centres fails for a while.
     NodeDownBesideArbiter,
+    /// The primary accepts no new connections.
+    PrimaryDropsNewConnections,
+    /// The primary dies, and so does its successor before that accepts writes.
+    NewPrimaryKilled,
+    /// The primary dies, and the site of its successor is cut off before the promotion.
+    CandidateCutOff,
+    /// The same, right after the promotion.
+    NewPrimaryCutOff,
+    /// The primary dies behind a port that is closed to other sites, so no quorum sees its end.
+    DeathBehindClosedPort,
+    /// Beside an arbiter, the primary dies while the port of the standby is closed to other sites.
+    LastStandbysPortClosed,
+    /// The site of a standby is lost while no standby reaches the primary.
+    SiteLostBesideClosedPort,
+    /// A firewall closes the port of a node that has just got the leadership.
+    NewLeadersPortClosed,
+    /// The site of the leader is lost while its line to the other standby's site is down.
+    LeaderLostBehindLine,
+    /// The primary fails to save while only its own site reaches it, and no standby runs.
+    SaveFailsBehindClosedPort,
 }
 
 impl Incident {
@@ -93,13 +113,16 @@ impl Incident {
 
     pub(super) fn plan(self) -> Plan {
         let fault =
-            |at_ms: u64, lasts, target, kind| Fault { at_us: START_US + at_ms * 1_000, lasts, target, kind };
+            |at_ms: u64, lasts, target, kind| Fault::new(START_US + at_ms * 1_000, lasts, target, kind);
         let lasting = |target, kind| fault(0, Lasts::UntilRepaired, target, kind);
         let (first, second, mut layout) =
             (Target::AfterPrimary(1), Target::AfterPrimary(2), Layout::default_for(3));
         let line = |from, to| lasting(from, Kind::Line { to, one_way: false });
         let cut_off = [first, second].map(|to| line(Target::Primary, to));
         let node_dies = Kind::Node(crate::fault::Kind::Kill);
+        let isolation = Kind::Node(crate::fault::Kind::Isolate { with_next: false });
+        let transfer =
+            |to| fault(0, Lasts::Us(0), to, Kind::Node(crate::fault::Kind::Transfer { named: true }));
         let (faults, trial) = match self {
             Incident::LineToPrimary => (vec![line(Target::Primary, second)], Trial::None),
             Incident::LineBetweenStandbys => (vec![line(first, second)], Trial::None),
@@ -222,7 +245,7 @@ impl Incident {
             }
             Incident::CutOffNodeRemoved => {
                 layout.gate_line = "relay = \"bytes\"";
-                let cut = lasting(first, Kind::Node(crate::fault::Kind::Isolate { with_next: false }));
+                let cut = lasting(first, isolation);
                 (vec![cut, fault(3_000, Lasts::Us(0), first, Kind::Routine(Routine::MoveNode))], Trial::None)
             }
             Incident::LeaderReplaced => (
@@ -266,6 +289,61 @@ impl Incident {
                 let cut =
                     fault(0, Lasts::Us(6_000_000), Target::Primary, Kind::Line { to: first, one_way: false });
                 (vec![cut, fault(12_000, Lasts::UntilRepaired, Target::Primary, node_dies)], Trial::None)
+            }
+            Incident::PrimaryDropsNewConnections => {
+                (vec![lasting(Target::Primary, Kind::ServerBacklog)], Trial::None)
+            }
+            Incident::NewPrimaryKilled | Incident::CandidateCutOff | Incident::NewPrimaryCutOff => {
+                layout.durability = Durability::Local;
+                let kind = if self == Incident::NewPrimaryKilled { Kind::ServerKill } else { isolation };
+                let phase = if self == Incident::CandidateCutOff { Phase::Fence } else { Phase::Redirect };
+                let second_fault = lasting(Target::Candidate, kind).during(phase);
+                (vec![lasting(Target::Primary, Kind::ServerKill), second_fault], Trial::Serves)
+            }
+            Incident::DeathBehindClosedPort => {
+                layout = Layout { durability: Durability::Local, ..Layout::default_for(2) };
+                let port = fault(4_000, Lasts::UntilRepaired, Target::Primary, Kind::ServerPort);
+                (
+                    vec![lasting(second, Kind::SiteLoss), port],
+                    Trial::Forecast(Target::Primary, Kind::ServerKill),
+                )
+            }
+            Incident::LastStandbysPortClosed => {
+                layout = Layout::with_arbiter();
+                (
+                    vec![lasting(Target::Primary, Kind::ServerPort)],
+                    Trial::Forecast(Target::Primary, Kind::ServerKill),
+                )
+            }
+            Incident::SiteLostBesideClosedPort => {
+                let restart = fault(7_300, Lasts::Us(450_000), second, node_dies);
+                (
+                    vec![lasting(Target::Primary, Kind::ServerPort), restart],
+                    Trial::Forecast(second, Kind::SiteLoss),
+                )
+            }
+            Incident::NewLeadersPortClosed => {
+                layout = Layout::default_for(2);
+                let again = Fault { at_us: START_US + 2_000_000, ..transfer(second) };
+                (
+                    vec![transfer(first), again, fault(2_800, Lasts::UntilRepaired, second, Kind::NodePort)],
+                    Trial::None,
+                )
+            }
+            Incident::LeaderLostBehindLine => {
+                let cut = Fault { at_us: START_US + 12_000_000, ..line(second, first) };
+                (vec![lasting(second, Kind::ServerPort), cut], Trial::Forecast(second, Kind::SiteLoss))
+            }
+            Incident::SaveFailsBehindClosedPort => {
+                layout = Layout { durability: Durability::Local, ..Layout::default_for(2) };
+                let port = fault(4_000, Lasts::UntilRepaired, Target::Primary, Kind::ServerPort);
+                let disk = fault(
+                    12_000,
+                    Lasts::UntilRepaired,
+                    Target::Primary,
+                    Kind::ServerDisk(DiskFault::SaveFails),
+                );
+                (vec![lasting(first, Kind::ServerKill), port, disk], Trial::None)
             }
             Incident::BackupBehindLine => {
                 (layout.has_backup, layout.durability) = (true, Durability::Local);

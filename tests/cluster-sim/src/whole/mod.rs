@@ -35,7 +35,7 @@ use crate::defect::Defect;
 use crate::setup::Setup;
 use fault::ActiveFaults;
 use files::{Files, Layout};
-use primacy_core::Group;
+use primacy_core::{Group, Phase};
 use primacy_runtime::watch;
 use primacy_sim::Dice;
 use servers::Servers;
@@ -53,6 +53,8 @@ pub(crate) struct Installation {
     faults: ActiveFaults,
     /// The nodes that an operator has told to stop.
     stopping: watch::Sender<BTreeSet<u64>>,
+    /// The phase of the transition that is under way, by the newest state.
+    phases: watch::Sender<Option<Phase>>,
 }
 
 impl Installation {
@@ -68,6 +70,7 @@ impl Installation {
             store,
             faults: ActiveFaults::none(),
             stopping: watch::channel(BTreeSet::new()).0,
+            phases: watch::channel(None).0,
         })
     }
 

@@ -2,6 +2,7 @@
 
 use super::Scene;
 use super::files::node_address;
+use super::servers::scratch_of;
 use crate::cluster::Crash;
 use crate::executor::Place;
 use futures::FutureExt;
@@ -22,7 +23,11 @@ type Joining = BoxFuture<'static, Result<Consensus, primacy_consensus::StartErro
 
 /// Runs a node until its process ends. Only a full disk may end it by itself.
 pub(crate) async fn run(scene: Scene, place: Place, config: NodeConfig, joining: Joining) {
-    let (ended, node) = (serve(&scene, place, config, joining).await, place.node);
+    let node = place.node;
+    // The scratch server of a default installation ends with its node.
+    scene.servers.kill(&scene.cluster, scratch_of(node), Crash::Process);
+    scene.servers.start(&scene.cluster, scratch_of(node));
+    let ended = serve(&scene, place, config, joining).await;
     if let Err(why) = &ended {
         scene.cluster.trace(|| format!("node {node} exits: {why}"));
         if !scene.cluster.disk(node).was_full() && !scene.cluster.checker().truth.removed.contains(&node) {
@@ -75,6 +80,8 @@ async fn follow_state(scene: &Scene, consensus: &Consensus) {
     while revisions.changed().await.is_ok() {
         let now_us = scene.now_us();
         consensus.read(|state| scene.cluster.checker().follow_group(now_us, &scene.servers, state));
+        let phase = scene.group().and_then(|group| Some(group.transition?.phase));
+        scene.phases.send_if_modified(|known| std::mem::replace(known, phase) != phase);
     }
     std::future::pending::<()>().await;
 }

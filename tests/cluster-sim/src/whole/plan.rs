@@ -8,7 +8,7 @@ use super::routine::Routine;
 use super::store::StoreFault;
 use crate::fault as of_nodes;
 use crate::setup::Setup;
-use primacy_core::Durability;
+use primacy_core::{Durability, Phase};
 use primacy_sim::Dice;
 
 /// The time in which a new group begins to serve, in microseconds.
@@ -27,6 +27,8 @@ pub(crate) struct Plan {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Trial {
     None,
+    /// The group must serve, although no operator has acted.
+    Serves,
     /// The run causes this fault, which has a forecast.
     Forecast(Target, Kind),
     /// An operator makes this change. The fault, if there is one, hits its site a moment before.
@@ -110,13 +112,21 @@ impl Plan {
                     / 100;
                 (passing_kind(&mut dice), Lasts::Us(us.min(until_us - at_us)))
             };
-            faults.push(Fault { at_us, lasts, target: target(&mut dice, setup.nodes), kind });
+            let fault = Fault::new(at_us, lasts, target(&mut dice, setup.nodes), kind);
+            faults.push(if dice.chance(15) { in_a_transition(&mut dice, fault) } else { fault });
         }
         faults.sort_by_key(|fault| fault.at_us);
         let trial =
             if layout.entrance == Entrance::Gates { trial(&mut dice, setup.nodes) } else { Trial::None };
         Plan { layout, faults: faults.into_iter().enumerate().collect(), trial }
     }
+}
+
+/// A transition takes milliseconds, so a fault at a random time would seldom hit one.
+fn in_a_transition(dice: &mut Dice, fault: Fault) -> Fault {
+    let target = dice.pick(&[Target::Candidate, Target::Candidate, Target::Leader, fault.target]);
+    let phase = dice.pick(&[Phase::Fence, Phase::Rescue, Phase::Promote, Phase::Redirect, Phase::Settle]);
+    Fault { target, ..fault.during(phase) }
 }
 
 fn target(dice: &mut Dice, nodes: u64) -> Target {

@@ -19,6 +19,8 @@ const BETWEEN_STEPS: Duration = Duration::from_secs(3);
 pub(super) enum Routine {
     /// A switchover to the site, or away from it if it has the primary.
     Switchover,
+    /// The node at the site gets the leadership, and at once a switchover.
+    SwitchoverAtNewLeader,
     Drill,
     Evacuate,
     EvacuateAndReturn,
@@ -40,7 +42,7 @@ impl Routine {
         dice.pick(&[
             Routine::Switchover,
             Routine::Switchover,
-            Routine::Switchover,
+            Routine::SwitchoverAtNewLeader,
             Routine::Drill,
             Routine::Evacuate,
             Routine::EvacuateAndReturn,
@@ -71,6 +73,11 @@ impl Routine {
             Routine::Switchover => {
                 let to = member_name(site).filter(|_| scene.primary_site() != Some(site));
                 scene.switchover(to.map(|name| name.to_string())).await
+            }
+            Routine::SwitchoverAtNewLeader => {
+                let request = v1::TransferLeadershipRequest { to: Some(site) };
+                scene.ask(async |node| AdminClient::new(node).transfer_leadership(request).await).await?;
+                scene.switchover(None).await
             }
             Routine::Drill => scene.run(v1::RunKind::Drill, GROUP).await,
             Routine::Evacuate => scene.run(v1::RunKind::Evacuation, site_name(site)).await,
@@ -112,7 +119,7 @@ impl Routine {
     /// The name of its counter.
     fn name(self) -> &'static str {
         match self {
-            Routine::Switchover => "switchover",
+            Routine::Switchover | Routine::SwitchoverAtNewLeader => "switchover",
             Routine::Drill => "drill",
             Routine::Evacuate | Routine::EvacuateAndReturn => "evacuation",
             Routine::Prefer | Routine::Async => "apply",

@@ -13,9 +13,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The sites of two empty servers that no fault hits: for the restore tests of the nodes, and for the operator's restores.
-pub(super) const NODES_SCRATCH: u64 = 50;
-pub(super) const OPERATORS_SCRATCH: u64 = 51;
+/// The site of an empty server for the operator's restores. No fault hits it.
+pub(super) const OPERATORS_SCRATCH: u64 = 50;
+
+/// The site of the scratch server of a node.
+pub(super) fn scratch_of(node: u64) -> u64 {
+    OPERATORS_SCRATCH + node
+}
 
 /// A service manager starts a server that has ended by itself again after this time.
 const RESTARTS_AFTER: Duration = Duration::from_millis(100);
@@ -43,7 +47,9 @@ impl Servers {
     pub(super) fn new(seed: u64, files: &Files) -> Option<Servers> {
         let members =
             (1..=files.spec.members.len() as u64).map(|site| Some((site, files.server_conf(site)?)));
-        let scratch = [NODES_SCRATCH, OPERATORS_SCRATCH].map(|site| Some((site, String::new())));
+        // An operator may add one node.
+        let nodes = if files.spec.backup().is_some() { files.nodes + 1 } else { 0 };
+        let scratch = (OPERATORS_SCRATCH..=scratch_of(nodes)).map(|site| Some((site, String::new())));
         let machines = members.chain(scratch).map(|found| {
             let (site, conf) = found?;
             let (kept, dice) = (DiskData::default(), Dice::new(seed, 600 + site));
@@ -149,7 +155,7 @@ impl Servers {
     /// Calls `look` for each server that runs and is not frozen, with its site.
     pub(crate) fn each_running(&self, mut look: impl FnMut(u64, &Server)) {
         let machines = self.0.lock();
-        for (site, machine) in machines.range(..NODES_SCRATCH).filter(|(_, machine)| !machine.frozen) {
+        for (site, machine) in machines.range(..OPERATORS_SCRATCH).filter(|(_, machine)| !machine.frozen) {
             if let Some(server) = &machine.process {
                 look(*site, &server.lock());
             }

@@ -31,7 +31,7 @@ pub(in crate::whole) async fn check(scene: &Scene, report: &Report, target: Targ
     scene.cluster.trace(|| format!("the forecast of {kind:?} at {site}: {said:?}"));
     let unreached =
         report.cluster.nodes.iter().filter(|node| !node.reachable && scene.cluster.is_awake(node.id)).count();
-    let fault = Fault { at_us, lasts: Lasts::UntilRepaired, target: Target::Site(site), kind };
+    let fault = Fault::new(at_us, Lasts::UntilRepaired, Target::Site(site), kind);
     scene.cluster.beside(fault::strike(scene.clone(), TRIAL_FAULT, fault));
     sleep(LEASE_MAX).await;
     let resumed = next_write(scene, STOPPED_AFTER.saturating_sub(LEASE_MAX)).await;

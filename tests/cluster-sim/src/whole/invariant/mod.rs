@@ -5,6 +5,7 @@ pub(super) mod forecast_holds;
 pub(super) mod history_is_true;
 pub(super) mod remedy_works;
 pub(super) mod restorable_is_true;
+pub(super) mod resumes;
 pub(super) mod routine_is_harmless;
 pub(super) mod status_is_true;
 

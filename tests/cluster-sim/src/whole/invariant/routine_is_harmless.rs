@@ -25,7 +25,7 @@ pub(in crate::whole) async fn check(
         scene.faults.all().is_empty() && scene.group().is_some_and(|group| group.spec.members.len() > 2);
     let fault = fault.filter(|_| has_spares && scene.cluster.checker().truth.removed.is_empty());
     if let Some((target, kind)) = fault {
-        let fault = Fault { at_us: scene.now_us(), lasts: Lasts::UntilRepaired, target, kind };
+        let fault = Fault::new(scene.now_us(), Lasts::UntilRepaired, target, kind);
         scene.cluster.beside(fault::strike(scene.clone(), TRIAL_FAULT, fault));
         sleep(Duration::from_millis(1)).await;
     }

@@ -7,9 +7,12 @@ use crate::whole::Scene;
 use crate::whole::api::Report;
 use crate::whole::fault::Kind;
 use crate::whole::files::{member_name, number_of};
-use crate::whole::gate_client::Habit;
+use crate::whole::gate_client::{self, Habit};
 use crate::whole::redis::DiskFault;
-use primacy_runtime::sleep;
+use futures::future::join_all;
+use primacy_core::state::findings::FindingKind;
+use primacy_runtime::{sleep, timeout};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -38,19 +41,46 @@ pub(in crate::whole) async fn after_rest(scene: &Scene) -> Option<Report> {
 }
 
 async fn compare(scene: &Scene) -> Option<(Report, Option<String>)> {
-    sleep(REST).await;
+    let (shut_out_before, ()) = tokio::join!(new_clients_fail(scene), sleep(REST));
     let from_us = scene.now_us() - AROUND_US;
     let report = scene.status().await?;
-    sleep(Duration::from_micros(AROUND_US)).await;
+    let (shut_out, ()) = tokio::join!(new_clients_fail(scene), sleep(Duration::from_micros(AROUND_US)));
     scene.count("statuses_compared");
     let span = from_us..scene.now_us();
     let untruth = untruth_about_group(scene, &report, &span)
         .or_else(|| {
             (1..=scene.layout.members).find_map(|site| untruth_about_gate(scene, &report, site, &span))
         })
+        .or_else(|| {
+            shut_out
+                .intersection(&shut_out_before)
+                .find_map(|site| unnamed_refusal(scene, &report, *site, &span))
+        })
         .or_else(|| without_cause(scene, &report))
         .or_else(|| unnamed_disk(scene, &report));
     Some((report, untruth))
+}
+
+/// The sites at whose gates a new client cannot log in.
+async fn new_clients_fail(scene: &Scene) -> BTreeSet<u64> {
+    let fails = async |site| {
+        let connected = timeout(Duration::from_micros(AROUND_US), gate_client::connect(scene, site)).await;
+        connected.ok().flatten().is_none().then_some(site)
+    };
+    join_all((1..=scene.layout.members).map(fails)).await.into_iter().flatten().collect()
+}
+
+/// A gate that serves only the clients that it has must be named.
+fn unnamed_refusal(scene: &Scene, report: &Report, site: u64, span: &Range<u64>) -> Option<String> {
+    let serves = flows(scene, span, |at| at == site)? && report.assessment.writes == "pass";
+    let is_heard = report.cluster.nodes.iter().any(|node| node.id == site && node.reachable);
+    let is_named = names_gate(report, FindingKind::RefusesConnections, site);
+    (serves && is_heard && !is_named).then(|| format!("no finding says that new clients fail at n{site}"))
+}
+
+fn names_gate(report: &Report, kind: FindingKind, site: u64) -> bool {
+    let host = ip_of(site).to_string();
+    report.findings().any(|finding| finding.code == kind.word() && finding.detail.contains(&host))
 }
 
 /// Whether the clients at the sites that fit had writes acknowledged in each second of `span`, or in none. None for a mix.
@@ -80,10 +110,21 @@ fn untruth_about_group(scene: &Scene, report: &Report, span: &Range<u64>) -> Opt
 
 fn untruth_about_gate(scene: &Scene, report: &Report, site: u64, span: &Range<u64>) -> Option<String> {
     let serves = flows(scene, span, |at| at == site).filter(|_| scene.cluster.is_awake(site))?;
+    // All clients of such a gate may be new ones.
+    if names_gate(report, FindingKind::RefusesConnections, site) {
+        let has_cause = scene.faults.all().iter().any(|active| active.fault.kind == Kind::ServerBacklog);
+        return (!has_cause).then(|| format!("the gate of n{site} is said to refuse new clients"));
+    }
     let waited_us = Habit::Hasty.patience().as_micros() as u64;
+    // A node with a full disk ends every few seconds, and so closes the connections that wait for its start.
+    let keeps_ending =
+        scene.faults.all().iter().any(|it| it.fault.kind == Kind::HostDisk && it.sites == [site]);
     let checker = scene.cluster.checker();
     let mut given_up = checker.truth.history.unanswered.iter().filter(|request| request.site == site);
-    if !serves && given_up.any(|request| request.began_us + waited_us > span.start + AROUND_US) {
+    if !serves
+        && !keeps_ending
+        && given_up.any(|request| request.began_us + waited_us > span.start + AROUND_US)
+    {
         return Some(format!("the gate of n{site} neither serves nor refuses"));
     }
     let answers = report.cluster.nodes.iter().any(|node| node.id == site && node.reachable);
@@ -91,9 +132,7 @@ fn untruth_about_gate(scene: &Scene, report: &Report, site: u64, span: &Range<u6
         return None;
     }
     let is_open = report.group.gates.iter().any(|gate| gate.node_id == site && gate.open);
-    let host = ip_of(site).to_string();
-    let is_named =
-        report.findings().any(|finding| finding.code == "gate_closed" && finding.detail.contains(&host));
+    let is_named = names_gate(report, FindingKind::GateClosed, site);
     ((is_open && !is_named) != serves || (!serves && !is_named)).then(|| {
         format!(
             "the gate of n{site}: serves: {serves}, listed as open: {is_open}, named as closed: {is_named}"
@@ -108,8 +147,10 @@ fn without_cause(scene: &Scene, report: &Report) -> Option<String> {
     let is_removed = |node: &u64| report.cluster.nodes.iter().all(|member| member.id != *node);
     let may_have_stray_gate =
         scene.cluster.checker().truth.removed.iter().any(|node| known.contains(node) && is_removed(node));
-    let is_of_damage =
-        |code: &str| matches!(code, "backup_damaged" | "restore_test_failed") && scene.store.is_spoilt();
+    let is_of_damage = |code: &str| {
+        matches!(code, "backup_damaged" | "restore_test_failed" | "restore_unfinished")
+            && scene.store.is_spoilt()
+    };
     let lacks_cause = |code: &str, severity: &str| {
         (code == "direct_client" && !may_have_stray_gate)
             || (is_calm
