@@ -256,6 +256,8 @@ pub struct View {
     pub site_watch: crate::view::failing_sites::SiteWatch,
     /// The begin of each outage of all clients that an earlier leader has recorded, and that lasts.
     pub earlier_outages: BTreeMap<GroupName, WallTime>,
+    /// When each outage began that the record has open.
+    pub outages_since: BTreeMap<GroupName, WallTime>,
     /// When each node last reported to the leader, this node included.
     pub heard: BTreeMap<NodeId, Moment>,
     /// Since when this node has been awake without a gap. What arrived while it slept may not be read yet.
@@ -374,6 +376,9 @@ impl View {
         self.evacuated = crate::state::evacuated::sites(state);
         self.claims.retain(|name, _| state.groups.get(name).is_some_and(|group| group.primary.is_some()));
         self.site_watch.follow(&state.admin.journal.progress);
+        let outages = state.admin.journal.progress.outages();
+        self.outages_since =
+            outages.into_iter().map(|(group, period)| (group.clone(), period.from)).collect_ordered();
         let open = state.admin.journal.progress.open.iter();
         let earlier = open.filter(|p| {
             p.kind == crate::PeriodKind::Outage && !p.gates_only && p.from < self.leading_since_wall
@@ -386,7 +391,10 @@ impl View {
     pub(crate) fn failed_at(&self, group: &crate::Group, seen: WallTime) -> WallTime {
         let opened_at = group.newest_first().find_map(|t| t.opened_at);
         let earlier = self.earlier_outages.get(&group.spec.name).filter(|from| Some(**from) > opened_at);
-        earlier.map_or(seen, |from| seen.min(*from))
+        // The record knows if a gate has served long after most nodes lost the primary.
+        let later =
+            self.outages_since.get(&group.spec.name).filter(|from| from.since(seen) > self.times.lease_ttl);
+        later.copied().unwrap_or(earlier.map_or(seen, |from| seen.min(*from)))
     }
 
     /// Whether an operator has evacuated a site.

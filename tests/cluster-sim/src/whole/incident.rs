@@ -105,6 +105,10 @@ pub enum Incident {
     LeaderLostBehindLine,
     /// The primary fails to save while only its own site reaches it, and no standby runs.
     SaveFailsBehindClosedPort,
+    /// After a power cut only its own site reaches the primary. That site serves, and is then lost.
+    LastServingSiteLost,
+    /// Beside an arbiter, the only node restarts whose gate still serves.
+    LastServingGateRestarts,
 }
 
 impl Incident {
@@ -344,6 +348,19 @@ impl Incident {
                     Kind::ServerDisk(DiskFault::SaveFails),
                 );
                 (vec![lasting(first, Kind::ServerKill), port, disk], Trial::None)
+            }
+            Incident::LastServingSiteLost => {
+                layout.durability = Durability::Local;
+                let power_cut = fault(200, Lasts::Us(3_800_000), first, Kind::PowerCut);
+                (
+                    vec![lasting(Target::Primary, Kind::ServerPort), power_cut],
+                    Trial::Forecast(Target::Primary, Kind::SiteLoss),
+                )
+            }
+            Incident::LastServingGateRestarts => {
+                layout = Layout::with_arbiter();
+                let cut = lasting(Target::Primary, Kind::Line { to: first, one_way: true });
+                (vec![cut, fault(12_000, Lasts::Us(30_000), Target::Primary, Kind::NodeStop)], Trial::None)
             }
             Incident::BackupBehindLine => {
                 (layout.has_backup, layout.durability) = (true, Durability::Local);

@@ -54,6 +54,8 @@ struct GroupMemory {
     rests_until: Moment,
     /// The first and the last of the looks in a row at which writes failed.
     failing: Option<(Moment, WallTime)>,
+    /// The last look at which writes passed.
+    passed_at: Option<WallTime>,
     /// When writes passed again after the last outage, if a transition has recorded that.
     reopened_at: Option<WallTime>,
 }
@@ -86,34 +88,20 @@ impl Recorder {
     ) {
         if let Some((mut gap, _)) = self.gap.take_if(|(_, at)| facts.now.since(*at) >= NODES_TELL_WITHIN) {
             // Between gaps in a row, no leader may have lasted long enough to record their outages.
-            let earlier =
-                self.recorded(facts, PeriodKind::Unwatched, &|at| gap.start.since(at) <= GAPS_JOINED_WITHIN);
+            let earlier = recorded(facts, self.decode, PeriodKind::Unwatched, &|at| {
+                gap.start.since(at) <= GAPS_JOINED_WITHIN
+            });
             for period in earlier.iter().rev() {
                 if period.to.is_some_and(|to| gap.start.since(to) <= GAP_RESUMED_WITHIN) {
                     gap.start = gap.start.min(period.from);
                 }
             }
             // An earlier leader may have recorded some of them. Such a time is left out, like one in which writes passed.
-            let recorded = self.recorded(facts, PeriodKind::Outage, &|at| at >= gap.start);
+            let recorded = recorded(facts, self.decode, PeriodKind::Outage, &|at| at >= gap.start);
             let mut all = found();
             all.extend(recorded.into_iter().map(|period| Period { kind: PeriodKind::Managed, ..period }));
             periods::record_leaderless(facts, &gap, all, draft);
         }
-    }
-
-    /// The periods of one kind in the journal, chosen by their ends.
-    fn recorded(
-        &self,
-        facts: &Facts<'_>,
-        kind: PeriodKind,
-        has_end: &dyn Fn(WallTime) -> bool,
-    ) -> Vec<Period> {
-        let records = facts.state.admin.journal.records.values().filter(|record| has_end(record.at));
-        let periods = records.filter_map(|record| match (self.decode)(&record.bytes)? {
-            Record::Period(period) => (period.kind == kind).then_some(period),
-            Record::Transition { .. } | Record::Run(_) | Record::Restore(_) => None,
-        });
-        periods.collect()
     }
 
     /// One round, unless the last one was a moment ago. Returns the outlook of each group that it has looked at.
@@ -134,8 +122,9 @@ impl Recorder {
             return vec![];
         }
         if self.last_round.replace(now).is_none() {
-            let recent =
-                self.recorded(facts, PeriodKind::Unwatched, &|at| wall.since(at) <= GAP_RESUMED_WITHIN);
+            let recent = recorded(facts, self.decode, PeriodKind::Unwatched, &|at| {
+                wall.since(at) <= GAP_RESUMED_WITHIN
+            });
             self.gap =
                 recent.first().zip(recent.last()).and_then(|(first, last)| Some((first.from..last.to?, now)));
         }
@@ -163,7 +152,12 @@ impl Recorder {
             }
             let is_open = open.contains(&(name.clone(), PeriodKind::Outage));
             if let Some(outage) = memory.outage(facts, group, is_open, inherited_at, unwatched_from) {
-                add(outage);
+                let passed_at = memory.passed_at.unwrap_or(inherited_at);
+                add(if is_open {
+                    outage
+                } else {
+                    after_earlier_outages(outage, passed_at, facts, self.decode)
+                });
             }
             if now < memory.rests_until && memory.failing.is_none() && view.is_idle(group, now) {
                 continue;
@@ -279,6 +273,7 @@ impl GroupMemory {
                 return None;
             }
             Writes::Pass => {
+                self.passed_at = Some(wall);
                 // Gates to Redis can recover without a leader. What the nodes have found meanwhile is recorded by itself.
                 let last_known = unwatched_from.filter(|_| self.failing.is_none() && group.spec.is_redis());
                 let failed_at = self.failing.take().map_or(inherited_at.before(CLOSED_WITHIN), |(_, at)| at);
@@ -291,6 +286,8 @@ impl GroupMemory {
         let from = since.unwrap_or(wall).min(wall.before(now.since(first)));
         // Gates stay closed from a planned change on, which is not part of the outage.
         let from = if cause.gates_only { from.max(opened_at.unwrap_or_default()) } else { from };
+        // A gate that has served until now may be gone, and with it the time at which it stopped.
+        let from = self.passed_at.filter(|at| cause.gates_only && at.since(from) > LASTS).unwrap_or(from);
         // A rollback ends before the standbys follow again. Its outage goes on until writes pass.
         let from =
             group.unacknowledged_transition().and_then(|t| t.opened_at).map_or(from, |at| from.min(at));
@@ -350,6 +347,34 @@ impl GroupMemory {
         }
         above.map(|why| (wall.before(LASTS), why.to_string()))
     }
+}
+
+/// The periods of one kind in the journal, chosen by their ends.
+fn recorded(
+    facts: &Facts<'_>,
+    decode: fn(&[u8]) -> Option<Record>,
+    kind: PeriodKind,
+    has_end: &dyn Fn(WallTime) -> bool,
+) -> Vec<Period> {
+    let records = facts.state.admin.journal.records.values().filter(|record| has_end(record.at));
+    let periods = records.filter_map(|record| match decode(&record.bytes)? {
+        Record::Period(period) => (period.kind == kind).then_some(period),
+        Record::Transition { .. } | Record::Run(_) | Record::Restore(_) => None,
+    });
+    periods.collect()
+}
+
+/// A cause may be older than the end of an earlier outage: one gate has served on, while most nodes missed the primary.
+/// The new outage then begins at `passed_at`, when writes are last known to have passed.
+fn after_earlier_outages(
+    outage: Period,
+    passed_at: WallTime,
+    facts: &Facts<'_>,
+    decode: fn(&[u8]) -> Option<Record>,
+) -> Period {
+    let ended_since = recorded(facts, decode, PeriodKind::Outage, &|at| at > outage.from && at < passed_at);
+    let has_served_since = ended_since.iter().any(|earlier| earlier.group == outage.group);
+    if has_served_since { Period { from: passed_at, ..outage } } else { outage }
 }
 
 /// Adds the delay of each measured link to its trend, and forgets the trends of the group's other links.
