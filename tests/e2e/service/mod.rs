@@ -3,6 +3,7 @@
 mod alone;
 mod drain;
 mod groups_file;
+mod limits;
 mod refound;
 mod rejoin;
 mod reload;
