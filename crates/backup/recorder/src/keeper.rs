@@ -11,6 +11,7 @@ use primacy_base::{Moment, WallTime};
 use primacy_runtime::{now, timeout, wall};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Notify;
 
 const LIST_EVERY: Duration = Duration::from_hours(1);
 /// How often one small object is read, to notice a store that was emptied or exchanged.
@@ -58,10 +59,7 @@ pub(crate) async fn run(shared: Arc<Shared>, options: Options) {
         pause,
     };
     loop {
-        if let Err(error) = keeper.survey().await {
-            keeper.shared.fails(Job::List, Trouble::Store, &error.to_string());
-        } else {
-            keeper.shared.works(Job::List);
+        if keeper.survey_and_report().await {
             keeper.store_stream_up_to_base();
             if let Some(standby) = keeper.due() {
                 keeper.take_base(&standby).await;
@@ -72,6 +70,16 @@ pub(crate) async fn run(shared: Arc<Shared>, options: Options) {
 }
 
 impl Keeper {
+    /// Returns whether the store has answered.
+    async fn survey_and_report(&mut self) -> bool {
+        let surveyed = self.survey().await;
+        match &surveyed {
+            Ok(()) => self.shared.works(Job::List),
+            Err(error) => self.shared.fails(Job::List, Trouble::Store, &error.to_string()),
+        }
+        surveyed.is_ok()
+    }
+
     async fn survey(&mut self) -> Result<()> {
         if self.needs_listing() {
             self.list().await?;
@@ -218,7 +226,21 @@ impl Keeper {
             state.is_taking_base = true;
             state.base_requests
         };
-        match base::take(&self.shared, standby).await {
+        let (shared, has_ended) = (self.shared.clone(), Notify::new());
+        let taking = async {
+            let taken = base::take(&shared, standby).await;
+            has_ended.notify_one();
+            taken
+        };
+        // A base can take an hour. Damage that is found meanwhile must not stay in the window for so long.
+        let surveys = async {
+            while timeout(TICK, has_ended.notified()).await.is_err() {
+                if !shared.state.lock().suspects.is_empty() {
+                    self.survey_and_report().await;
+                }
+            }
+        };
+        match tokio::join!(biased; taking, surveys).0 {
             Ok(base) => {
                 let (group, member) = (self.shared.backup.group(), &standby.name);
                 tracing::info!(%group, %member, bytes = base.rdb_bytes, "the backup has a new base");

@@ -57,16 +57,8 @@ impl Moment {
                         "the backup has no branch {id}; `primacy backup list {group}` shows its branches"
                     )));
                 }
-                match backup.at(&catalogue, *time, branch.as_deref()).await {
-                    Ok(point) => (catalogue, *time, point),
-                    // A base or another recorder's chain may hold that time too.
-                    Err(error) => {
-                        let Some(name) = error.object() else { return Err(error.into()) };
-                        let others = backup.catalogue_without(&[name.to_owned()]).await?;
-                        let point = backup.at(&others, *time, branch.as_deref()).await.map_err(|_| error)?;
-                        (others, *time, point)
-                    }
-                }
+                let (catalogue, point) = beside_damage(backup, catalogue, *time, branch.as_deref()).await?;
+                (catalogue, *time, point)
             }
             Moment::BeforeRestore(id) => {
                 let catalogue = backup.catalogue_since(id.0.before(CLOCKS_DIFFER_MAX)).await?;
@@ -94,6 +86,28 @@ pub(crate) async fn mark_of(
     match matches.found.into_iter().find(|found| !found.is_abandoned) {
         None => matches.unreadable.pop().map_or(Ok(None), |error| Err(error.into())),
         found => Ok(found),
+    }
+}
+
+/// The point of a time. If its segments are damaged, a base or another recorder's chain may hold that time too.
+async fn beside_damage(
+    backup: &Backup,
+    mut catalogue: Catalogue,
+    time: WallTime,
+    branch: Option<&str>,
+) -> Result<(Catalogue, Point)> {
+    let (mut damaged, mut first_error) = (Vec::new(), None);
+    loop {
+        let error = match backup.at(&catalogue, time, branch).await {
+            Ok(point) => return Ok((catalogue, point)),
+            Err(error) => error,
+        };
+        let Some(name) = error.object().map(str::to_owned).filter(|name| !damaged.contains(name)) else {
+            return Err(first_error.unwrap_or(error).into());
+        };
+        damaged.push(name);
+        first_error.get_or_insert(error);
+        catalogue = backup.catalogue_without(&damaged).await?;
     }
 }
 

@@ -123,7 +123,15 @@ fn remedy(backup: &GroupBackup<'_>, around: &Surroundings, trouble: Trouble) -> 
         Trouble::Store => Remedy::repair(format!(
             "repair the store {store}, or correct node.toml on {host} and reload the node"
         )),
-        Trouble::Standby => Remedy::repair("bring back a standby: a backup never reads the primary"),
+        Trouble::Standby => {
+            let Group { spec, primary, .. } = backup.group;
+            let standbys =
+                spec.members.iter().filter(|it| primary.as_ref().is_none_or(|p| p.member != it.name));
+            let places = standbys.map(|it| spec.locate(&it.name)).collect::<Vec<_>>().join(" or ");
+            Remedy::repair(format!(
+                "bring back a standby, because a backup never reads the primary: {places}"
+            ))
+        }
         Trouble::Base => Remedy::repair(format!(
             "check that the standby can save a snapshot, and that {host} can write it into the store {store}"
         )),

@@ -35,6 +35,7 @@ pub struct BackupStatus {
 
 /// The reports about one backup.
 pub(crate) struct GroupBackup<'a> {
+    pub(crate) group: &'a Group,
     pub(crate) spec: &'a BackupSpec,
     /// The reports that still count, and that are about the present store and key.
     pub(crate) reports: Vec<(NodeId, &'a BackupReport)>,
@@ -143,6 +144,7 @@ impl<'a> GroupBackup<'a> {
         let clocks = able.filter_map(|(node, _)| Some((*node, known?.ahead_ms(*node, view, now)?))).collect();
         Some(GroupBackup {
             clocks,
+            group,
             spec,
             reports,
             recorder,
