@@ -159,6 +159,9 @@ impl Cluster {
 
     /// Starts a process of `node`, unless one runs already or the node is retired.
     pub(crate) fn start(&self, node: u64) {
+        if self.scene().is_some_and(|scene| scene.lacks_power(node)) {
+            return;
+        }
         let disk = self.disk(node);
         let mut nodes = self.nodes();
         if nodes.retired.contains(&node) || !nodes.running.insert(node) {

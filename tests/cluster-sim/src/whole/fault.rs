@@ -219,7 +219,8 @@ pub(super) async fn strike(scene: Scene, number: usize, fault: Fault) {
         kind => {
             begin(&scene, kind, &sites);
             over.await;
-            end(&scene, number, kind, &sites).await;
+            scene.faults.0.send_modify(|all| drop(all.remove(&number)));
+            end(&scene, kind, &sites).await;
         }
     }
     scene.faults.0.send_modify(|all| drop(all.remove(&number)));
@@ -258,7 +259,7 @@ fn begin(scene: &Scene, kind: Kind, sites: &[u64]) {
     }
 }
 
-async fn end(scene: &Scene, number: usize, kind: Kind, sites: &[u64]) {
+async fn end(scene: &Scene, kind: Kind, sites: &[u64]) {
     let (cluster, servers, site) = (&scene.cluster, &scene.servers, sites[0]);
     let start_both = |site| {
         cluster.start(site);
@@ -288,9 +289,9 @@ async fn end(scene: &Scene, number: usize, kind: Kind, sites: &[u64]) {
         }
         Kind::SiteLoss => start_both(site),
         Kind::PowerCut => cluster.known().into_iter().for_each(start_both),
-        Kind::ServerDisk(_) => servers.set_disk_fault(site, other_disk_fault(scene, number, site)),
+        Kind::ServerDisk(_) => servers.set_disk_fault(site, other_disk_fault(scene, site)),
         Kind::HostDisk => {
-            servers.set_disk_fault(site, other_disk_fault(scene, number, site));
+            servers.set_disk_fault(site, other_disk_fault(scene, site));
             cluster.disk(site).set_full(false);
         }
         Kind::ClockOff(_) => cluster.executor().set_wall_ahead(site, 0),
@@ -298,10 +299,10 @@ async fn end(scene: &Scene, number: usize, kind: Kind, sites: &[u64]) {
     }
 }
 
-/// The fault that a server's disk still has after the end of the fault with this `number`.
-fn other_disk_fault(scene: &Scene, number: usize, site: u64) -> Option<DiskFault> {
-    scene.faults.0.borrow().iter().find_map(|(key, other)| match other.fault.kind {
-        Kind::ServerDisk(fault) if *key != number && other.sites[0] == site => Some(fault),
+/// The fault that a server's disk still has after the end of another one.
+fn other_disk_fault(scene: &Scene, site: u64) -> Option<DiskFault> {
+    scene.faults.0.borrow().values().find_map(|other| match other.fault.kind {
+        Kind::ServerDisk(fault) if other.sites[0] == site => Some(fault),
         _ => None,
     })
 }

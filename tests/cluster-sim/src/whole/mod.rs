@@ -74,6 +74,11 @@ impl Installation {
         })
     }
 
+    /// Whether a site is lost. The end of another fault starts no process there.
+    pub(crate) fn lacks_power(&self, site: u64) -> bool {
+        self.faults.all().iter().any(|it| it.fault.kind == fault::Kind::SiteLoss && it.sites == [site])
+    }
+
     /// The free space for the server at a site.
     pub(crate) fn free_disk_bytes(&self, site: u64) -> u64 {
         if self.servers.disk_fault(site) == Some(redis::DiskFault::Full) { 0 } else { 1 << 40 }

@@ -25,8 +25,7 @@ type Joining = BoxFuture<'static, Result<Consensus, primacy_consensus::StartErro
 pub(crate) async fn run(scene: Scene, place: Place, config: NodeConfig, joining: Joining) {
     let node = place.node;
     // The scratch server of a default installation ends with its node.
-    scene.servers.kill(&scene.cluster, scratch_of(node), Crash::Process);
-    scene.servers.start(&scene.cluster, scratch_of(node));
+    scene.servers.start_empty(&scene.cluster, scratch_of(node));
     let ended = serve(&scene, place, config, joining).await;
     if let Err(why) = &ended {
         scene.cluster.trace(|| format!("node {node} exits: {why}"));

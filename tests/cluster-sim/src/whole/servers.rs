@@ -69,6 +69,9 @@ impl Servers {
 
     /// Starts the server at a site, unless it runs already.
     pub(crate) fn start(&self, cluster: &Cluster, site: u64) {
+        if cluster.scene().is_some_and(|scene| scene.lacks_power(site)) {
+            return;
+        }
         let (net, executor) = (cluster.net(), cluster.executor());
         let now_us = executor.now_us();
         let mut machines = self.0.lock();
@@ -97,6 +100,13 @@ impl Servers {
                 servers.start(&cluster, site);
             });
         });
+    }
+
+    /// Replaces the server at a site by one without files.
+    pub(super) fn start_empty(&self, cluster: &Cluster, site: u64) {
+        self.kill(cluster, site, Crash::Process);
+        self.0.lock().entry(site).and_modify(|machine| machine.kept = DiskData::default());
+        self.start(cluster, site);
     }
 
     pub(super) fn disk_fault(&self, site: u64) -> Option<DiskFault> {
