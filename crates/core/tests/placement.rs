@@ -2,7 +2,9 @@
 
 use crate::common;
 use crate::rules::scene;
-use primacy_core::decide::placement::{STAYS, awaits_first_reports, better_leader, in_its_place};
+use primacy_core::decide::placement::{
+    STAYS, awaits_first_reports, better_leader, in_its_place, missed_primary,
+};
 use primacy_core::view::vouch::FULL_PACE_GROUPS;
 use primacy_core::view::{MemberRole, MemberStatus, Observation, Reach, View};
 use primacy_core::{
@@ -131,6 +133,8 @@ fn a_leader_that_misses_a_redis_primary_moves_to_a_node_that_reaches_it() -> Res
         group.spec.kind = common::redis();
     }
     assert_eq!(better_leader(&state, &view, NOW), Some(NodeId(2)));
+    let missed = |node| missed_primary(&state, &view, NodeId(node), NOW).map(|primary| primary.name.as_str());
+    assert_eq!([missed(1), missed(2)], [Some("north"), None]);
     let mut late = view.clone();
     let seen = late.seen.get_mut(&(a.clone(), MemberName::new("north")?)).ok_or("never seen")?;
     for answer in seen.values_mut().filter(|seen| seen.status().is_some()) {

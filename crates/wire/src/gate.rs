@@ -17,6 +17,11 @@ pub fn to_wire(group: &GroupName, report: &GateReport, now: Moment) -> v1::GateR
         revision: report.applied.map(|applied| applied.revision.0),
         revision_age_us: report.applied.map_or(0, |applied| now.since(applied.since).as_micros() as u64),
         shut_for_us: report.shut_since.map(|since| now.since(since).as_micros() as u64),
+        reopened_age_us: report.last_shut.as_ref().map(|shut| now.since(shut.end).as_micros() as u64),
+        was_shut_for_us: report
+            .last_shut
+            .as_ref()
+            .map_or(0, |shut| shut.end.since(shut.start).as_micros() as u64),
         settings_changed_age_us: report.settings_changed_at.map(|at| now.since(at).as_micros() as u64),
         entrance: (report.entrance != EntranceReport::default()).then(|| entrance_to_wire(&report.entrance)),
         stopped: match report.requests {
@@ -37,6 +42,8 @@ pub fn from_wire(report: &v1::GateReport, sent: Moment) -> Result<(GroupName, Ga
     let since = sent.before(Duration::from_micros(report.revision_age_us));
     let applied = report.revision.map(|revision| AppliedRevision { revision: Revision(revision), since });
     let shut_since = report.shut_for_us.map(|us| sent.before(Duration::from_micros(us)));
+    let reopened_at = report.reopened_age_us.map(|us| sent.before(Duration::from_micros(us)));
+    let last_shut = reopened_at.map(|end| end.before(Duration::from_micros(report.was_shut_for_us))..end);
     let requests = match report.stopped {
         None => GateRequests::Untracked,
         Some(false) => GateRequests::UnderWay,
@@ -51,6 +58,7 @@ pub fn from_wire(report: &v1::GateReport, sent: Moment) -> Result<(GroupName, Ga
             open: report.open,
             applied,
             shut_since,
+            last_shut,
             requests,
             entrance,
             settings_changed_at: report

@@ -11,6 +11,11 @@ pub(crate) const WHOLE: ClusterSimulator = ClusterSimulator { defect: None, whol
 
 const FEW_SEEDS: u64 = 2;
 pub(crate) const SEEDS_OF_AN_INCIDENT: Range<u64> = 0..2;
+/// The seeds whose faults are no staged incident.
+const SEEDS_THAT_ONCE_FAILED: [u64; 14] = [
+    80136, 80281, 100_094, 100_644, 100_736, 100_814, 101_052, 101_557, 101_836, 101_907, 101_971, 102_027,
+    200_113, 200_436,
+];
 
 #[test]
 fn a_few_seeds_violate_no_invariant() {
@@ -20,6 +25,13 @@ fn a_few_seeds_violate_no_invariant() {
 #[test]
 fn long_more_seeds_violate_no_invariant() {
     check(WHOLE, FEW_SEEDS..24, "gate_reads");
+}
+
+#[test]
+fn long_seeds_that_once_failed_violate_no_invariant() {
+    for seed in SEEDS_THAT_ONCE_FAILED {
+        check(WHOLE, seed..seed + 1, "writes_acknowledged");
+    }
 }
 
 #[test]

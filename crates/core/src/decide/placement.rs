@@ -68,6 +68,21 @@ pub fn better_leader(state: &State, view: &View, now: Moment) -> Option<NodeId> 
     state.groups.values().all(|group| is_calm(group, view, now)).then_some(best)
 }
 
+/// A Redis primary that `node` does not reach, although another node does. As the leader it would stop that one's writes, and
+/// then hand over again.
+pub fn missed_primary<'a>(
+    state: &'a State,
+    view: &View,
+    node: NodeId,
+    now: Moment,
+) -> Option<&'a MemberSpec> {
+    state.groups.values().filter(|group| group.spec.is_redis()).find_map(|group| {
+        let is_missed =
+            |primary: &&MemberSpec| view.is_cut_off(node, &group.spec.name, &primary.name, PATIENCE, now);
+        group.primary_member().filter(is_missed)
+    })
+}
+
 /// A node that acknowledges the log, if none can connect to this leader to report. Without reports no primary counts as down.
 fn behind_closed_port(view: &View, now: Moment) -> Option<NodeId> {
     let mut others = view.nodes.keys().copied().filter(|node| *node != view.me);

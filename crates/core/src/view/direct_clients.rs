@@ -74,6 +74,8 @@ pub struct GateClaims {
     pub hosts: BTreeSet<IpAddr>,
     /// The IP addresses at which the nodes listen. A node that has just started has no connection to the primary yet.
     pub nodes: BTreeSet<IpAddr>,
+    /// The IP addresses of the nodes that were removed since this one started.
+    pub removed_nodes: BTreeSet<IpAddr>,
     /// The writes that the gates have sent; none unless every node has answered.
     pub writes: Option<u64>,
     /// How far back the gates know their connections. A connection idle for longer may be left from an earlier process.
@@ -95,8 +97,6 @@ pub struct DirectClients {
     origins: BTreeMap<u64, ClientOrigin>,
     counts: Option<WriteCounts>,
     surplus_at: Option<Moment>,
-    /// The IP addresses of all nodes that the cluster has had since the first look.
-    nodes: BTreeSet<IpAddr>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -144,7 +144,6 @@ impl DirectClients {
         // Every node has a connection of its own. If none comes from the host of a gate, NAT or a proxy lies between.
         let is_translated = !claims.hosts.is_subset(&node_hosts);
         let before = std::mem::take(&mut self.origins);
-        self.nodes.extend(&claims.nodes);
         let (mut addresses, mut is_conclusive) = (Vec::new(), true);
         for client in &list.clients {
             let (known, first_use) = match before.get(&client.id).copied() {
@@ -153,8 +152,7 @@ impl DirectClients {
             };
             let predates_a_gate =
                 claims.known_for < KNOWN_FOR_MAX && client.age + ROUNDING > claims.known_for;
-            let is_of_removed_node =
-                client.host().is_some_and(|ip| self.nodes.contains(&ip) && !claims.nodes.contains(&ip));
+            let is_of_removed_node = client.host().is_some_and(|ip| claims.removed_nodes.contains(&ip));
             let may_be_left_over =
                 (predates_a_gate || is_of_removed_node) && client.last_use() <= first_use + ROUNDING;
             let is_of_node = |ip| node_hosts.contains(&ip) || claims.nodes.contains(&ip);
@@ -273,6 +271,7 @@ mod tests {
                 ids: [1].into(),
                 hosts,
                 nodes: [].into(),
+                removed_nodes: [].into(),
                 writes: Some(0),
                 known_for: Duration::from_mins(1),
             };
@@ -370,9 +369,8 @@ mod tests {
     #[test]
     fn a_connection_from_the_host_of_a_removed_node_is_named_once_it_is_used_again() {
         let mut scene = Scene::new();
-        scene.claims.nodes = [[10, 0, 0, 2].into()].into();
+        scene.claims.removed_nodes = [[10, 0, 0, 2].into()].into();
         scene.after(1, 100, 100);
-        scene.claims.nodes.clear();
         scene.connect("10.0.0.2:3001", Usage::Write);
         assert_eq!(scene.after(3, 100, 100), "");
         scene.list.clients[2].age = 3 * ROUNDING;

@@ -240,6 +240,8 @@ pub struct View {
     pub nodes: BTreeMap<NodeId, SiteName>,
     /// The nodes that do not vote, and their sites. They may hold leases too.
     pub learners: BTreeMap<NodeId, SiteName>,
+    /// The host of each node, for remedies.
+    pub hosts: BTreeMap<NodeId, String>,
     /// The nodes that have not acknowledged the log lately. They may still report.
     pub without_log: BTreeSet<NodeId>,
     /// The pairs of running nodes of which the first does not reach the second.
@@ -394,6 +396,11 @@ impl View {
         // The record knows if a gate has served long after most nodes lost the primary.
         let later =
             self.outages_since.get(&group.spec.name).filter(|from| from.since(seen) > self.times.lease_ttl);
+        // Writes have passed since `seen`, and the record has no outage. So they passed until the last leader was lost.
+        let served_at = group.newest_first().find_map(crate::Transition::outage_ended_at);
+        let served_at =
+            served_at.filter(|at| *at > seen && !self.outages_since.contains_key(&group.spec.name));
+        let seen = served_at.map_or(seen, |at| at.max(self.leading_since_wall.before(UNWATCHED_AFTER)));
         later.copied().unwrap_or(earlier.map_or(seen, |from| seen.min(*from)))
     }
 

@@ -287,6 +287,7 @@ mod tests {
             open: true,
             applied: None,
             shut_since: None,
+            last_shut: None,
             requests: GateRequests::UnderWay,
             entrance: EntranceReport::default(),
             settings_changed_at: None,

@@ -3,6 +3,7 @@
 
 use super::{EntranceReport, LinkEnd, View};
 use crate::{Epoch, GroupName, Moment, NodeId, Revision};
+use std::ops::Range;
 
 /// What a node reports of its witness connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,6 +92,8 @@ pub struct GateReport {
     pub applied: Option<AppliedRevision>,
     /// Since when the node has gates of which none leads to a primary; none from a node of version 0.3.
     pub shut_since: Option<Moment>,
+    /// The last such time that has ended; none from a node before version 0.6.0.
+    pub last_shut: Option<Range<Moment>>,
     /// Whether the gates wait for replies of the primary.
     pub requests: GateRequests,
     /// Whether clients get past them.
@@ -124,7 +127,11 @@ impl GateReport {
             before.and_then(|before| before.applied).filter(|before| Some(before.revision) == revision);
         let shut_since =
             self.shut_since.map(|since| before.and_then(|before| before.shut_since).unwrap_or(since));
-        GateReport { applied: same.or(self.applied), shut_since, ..self }
+        let last_shut = before.and_then(|before| match (before.shut_since, shut_since) {
+            (Some(since), None) => Some(since..self.at),
+            (Some(_), Some(_)) | (None, _) => before.last_shut.clone(),
+        });
+        GateReport { applied: same.or(self.applied), shut_since, last_shut, ..self }
     }
 }
 

@@ -328,6 +328,17 @@ fn a_new_member_does_not_replace_the_last_standby_that_counts() {
         check::would_stop(&facts, &scene.group, &next, None).is_some()
     };
     assert!(!would_stop(&scene));
+    scene
+        .view
+        .cut_lines
+        .extend([2, 3].into_iter().flat_map(|from| [1, 2, 3].map(|to| (NodeId(from), NodeId(to)))));
+    scene.view.cut_lines.remove(&(NodeId(2), NodeId(1)));
+    assert!(!would_stop(&scene), "n2 reaches the witness, and keeps the copy");
+    scene.misses(2, "west", 5_000);
+    assert!(would_stop(&scene), "n2 misses the last standby, and n3 misses every witness");
+    scene.answers("west", NOW, |_| {});
+    scene.view.cut_lines.clear();
+    assert!(!would_stop(&scene));
     scene.primary().new_members.insert(member("west"), primacy_core::Revision(20));
     assert!(would_stop(&scene));
 }

@@ -2,12 +2,12 @@
 
 use crate::common::{self, RedisKeys};
 use crate::rules::scene::{self, EPOCH, NOW, Scene, WALL, ago, reads_to};
-use primacy_core::report::record::PresentOutage;
+use primacy_core::report::record::{ClusterTimes, Contact, PresentOutage, Recorder, Trends};
 use primacy_core::state::findings::FindingKind;
 use primacy_core::view::{Facts, GateReport, MemberRole, NodeVersion, WitnessReport};
 use primacy_core::{
-    Cause, Command, Durability, Entrance, GroupKind, Moment, NodeId, Pause, Period, PeriodKind, Phase,
-    WriteObstacle,
+    Cause, Command, Draft, Durability, Entrance, GroupKind, Moment, NodeId, Pause, Period, PeriodKind, Phase,
+    Profile, Record, State, Timings, WallTime, WriteObstacle,
 };
 use std::sync::Arc;
 
@@ -81,6 +81,47 @@ fn a_failover_counts_from_the_outage_that_an_earlier_leader_has_recorded() {
     scene.view.follow_leadership(&state);
     let Command::StartTransition(start) = scene.proposed() else { panic!("{:?}", scene.steps()) };
     assert_eq!(start.detected_at, from);
+}
+
+#[test]
+fn a_leader_records_the_time_in_which_all_gates_were_shut_once() {
+    let mut scene = scene::redis();
+    let failover = scene.in_phase(Phase::Redirect, Cause::Silence);
+    failover.opened_at = Some(WallTime(ago(30_000).0));
+    scene.group.history.extend(scene.group.transition.take());
+    for (node, shut) in [(1, ago(9_000)..ago(4_000)), (3, ago(8_000)..ago(2_000))] {
+        let report = GateReport { last_shut: Some(shut), ..scene::gate_report(EPOCH, true) };
+        scene.view.gates.insert((scene.name(), NodeId(node)), report);
+    }
+    let mut state = scene.state();
+    let progress = Arc::make_mut(&mut state.admin.journal.progress);
+    progress.watched_until = WALL;
+    progress.gate_nodes.insert(scene.name(), [NodeId(1), NodeId(3)].into());
+    let outages = |state: &State, decode| {
+        let facts = Facts { state, view: &scene.view, now: NOW, wall: WALL };
+        let site = "north".parse().unwrap();
+        let times = ClusterTimes { timings: Timings::of(Profile::Lan), site, delays: vec![] };
+        let (mut draft, mut found) = (Draft::new(&state.admin.journal, WALL), Vec::new());
+        Recorder::new(decode).record(&facts, &times, &mut Contact::default(), &mut Trends::new(), &mut draft);
+        let change = draft.finish([], |record| {
+            let Record::Period(period) = record else { return vec![] };
+            found.push((period.kind, period.from.0, period.to.map(|to| to.0)));
+            vec![0]
+        });
+        (found, change)
+    };
+    let (found, change) = outages(&state, |_| None);
+    assert_eq!(found, [(PeriodKind::Outage, ago(8_000).0, Some(ago(4_000).0))]);
+
+    assert!(state.admin.journal.apply(&change.unwrap()));
+    let decode = |bytes: &[u8]| {
+        let group = Some("features".parse().unwrap());
+        let outage = Period::new(PeriodKind::Outage, group, WallTime(ago(8_000).0), String::new());
+        (!bytes.is_empty()).then(|| Record::Period(Period { to: Some(WallTime(ago(4_000).0)), ..outage }))
+    };
+    assert_eq!(outages(&state, decode).0, [], "the next leader finds it in the journal");
+    state.admin.journal.dropped_until = WallTime(ago(4_000).0);
+    assert_eq!(outages(&state, |_| None).0, [], "the journal may have had it");
 }
 
 #[test]

@@ -389,6 +389,7 @@ pub(crate) fn gate_report(epoch: Epoch, open: bool) -> GateReport {
         open,
         applied: None,
         shut_since: None,
+        last_shut: None,
         requests: GateRequests::Untracked,
         entrance: EntranceReport::default(),
         settings_changed_at: None,

@@ -80,5 +80,8 @@ fn a_group_that_needs_both_of_its_sites_gets_a_finding_with_two_remedies() {
     assert_eq!(remedies(redis(), OnNoSite::Refuse), None);
     let mut scene = redis();
     scene.group.spec.members[2].priority = 0;
+    scene.group.spec.keys().durability = Durability::Site;
+    let finding = check::stops_with_one_site(&scene.group.spec).unwrap();
+    assert!(finding.detail.ends_with("west has priority 0, so it does not count"), "{finding:?}");
     assert_eq!(remedies(scene, OnNoSite::Refuse), Some(2), "no failover could go to the third site");
 }

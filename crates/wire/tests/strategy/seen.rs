@@ -236,6 +236,6 @@ prop_compose! {
         let kinds = [BypassKind::Writer, BypassKind::Sentinel, BypassKind::Relay].into_iter().filter(|_| open);
         let bypasses = kinds.map(|kind| Bypass { kind, address: format!("{kind:?}:1") }).collect();
         let entrance = EntranceReport { checked: applied.map(|_| epoch), bypasses };
-        GateReport { at, epoch, open, applied, shut_since: (!open).then_some(at), requests, entrance, settings_changed_at: open.then_some(at) }
+        GateReport { at, epoch, open, applied, shut_since: (!open).then_some(at), last_shut: open.then_some(at.before(std::time::Duration::from_secs(3))..at), requests, entrance, settings_changed_at: open.then_some(at) }
     }
 }

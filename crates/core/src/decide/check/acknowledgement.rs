@@ -1,11 +1,11 @@
 //! Whether the gates of a Redis group would still acknowledge writes after a change of its members, its keys or the nodes,
 //! or after the loss of a site.
 
-use crate::decide::standby_confirmation;
 use crate::decide::writes::absent;
+use crate::decide::{detect, standby_confirmation};
 use crate::state::findings::{Finding, FindingKind, Remedy};
-use crate::view::Facts;
-use crate::{CollectOrdered, Durability, Group, GroupSpec, MemberSpec, NodeId};
+use crate::view::{Facts, View};
+use crate::{CollectOrdered, Durability, Group, GroupSpec, MemberSpec, Moment, NodeId};
 use std::collections::BTreeSet;
 
 /// Why a change would stop writes that pass now.
@@ -42,7 +42,13 @@ pub fn would_stop(
         let reason = format!("it has the last gate that serves {name}");
         return Some(WouldStop { reason, remedy: "let another node's gate serve first".to_owned() });
     }
-    if has_second_site(facts, group, next, leaving) || (!has_standby && leaving != copy_node) {
+    let stays_candidate = |member: &MemberSpec| {
+        next.member(&member.name).is_some_and(|then| then.address == member.address && then.priority > 0)
+    };
+    let keeps_copy = !has_standby
+        && leaving != copy_node
+        && detect::candidates(group, view, now).iter().all(|candidate| stays_candidate(candidate.member));
+    if keeps_copy || has_second_site(facts, group, next, leaving) {
         return None;
     }
     let stays = |member: &MemberSpec| next.members.contains(member);
@@ -68,13 +74,18 @@ pub fn stops_with_one_site(spec: &GroupSpec) -> Option<Finding> {
     let sites: BTreeSet<&str> = candidates.map(|member| member.site.as_str()).collect_ordered();
     let waits = spec.is_redis() && spec.durability() == Durability::Site && !spec.may_degrade();
     (waits && sites.len() < 3).then(|| {
+        let barred = spec.members.iter().find(|member| !sites.contains(member.site.as_str()));
         let sites = Vec::from_iter(sites).join(" or ");
+        let (lack, change) = match barred {
+            Some(MemberSpec { name, .. }) => {
+                (format!("{name} has priority 0, so it does not count"), format!("give {name} a priority above 0"))
+            }
+            None => ("no other site has a member".to_owned(), "add a member at a third site".to_owned()),
+        };
         let detail = format!(
-            "If {sites} were lost, writes would stop until it is back. Each write needs a copy at a second site, and no \
-             other site has a member"
+            "If {sites} were lost, writes would stop until it is back. Each write needs a copy at a second site, and {lack}"
         );
-        Finding::new(FindingKind::StopsWithOneSite, detail)
-            .remedies([Remedy::edit_groups("add a member at a third site"), Remedy::degrade()])
+        Finding::new(FindingKind::StopsWithOneSite, detail).remedies([Remedy::edit_groups(change), Remedy::degrade()])
     })
 }
 
@@ -91,10 +102,8 @@ fn has_second_site(
         let answer = view.answer(&spec.name, &member.name, now).filter(|_| is_same);
         answer.is_some_and(|(_, status)| standby_confirmation::offset(primary, home, status.into()).is_ok())
     };
-    // One node is the witness, and another one outside the primary's site keeps the copy.
     let stays = |node: NodeId| Some(node) != leaving && view.is_heard(node, now);
-    let nodes = || view.nodes.iter().filter(|(node, _)| stays(**node) && !view.arbiters.contains(node));
-    let has_nodes = nodes().count() > 1 && nodes().any(|(_, site)| *site != home.site);
+    let has_nodes = |standby| can_keep_copy(group, view, now, [home, standby], &stays);
     let standbys = || spec.members.iter().filter(|member| member.name != home.name);
     let all_confirm = standbys().all(follows);
     let remote = standbys().filter(|member| member.site != home.site && member.priority > 0);
@@ -103,5 +112,25 @@ fn has_second_site(
     !(Group { spec: spec.clone(), ..group.clone() }).needs_second_site()
         || remote
             .filter(|member| follows(member))
-            .any(|member| all_confirm || (has_nodes && is_established(member)))
+            .any(|member| all_confirm || (has_nodes(member) && is_established(member)))
+}
+
+/// Whether the nodes that stay could keep the remote copy of a Redis `primary` for a `standby`. One of them is the witness.
+/// Another one outside the primary's site reaches that node and the standby.
+pub(crate) fn can_keep_copy(
+    group: &Group,
+    view: &View,
+    now: Moment,
+    [primary, standby]: [&MemberSpec; 2],
+    stays: &dyn Fn(NodeId) -> bool,
+) -> bool {
+    let reaching = |member: &MemberSpec| {
+        let is_fit = |node| stays(node) && !view.arbiters.contains(&node);
+        let reaches = |node| !view.misses(node, &group.spec.name, &member.name, now);
+        view.nodes.iter().filter(|(node, _)| is_fit(**node) && reaches(**node)).collect::<Vec<_>>()
+    };
+    let witnesses = reaching(primary);
+    reaching(standby).into_iter().filter(|(_, site)| **site != primary.site).any(|(node, _)| {
+        witnesses.iter().any(|(witness, _)| *witness != node && !view.cut_lines.contains(&(*node, **witness)))
+    })
 }

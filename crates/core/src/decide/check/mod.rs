@@ -12,6 +12,7 @@ mod redis;
 mod rule;
 mod seen;
 
+pub(crate) use acknowledgement::can_keep_copy;
 pub use acknowledgement::{WouldStop, stops_with_one_site, would_stop};
 pub(crate) use kafka::blocking_differences;
 pub use kafka::standby_findings;

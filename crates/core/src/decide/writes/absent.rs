@@ -72,10 +72,11 @@ pub(crate) fn against_obstacle(group: &Group, obstacle: &Obstacle, view: &View, 
     }]
 }
 
-/// `n2 at north`. A view has no addresses of nodes.
+/// `n2 at north (10.0.0.3)`. Only the view of a leader has the hosts.
 pub(crate) fn node(id: NodeId, view: &View) -> String {
     let site = view.nodes.get(&id).or_else(|| view.learners.get(&id));
-    site.map_or_else(|| format!("n{id}"), |site| format!("n{id} at {site}"))
+    let host = view.hosts.get(&id).map(|host| format!(" ({host})")).unwrap_or_default();
+    site.map_or_else(|| format!("n{id}"), |site| format!("n{id} at {site}{host}"))
 }
 
 /// What is missing of a member and of the nodes at its site.

@@ -5,6 +5,7 @@ use crate::decide::standby_confirmation;
 use crate::state::findings::Remedy;
 use crate::view::{Facts, MemberStatus, NODE_SILENCE_MAX, UNWATCHED_AFTER, View};
 use crate::{Group, MemberName, MemberSpec, Moment, NodeId, RepliesOn, WallTime};
+use std::ops::Range;
 
 /// One gate that passes writes is enough, because a client can have the addresses of all.
 pub(super) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
@@ -80,6 +81,27 @@ fn shut_since(
     };
     let since = nodes.iter().map(shut_since).collect::<Option<Vec<_>>>()?.into_iter().max()?;
     Some(wall.before(now.since(since)))
+}
+
+/// The last time in which no gate of a Redis group passed a reply, if it has ended. A silent node has passed none.
+pub(crate) fn last_shut(
+    &Facts { state, view, now, wall }: &Facts<'_>,
+    group: &Group,
+) -> Option<Range<WallTime>> {
+    let name = &group.spec.name;
+    let nodes = state.admin.journal.progress.gate_nodes.get(name).filter(|_| group.spec.is_redis())?;
+    let mut all = Moment::default()..now;
+    for node in nodes {
+        let shut = match view.gates.get(&(name.clone(), *node)) {
+            Some(report) if view.is_heard(*node, now) => {
+                report.shut_since.map(|since| since..now).or_else(|| report.last_shut.clone())?
+            }
+            Some(_) | None => view.heard_at(*node)..now,
+        };
+        all = all.start.max(shut.start)..all.end.min(shut.end);
+    }
+    (all.start < all.end && all.end < now)
+        .then(|| wall.before(now.since(all.start))..wall.before(now.since(all.end)))
 }
 
 /// Why the gates of a node that reports pass no writes, as a clause about that node, and the remedy.

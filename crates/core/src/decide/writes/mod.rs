@@ -4,7 +4,7 @@ pub(crate) mod absent;
 mod gates;
 mod remedies;
 
-pub(crate) use gates::{failing_since, standbys_confirm, why_gate_is_shut};
+pub(crate) use gates::{failing_since, last_shut, standbys_confirm, why_gate_is_shut};
 pub use remedies::block_remedies;
 pub(crate) use remedies::hindrance_remedies;
 use remedies::stall_remedies;

@@ -2,7 +2,7 @@
 
 use crate::decide::check::stops_with_one_site;
 use crate::decide::detect::{self, Health};
-use crate::decide::writes::absent;
+use crate::decide::writes::{absent, standbys_confirm};
 use crate::state::findings::{Finding, FindingKind, Remedy};
 use crate::view::{CURRENT_WITHIN, Facts, View, group_entries};
 use crate::{CollectOrdered, Durability, FencePolicy, Group, GroupState, MemberSpec, Primary, SiteName};
@@ -87,7 +87,7 @@ fn distant_witness(
                 format!("reaches {}", primary.member),
                 format!("let n{id} at {site} reach {}", group.spec.locate(&primary.member)),
             ),
-            (Some(id), None) => ("answers".to_owned(), format!("start the node n{id} at {site}")),
+            (Some(id), None) => ("answers".to_owned(), format!("start the node {}", absent::node(id, view))),
             (None, None) => ("answers".to_owned(), format!("add a node at {site}")),
         };
     let detail = format!(
@@ -112,9 +112,17 @@ fn remote_copy(&Facts { view, now, .. }: &Facts<'_>, group: &Group, primary: &Pr
             "Gates acknowledge writes without a second copy, so a lost site can lose writes. Each should have a copy at a second site",
         )),
         Some(node) => view.copy_node(group).filter(|(_, report)| !report.covers).map(|_| {
-            let detail = format!("Replies at the gates wait: n{node} acknowledges no copy at the moment");
+            let node = absent::node(node, view);
+            let detail = format!("Replies at the gates wait: {node} acknowledges no copy at the moment");
             Finding::new(FindingKind::Replication, detail)
         }),
+        None if standbys_confirm(group, view, now) => {
+            let detail = "If one standby failed now, writes would stop. Each write needs a copy at a second site, and no \
+                          node keeps one";
+            let remedy = absent::all_members(group, view, now)
+                .unwrap_or_else(|| Remedy::repair("if that lasts, add a node at each site of a member"));
+            Some(Finding::new(FindingKind::NoRemoteCopy, detail).remedies([remedy, Remedy::degrade()]))
+        }
         None => Some(
             lacks_copy("Replies at the gates wait, and after 5 s the gates close. Each write needs a copy at a second site")
                 .remedy(Remedy::degrade()),

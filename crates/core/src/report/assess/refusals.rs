@@ -95,6 +95,8 @@ fn cannot_attach(
         return Some(Finding::new(FindingKind::CannotAttach, detail).remedy(remedy));
     }
     let since = view.unattached.get(&(name.clone(), member.clone()))?;
+    // The time in which it missed a former primary does not count.
+    let since = view.primary_since.get(name).map_or(since, |promoted| since.max(promoted));
     let fails = !status.loading
         && !status.condition.syncing
         && status.role.follows(&primary.address)

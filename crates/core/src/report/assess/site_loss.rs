@@ -1,5 +1,6 @@
 //! What the loss of each site would do to a group now.
 
+use crate::decide::check::can_keep_copy;
 use crate::decide::check::majority::{answers, ends_majority, is_behind_line};
 use crate::decide::{detect, standby_confirmation};
 use crate::report::record::Outlook;
@@ -65,18 +66,16 @@ pub(super) fn all(
         let all_confirm = standby_confirmation::standbys(group).is_some_and(|all| all.len() == left.len());
         let lacks_lease = ends_majority && group.spec.gates_need_lease() && !all_confirm;
         let holds_copy = |standby: &&MemberSpec| {
-            let mut keepers = view.nodes.iter().filter(|(node, at)| {
-                **at != home.site && primary.witness != Some(**node) && !view.arbiters.contains(node)
-            });
-            let has_node = keepers
-                .any(|(node, _)| stays(node) && !view.misses(*node, &group.spec.name, &standby.name, now));
+            let has_node = can_keep_copy(group, view, now, [home, standby], &|node| stays(&node));
             standby.site != home.site && standby.priority > 0 && (has_node || !group.spec.is_redis())
         };
         // While the witness has the stream, a remote copy goes on from a candidate that does not follow.
         let keeps_copy = view.copy_node(group).is_some_and(|(_, copy)| copy.covers)
-            && candidates
-                .iter()
-                .any(|candidate| candidate.member.site != *site && holds_copy(&candidate.member));
+            && candidates.iter().any(|candidate| {
+                let joins =
+                    view.witness(group).is_some_and(|(_, tail)| candidate.reach_bytes >= tail.start_bytes);
+                candidate.member.site != *site && joins && holds_copy(&candidate.member)
+            });
         let lacks_copy =
             group.needs_second_site() && !all_confirm && !keeps_copy && !left.iter().any(holds_copy);
         // A gate that does not reach the present primary may reach the next one.

@@ -1,8 +1,8 @@
 //! What a fault would cost a group now, beside its objectives.
 
 use super::{PresentOutage, Trend};
-use crate::decide::check;
 use crate::decide::check::forecast::{self, Forecast};
+use crate::decide::check::{self, majority};
 use crate::decide::writes::{absent, block_remedies};
 use crate::decide::{detect, plan, shards, short_leases, sync_standby};
 use crate::report::run::schedule::AnnouncedDrill;
@@ -282,18 +282,35 @@ fn would_follow_next(
         let seen = view.current(name, member, now).filter(|(_, from, _)| *from == site);
         seen.map(|(_, _, seen)| seen.status().is_some()).max()
     };
-    // If no node reports from the standby's site, the other direction tells of the line. An idle group is probed only from its own sites.
-    let reaches = is_reached_from(&link.site, &next.name)
-        .unwrap_or_else(|| follows && is_reached_from(&next.site, &link.member) != Some(false));
+    let primary = group.primary_member();
+    let home = primary.map(|primary| &primary.site);
+    // If no node reports from the standby's site, the other direction tells of the line, and the other sites of the port.
+    // An idle group is probed only from its own sites.
+    let reaches = is_reached_from(&link.site, &next.name).unwrap_or_else(|| {
+        let others = view.nodes.values().filter(|site| **site != next.site);
+        let is_closed = others.filter_map(|site| is_reached_from(site, &next.name)).max() == Some(false);
+        let misses_primary = primary.is_some_and(|primary| {
+            [is_reached_from(&primary.site, &link.member), is_reached_from(&next.site, &primary.name)]
+                .contains(&Some(false))
+        });
+        !is_closed
+            && is_reached_from(&next.site, &link.member)
+                .map_or(follows, |is_linked| is_linked && (follows || misses_primary))
+    });
+    let runs = |node| majority::answers(view, node, now) || majority::is_behind_line(view, node);
+    let has_nodes = member == next || check::can_keep_copy(group, view, now, [next, member], &runs);
     // A node that reaches both takes over the leadership, and attaches the standby.
-    let home = group.primary_member().map(|primary| &primary.site);
     let is_reached = view.nodes.iter().filter(|(_, site)| Some(*site) != home).any(|(node, _)| {
         [&next.name, &link.member].into_iter().all(|member| !view.misses(*node, name, member, now))
     });
-    let is_fit =
-        view.answer(name, &link.member, now).is_some_and(|(_, status)| status.condition.obstacle.is_none());
+    // Only a node beside a standby sees whether its disk has room for the copy.
+    let is_watched = view.nodes.iter().any(|(node, site)| *site == link.site && runs(*node));
+    let is_fit = view.answer(name, &link.member, now).is_some_and(|(_, status)| {
+        status.condition.obstacle.is_none() && (is_watched || !status.condition.syncing)
+    });
     reaches
         && is_reached
+        && has_nodes
         && (follows
             || (is_fit && member.priority > 0 && absent::failing_copy(group, member, view, now).is_none()))
 }

@@ -43,15 +43,10 @@ pub(super) fn mark_watched(
     gap.map(|(from, to)| from..to)
 }
 
-/// Records the outages that nodes have found in `gap`. Those of other kinds of groups follow from their leases.
-pub(super) fn record_leaderless(
-    facts: &Facts<'_>,
-    gap: &Range<WallTime>,
-    found: Vec<Period>,
-    draft: &mut Draft,
-) {
+/// Records outages of Redis groups that have ended. Those of other kinds of groups follow from their leases.
+pub(super) fn record_ended(facts: &Facts<'_>, outages: Vec<Period>, draft: &mut Draft) {
     let lasting: Vec<GroupName> = draft.progress.outages().into_keys().cloned().collect();
-    for period in super::leaderless::outages(gap, found) {
+    for period in outages {
         let group = period.group.as_ref().and_then(|name| facts.state.groups.get(name));
         let Some((group, to)) = group.filter(|group| group.spec.is_redis()).zip(period.to) else { continue };
         let period = Period { rto_ms: group.spec.policy.rto_ms, ..period };

@@ -8,8 +8,9 @@ use crate::report::canary;
 use crate::report::run::{self, schedule};
 use crate::view::{Facts, retain_in_group};
 use crate::{
-    Acknowledgements, AlertStatus, Cause, CollectOrdered, Draft, Epoch, Group, GroupName, Journal, Moment,
-    Period, PeriodKind, Policy, Record, Revision, State, Transition, TransitionOutcome, WallTime,
+    Acknowledgements, AlertStatus, ArchiveSeries, Cause, CollectOrdered, Draft, Epoch, Group, GroupName,
+    Journal, Moment, Period, PeriodKind, Policy, Record, Revision, State, Transition, TransitionOutcome,
+    WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -19,6 +20,8 @@ use std::time::Duration;
 const OUTAGE_LASTS: Duration = Duration::from_secs(1);
 /// A leader has closed an outage so long after its end, or has lost its leadership before.
 const CLOSED_WITHIN: Duration = Duration::from_secs(3);
+/// Gates and leader notice an outage at different moments. So a shorter part of it is not added later.
+const MISSED_MIN: Duration = Duration::from_secs(2);
 /// A risk begins and ends a period only when it lasts.
 pub(super) const LASTS: Duration = Duration::from_secs(5);
 /// How often an idle group is looked at, while nothing is wrong with it.
@@ -58,6 +61,8 @@ struct GroupMemory {
     passed_at: Option<WallTime>,
     /// When writes passed again after the last outage, if a transition has recorded that.
     reopened_at: Option<WallTime>,
+    /// Until when the record has all times in which the gates passed no reply.
+    gates_compared_until: WallTime,
 }
 
 impl Recorder {
@@ -96,11 +101,7 @@ impl Recorder {
                     gap.start = gap.start.min(period.from);
                 }
             }
-            // An earlier leader may have recorded some of them. Such a time is left out, like one in which writes passed.
-            let recorded = recorded(facts, self.decode, PeriodKind::Outage, &|at| at >= gap.start);
-            let mut all = found();
-            all.extend(recorded.into_iter().map(|period| Period { kind: PeriodKind::Managed, ..period }));
-            periods::record_leaderless(facts, &gap, all, draft);
+            periods::record_ended(facts, unrecorded(facts, self.decode, &gap, found()), draft);
         }
     }
 
@@ -158,6 +159,9 @@ impl Recorder {
                 } else {
                     after_earlier_outages(outage, passed_at, facts, self.decode)
                 });
+            }
+            if !is_open && self.gap.is_none() {
+                memory.record_missed_outage(facts, group, self.decode, draft);
             }
             if now < memory.rests_until && memory.failing.is_none() && view.is_idle(group, now) {
                 continue;
@@ -295,6 +299,37 @@ impl GroupMemory {
             .then(|| period(from, cause.reason, cause.gates_only))
     }
 
+    /// The gates remember when no reply passed. Leaders may have missed that, between elections or without reports.
+    fn record_missed_outage(
+        &mut self,
+        facts: &Facts<'_>,
+        group: &Group,
+        decode: fn(&[u8]) -> Option<Record>,
+        draft: &mut Draft,
+    ) {
+        let Some(shut) = writes::last_shut(facts, group).filter(|_| self.passed_at == Some(facts.wall))
+        else {
+            return;
+        };
+        // A transition has a record of its own.
+        let opened_at =
+            group.newest_first().next().and_then(Transition::outage_ended_at).unwrap_or(facts.wall);
+        // Records that have left the journal cannot be compared.
+        let admin = &facts.state.admin;
+        let archived_until = admin.archive.as_ref().map(|archive| archive.head(ArchiveSeries::Records).until);
+        let known_from = admin.journal.dropped_until.max(archived_until.unwrap_or_default());
+        let shut = shut.start.max(opened_at).max(known_from).max(self.gates_compared_until)..shut.end;
+        if shut.end.since(shut.start) >= MISSED_MIN {
+            self.gates_compared_until = shut.end;
+            let (name, detail) = (Some(group.spec.name.clone()), "no reply passed any gate".to_owned());
+            let outage = Period::new(PeriodKind::Outage, name, shut.start, detail);
+            let outage = Period { to: Some(shut.end), gates_only: true, ..outage };
+            let mut missed = unrecorded(facts, decode, &shut, vec![outage]);
+            missed.retain(|part| part.to.is_some_and(|to| to.since(part.from) >= MISSED_MIN));
+            periods::record_ended(facts, missed, draft);
+        }
+    }
+
     /// The periods of risk that hold now. Without any, and without a planned drill, an idle group rests.
     fn periods(
         &mut self,
@@ -362,6 +397,18 @@ fn recorded(
         Record::Transition { .. } | Record::Run(_) | Record::Restore(_) => None,
     });
     periods.collect()
+}
+
+/// The outages among `found` within `span`. What the journal has already is left out, like a time in which writes passed.
+fn unrecorded(
+    facts: &Facts<'_>,
+    decode: fn(&[u8]) -> Option<Record>,
+    span: &Range<WallTime>,
+    mut found: Vec<Period>,
+) -> Vec<Period> {
+    let recorded = recorded(facts, decode, PeriodKind::Outage, &|at| at >= span.start);
+    found.extend(recorded.into_iter().map(|period| Period { kind: PeriodKind::Managed, ..period }));
+    super::leaderless::outages(span, found)
 }
 
 /// A cause may be older than the end of an earlier outage: one gate has served on, while most nodes missed the primary.

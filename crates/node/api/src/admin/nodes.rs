@@ -3,9 +3,10 @@
 use crate::{Api, refuse};
 use primacy_consensus::{ChangeError, NodeChange, Peer};
 use primacy_core::decide::check::{WouldStop, removal_needs, would_stop};
+use primacy_core::decide::placement::missed_primary;
 use primacy_core::report::assess::{self, Source, Surroundings};
 use primacy_core::state::findings::Finding;
-use primacy_core::{NodeId, SiteName};
+use primacy_core::{MemberSpec, NodeId, SiteName};
 use primacy_runtime::{now, sleep};
 use primacy_wire::v1::admin_client::AdminClient;
 use primacy_wire::{Refusal, WireError, v1};
@@ -120,6 +121,17 @@ impl Api {
         })
     }
 
+    fn check_successor(&self, to: Option<NodeId>) -> Result<(), Status> {
+        let refusal = self.with_facts(|facts, _| {
+            let to = to.filter(|to| *to != facts.view.me)?;
+            let MemberSpec { name, address, .. } = missed_primary(facts.state, facts.view, to, facts.now)?;
+            Some(format!(
+                "n{to} does not reach the primary {name}; first let it reach {address}, or name another node"
+            ))
+        });
+        refusal.map_or(Ok(()), |why| Err(Refusal::rule("would_stop_writes", why).into()))
+    }
+
     pub(super) async fn transfer(
         &self,
         to: Option<NodeId>,
@@ -128,6 +140,7 @@ impl Api {
         let heard = |status: &v1::ClusterStatusResponse| {
             status.nodes.iter().filter(|n| n.reachable && n.version.is_some()).count()
         };
+        self.check_successor(to)?;
         let (deadline, fit_until) = (now().after(within), now().after(within / 2));
         // A successor may have stalled for a moment. Each attempt checks all conditions anew.
         let (before, leader) = loop {
@@ -158,7 +171,8 @@ impl Api {
         match &change {
             NodeChange::Add(node) => self.guard.check_not_retired(node.id)?,
             NodeChange::Remove(id) => self.check_removal(*id).await?,
-            NodeChange::Promote(_) | NodeChange::Transfer(_) => {}
+            NodeChange::Transfer(to) => self.check_successor(*to)?,
+            NodeChange::Promote(_) => {}
         }
         let fit_until = now().after(within / 2);
         let id = loop {

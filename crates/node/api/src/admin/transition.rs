@@ -133,9 +133,8 @@ impl TransitionCall {
         let signs = if host_is_off { host_off::signs(api, &request.group).await } else { vec![] };
         let is_switchover = matches!(kind, Kind::Switchover);
         let takes_a_risk = !is_switchover && (request.allow_data_loss || host_is_off);
-        if is_switchover {
-            futures::join!(api.services.compare_now(groups.clone()), api.services.look_now(&groups));
-        }
+        let compared = if is_switchover { groups.clone() } else { Vec::new() };
+        futures::join!(api.services.compare_now(compared), api.services.look_now(&groups));
         let term = api.read_as_leader(requester).await?;
         let turn = if takes_a_risk && !dry_run { Some(api.turn(term, requester).await?) } else { None };
         api.versions.check_transition(&request.group)?;

@@ -19,7 +19,8 @@ use primacy_core::view::{
     RemoteCopyReport, SafetyTimes, View, WitnessGrant, WitnessReport,
 };
 use primacy_core::{
-    ActionKey, CollectOrdered, Epoch, GroupName, MemberName, Moment, NodeId, SiteName, State, Term, WallTime,
+    ActionKey, Address, CollectOrdered, Epoch, GroupName, MemberName, Moment, NodeId, SiteName, State, Term,
+    WallTime,
 };
 use reports::Reports;
 use std::collections::{BTreeMap, BTreeSet};
@@ -387,6 +388,8 @@ impl ClusterView {
         let Some(LeaderState { view, .. }) = guard.leader_state.as_mut() else { return };
         let is_due = at.since(view.leading_since) > FIRST_ANSWER + 2 * view.times.rtt;
         let is_late = |member: &Member| member.last_ack_age.map_or(is_due, |age| age > NODE_SILENCE_MAX);
+        let host = |member: &Member| Some(member.address.parse::<Address>().ok()?.host);
+        view.hosts = membership.nodes.iter().filter_map(|(id, member)| Some((*id, host(member)?))).collect();
         view.cut_lines = cut_lines;
         view.without_log = membership
             .nodes

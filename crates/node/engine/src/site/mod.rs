@@ -413,8 +413,17 @@ impl SiteServices {
         let shut_since = self.gates.stalled_since(name).or((!leads && self.gates.has(name)).then_some(at));
         // Read last: a gate that is closed changes no setting any more.
         let settings_changed_at = self.gates.settings_changed_at(name);
-        let report =
-            GateReport { at, epoch, open, applied, shut_since, requests, entrance, settings_changed_at };
+        let report = GateReport {
+            at,
+            epoch,
+            open,
+            applied,
+            shut_since,
+            last_shut: None,
+            requests,
+            entrance,
+            settings_changed_at,
+        };
         if self.cluster_view.note_gates(name, &report) {
             self.news.notify();
         }

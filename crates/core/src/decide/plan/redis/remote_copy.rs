@@ -46,9 +46,8 @@ fn wanted(c: &Context<'_>, primary: &Primary, site: &SiteName) -> (Option<NodeId
     let present = primary.copy_node.filter(|id| may_keep_copy(c, primary, *id, site) && !is_away(c, *id));
     let idle = unable_for.is_some_and(|d| d >= IDLE);
     let (fed, refuses) = (can_be_fed(c, site), !c.group.may_degrade());
-    // A node with a full disk ends at each new entry, and reports in each of its short lives.
     let is_doubtful =
-        |id: NodeId| is_avoided(c, id) || is_isolated(c, id, site) || c.view.without_log.contains(&id);
+        |id: NodeId| is_avoided(c, id) || is_isolated(c, id, site) || gets_nothing(c, primary, id);
     let node = match present {
         Some(id) if c.view.leaving.contains(&id) && fed => another(c, primary, site).or(Some(id)),
         Some(id) if idle && fed => {
@@ -134,13 +133,18 @@ fn another(c: &Context<'_>, primary: &Primary, site: &SiteName) -> Option<NodeId
     others.min_by_key(|(id, at)| rank(id, *at)).map(|(id, _)| *id)
 }
 
-/// Whether a node could acknowledge no copy. It lacks the log and so does not learn that it was chosen, or it misses the
-/// witness, or every candidate that could continue from its copy.
+/// Whether a node misses the witness, or lacks the log and so does not learn that it was chosen. A node with a full disk
+/// ends at each new entry, and reports in each of its short lives.
+fn gets_nothing(c: &Context<'_>, primary: &Primary, node: NodeId) -> bool {
+    c.view.without_log.contains(&node)
+        || primary.witness.is_some_and(|witness| c.view.cut_lines.contains(&(node, witness)))
+}
+
+/// Whether a node could acknowledge no copy: it gets none, or misses every candidate that could continue from it.
 fn is_cut_off(c: &Context<'_>, primary: &Primary, node: NodeId, site: &SiteName) -> bool {
     let misses = |member: &MemberSpec| c.view.misses(node, &c.group.spec.name, &member.name, c.now);
     let candidates = detect::candidates(c.group, c.view, c.now);
-    c.view.without_log.contains(&node)
-        || primary.witness.is_some_and(|witness| c.view.cut_lines.contains(&(node, witness)))
+    gets_nothing(c, primary, node)
         || candidates.iter().map(|it| it.member).filter(|member| member.site != *site).all(misses)
 }
 

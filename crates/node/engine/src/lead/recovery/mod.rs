@@ -57,7 +57,9 @@ impl Recovery {
     pub(crate) async fn run(self: Arc<Self>) {
         let contact = async {
             loop {
-                if self.consensus.staleness().is_some_and(|age| age <= UNWATCHED_AFTER / 4) {
+                // A leader records nothing while its last change of the journal waits, as for a node with a full disk.
+                let can_record = self.writing.try_lock().is_ok();
+                if can_record && self.consensus.staleness().is_some_and(|age| age <= UNWATCHED_AFTER / 4) {
                     self.note_contact();
                 }
                 sleep_until(slot_within(CONTACT_EVERY)).await;

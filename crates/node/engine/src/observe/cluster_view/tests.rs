@@ -124,6 +124,7 @@ fn gates_that_close_make_a_group_due() {
         open,
         applied: None,
         shut_since: None,
+        last_shut: None,
         requests: GateRequests::Untracked,
         entrance: primacy_core::view::EntranceReport::default(),
         settings_changed_at: None,

@@ -8,6 +8,7 @@ use super::{Gates, redis};
 use crate::site::SiteServices;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use primacy_consensus::Membership;
 use primacy_core::view::direct_clients::{COUNTS_FOR, ClientList, DirectClients, GateClaims, KNOWN_FOR_MAX};
 use primacy_core::view::{Bypass, BypassKind, EntranceReport};
 use primacy_core::{Address, CollectOrdered, Epoch, Group, GroupName, Moment, NodeId, State};
@@ -15,7 +16,7 @@ use primacy_redis::ClientLister;
 use primacy_runtime::{interval, now, timeout};
 use primacy_wire::v1;
 use primacy_wire::v1::site_client::SiteClient;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -116,12 +117,14 @@ impl SiteServices {
     /// Runs until it is dropped. It sleeps while no group has the key.
     pub(crate) async fn look_for_bypasses(self: Arc<Self>) {
         let (mut ticks, mut revisions) = (interval(LOOK_EVERY), self.consensus.revision_watch());
-        let mut watched = BTreeMap::new();
+        let (mut watched, mut ever_nodes) = (BTreeMap::new(), BTreeSet::new());
         loop {
             drop(revisions.borrow_and_update());
             let groups = self.consensus.read(|state| self.follow_entrances(state, &mut watched));
             if !groups.is_empty() {
-                self.look_at_primaries(&mut watched).await;
+                // A removal often makes this node the witness.
+                ever_nodes.extend(node_ips(&self.consensus.membership()));
+                self.look_at_primaries(&mut watched, &ever_nodes).await;
                 self.note_gates_changed(groups);
             } else if revisions.changed().await.is_err() {
                 return;
@@ -158,7 +161,11 @@ impl SiteServices {
         all.keys().cloned().collect()
     }
 
-    async fn look_at_primaries(&self, watched: &mut BTreeMap<GroupName, WatchedPrimary>) {
+    async fn look_at_primaries(
+        &self,
+        watched: &mut BTreeMap<GroupName, WatchedPrimary>,
+        ever_nodes: &BTreeSet<IpAddr>,
+    ) {
         let (began, mut listing) = (now(), Vec::new());
         for (name, primary) in watched {
             if primary.due <= began {
@@ -172,11 +179,12 @@ impl SiteServices {
         let questions =
             listed.iter().map(|(name, list, primary)| primary.question(name, list, now().since(began)));
         let asked = v1::ConnectionQuestions { questions: questions.collect() };
-        let nodes = self.consensus.membership().nodes;
-        let answers = join_all(nodes.keys().map(|node| self.ask_for_claims(*node, &asked))).await;
+        let membership = self.consensus.membership();
+        let answers = join_all(membership.nodes.keys().map(|node| self.ask_for_claims(*node, &asked))).await;
         for (name, list, primary) in listed {
             let mut claims = joined(answers.iter().map(|of_node| of_node.get(name.as_str())));
-            claims.nodes.extend(nodes.values().filter_map(|node| node.address.parse::<Address>().ok()?.ip()));
+            claims.nodes.extend(node_ips(&membership));
+            claims.removed_nodes = ever_nodes - &claims.nodes;
             let writers = primary.clients.take_in(&list, &claims, now());
             primary.due = began.after(PAUSE_MAX.min(PAUSE_PER_CLIENT * list.clients.len() as u32));
             let mut all = self.gates.bypasses.lock();
@@ -227,6 +235,10 @@ impl WatchedPrimary {
             connections: connections.collect(),
         }
     }
+}
+
+fn node_ips(membership: &Membership) -> impl Iterator<Item = IpAddr> {
+    membership.nodes.values().filter_map(|node| node.address.parse::<Address>().ok()?.ip())
 }
 
 fn joined<'a>(of_nodes: impl Iterator<Item = Option<&'a v1::ConnectionClaim>>) -> GateClaims {
