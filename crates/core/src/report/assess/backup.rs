@@ -129,7 +129,7 @@ fn remedy(backup: &GroupBackup<'_>, around: &Surroundings, trouble: Trouble) -> 
                 spec.members.iter().filter(|it| primary.as_ref().is_none_or(|p| p.member != it.name));
             let places = standbys.map(|it| spec.locate(&it.name)).collect::<Vec<_>>().join(" or ");
             Remedy::repair(format!(
-                "bring back a standby, because a backup never reads the primary: {places}"
+                "bring back a standby or its link to the primary, because a backup reads only standbys: {places}"
             ))
         }
         Trouble::Base => Remedy::repair(format!(

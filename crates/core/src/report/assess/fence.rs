@@ -66,9 +66,11 @@ fn open_when_cut_off(&Facts { view, now, .. }: &Facts<'_>, group: &Group, primar
     });
     let alone = (primary.fence.min_replicas == 0 && view.answer(&group.spec.name, member, now).is_some())
         .then(|| {
+            let place = group.spec.locate(member);
             weak(format!(
-                "{member} accepts writes without replicas (min-replicas-to-write 0), even when it is cut off"
+                "{place} accepts writes without replicas (min-replicas-to-write 0), even when it is cut off"
             ))
+            .remedies(absent::any_standby(group, view, now, |_| true))
         });
     strangers.into_iter().chain(alone).collect()
 }
@@ -111,6 +113,8 @@ fn remote_copy(&Facts { view, now, .. }: &Facts<'_>, group: &Group, primary: &Pr
         _ if primary.degraded => Some(lacks_copy(
             "Gates acknowledge writes without a second copy, so a lost site can lose writes. Each should have a copy at a second site",
         )),
+        // No node gets a copy from a primary that is down.
+        Some(_) if view.answer(&group.spec.name, &primary.member, now).is_none() => None,
         Some(node) => view.copy_node(group).filter(|(_, report)| !report.covers).map(|_| {
             let node = absent::node(node, view);
             let detail = format!("Replies at the gates wait: {node} acknowledges no copy at the moment");

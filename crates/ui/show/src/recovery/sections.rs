@@ -298,14 +298,18 @@ fn measurements(series: &SeriesReport, report: &RecoveryReport) -> Row {
 }
 
 fn readiness(group: &GroupRecoveryReport, outlook: &OutlookReport) -> Row {
+    // The findings leave out a forecast while writes have stopped already.
+    let is_late = group
+        .rto_ms
+        .is_some_and(|rto_ms| outlook.forecasts.iter().any(|it| it.ms.is_none_or(|ms| ms > rto_ms)));
     let forecast = match group
         .findings
         .iter()
         .find(|finding| finding.kind() == Some(state::findings::FindingKind::WouldMiss))
     {
         None if group.rto_ms.is_none() && group.rpo.is_none() => Cell::from("-"),
-        None => Cell::new("would meet", Tone::Good),
-        Some(_) => Cell::new("would miss", Tone::Bad),
+        None if !is_late => Cell::new("would meet", Tone::Good),
+        None | Some(_) => Cell::new("would miss", Tone::Bad),
     };
     let next = match outlook.drill_planned_at {
         Some(at) if outlook.drill_overdue => Cell::new(format!("overdue: {}", date(at)), Tone::Bad),
