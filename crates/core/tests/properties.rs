@@ -92,6 +92,7 @@ fn command(d: &Draw, state: &State, index: u64) -> Command {
             lost_time: None,
             loss_accepted: true,
             replaced: None,
+            slots: None,
             detected_at: at,
             at,
         })),

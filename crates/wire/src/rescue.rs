@@ -28,6 +28,7 @@ pub fn promotion_from(promotion: v1::RescuePromotion) -> Result<Promotion, WireE
         refuse: members(&promotion.refuse, "refuse")?,
         witness: promotion.witness.map(NodeId),
         slots: promotion.slots.map(Into::into),
+        handover: None,
         // Only a switchover pauses its candidate, and it recovers no tail.
         pause: None,
     })
@@ -71,6 +72,7 @@ mod tests {
             refuse: vec![member("east-a")],
             witness: Some(NodeId(2)),
             slots: Some(primacy_core::Slots::all()),
+            handover: None,
             pause: None,
         };
         let sent = promotion_to(&promotion);

@@ -22,7 +22,6 @@ pub async fn shards_do_not_switch_while_a_slot_moves_and_keep_it_afterwards(opti
     }
     when_possible(&d, &format!("switchover {CLUSTER}-3")).await;
     goes_on(&d, &load, &SITES).await;
-    stranded_keys_show_until_the_remedy_reopens_their_slot(&d).await;
 
     let (source, target) = (primary(&d, 0).await, primary(&d, 1).await);
     d.redis.wait_whole(PATIENCE).await.unwrap();
@@ -52,54 +51,107 @@ pub async fn shards_do_not_switch_while_a_slot_moves_and_keep_it_afterwards(opti
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn alone_a_failover_in_a_move_needs_consent_and_the_remedy_finds_all_keys() {
-    let mut d = ShardedDeployment::start_serving(options()).await.unwrap();
-    let keys = fill(&d, 0).await;
-    move_half(&d, &keys).await;
-    let site = site_of(&d, 0).await;
+pub async fn alone_a_move_outlasts_the_primaries_at_both_ends(options: ShardedOptions) {
+    let mut d = ShardedDeployment::start_serving(options).await.unwrap();
+    let keys = [fill(&d, 0).await, fill(&d, 1).await, fill(&d, 2).await];
+    move_half(&d, &keys[0]).await;
+    a_giver_that_waits_names_its_receiver(&d, &keys[0]).await;
+
+    let giver = site_of(&d, 0).await;
     primary(&d, 0).await.kill().unwrap();
-    status_when(&d, 0, "the failover to wait", |status| status["blocked"]["code"] == "loss_over_budget")
-        .await;
-    when_possible(&d, &format!("failover {CLUSTER}-1 --allow-data-loss")).await;
-    d.redis.shards[0].at_mut(&site).unwrap().restart().await.unwrap();
-    // The stock repair would believe a former primary.
-    eventually("the former primary to follow", async || {
-        let info: String = d.redis.shards[0].at(&site).unwrap().query("INFO replication").await?;
-        anyhow::ensure!(info.contains("master_link_status:up"), "{info}");
+    eventually("the failover", async || {
+        anyhow::ensure!(site_of(&d, 0).await != giver);
         Ok(())
     })
     .await;
+    assert_eq!(readable(&d, &keys[0]).await.0, 0, "a moved key has read as missing");
+    all_become_readable(&d, &keys[0]).await;
+
+    // No probe sees the second move, and no standby hears that the third one has ended.
+    let (source, target) = (primary(&d, 0).await, primary(&d, 1).await);
+    let (source_id, target_id) = (id(source).await, id(target).await);
+    for (keys, moved) in [(&keys[1], KEYS / 2), (&keys[2], KEYS)] {
+        let slot = key_slot(&keys[0]);
+        set_slot(target, &format!("CLUSTER SETSLOT {slot} IMPORTING {source_id}")).await;
+        migrate(source, target, &keys[..moved]).await;
+        set_slot(target, &format!("CLUSTER SETSLOT {slot} STABLE")).await;
+        set_slot(source, &format!("CLUSTER SETSLOT {slot} STABLE")).await;
+    }
+    let receiver = site_of(&d, 1).await;
+    target.kill().unwrap();
+    set_slot(source, &format!("CLUSTER SETSLOT 2 NODE {target_id}")).await;
+    status_when(&d, 1, "the failover to wait", |status| status["blocked"]["code"] == "loss_over_budget")
+        .await;
+    when_possible(&d, &format!("failover {CLUSTER}-2 --allow-data-loss")).await;
+    all_become_readable(&d, &keys.concat()).await;
 
     let code = "slot_move_abandoned";
     let status = status_when(&d, 1, code, |status| command_for(status, code).is_some()).await;
-    let command = command_for(&status, code).unwrap();
     let login = RedisCluster::operator();
-    let line = format!("REDISCLI_AUTH={} {command} --user {}", login.password, login.username);
+    std::fs::write(d.cluster.dir().join("admin.password"), login.password).unwrap();
+    let line = format!("{} --user {}", command_for(&status, code).unwrap(), login.username);
     remedy::run_with(&d.cluster.cli(), d.cluster.dir(), &line).await.success().unwrap();
     status_when(&d, 1, "the finding to go", |status| finding(status, code).is_none()).await;
+    for (shard, site) in [giver, receiver].iter().enumerate() {
+        d.redis.shards[shard].at_mut(site).unwrap().restart().await.unwrap();
+    }
     d.wait_settled(PATIENCE).await.unwrap();
-    let (source, target) =
-        (found(primary(&d, 0).await, &keys).await, found(primary(&d, 1).await, &keys).await);
-    assert_eq!(source.or(target).unwrap(), KEYS);
+    d.redis.wait_whole(PATIENCE).await.unwrap();
+    for keys in &keys {
+        assert_eq!(found(primary(&d, 1).await, keys).await.unwrap(), KEYS);
+    }
 }
 
-/// The target forgets that it imports slot 0, as its successor would.
-async fn stranded_keys_show_until_the_remedy_reopens_their_slot(d: &ShardedDeployment) {
-    let (code, target) = ("keys_stranded", primary(d, 1).await);
-    // Redis 8 hides such keys from the probes.
-    if target.info_field("redis_version").await.unwrap().starts_with("8.") {
-        return;
+/// `MIGRATE` goes to a port that accepts the connection and never answers, until the test closes it.
+async fn a_giver_that_waits_names_its_receiver(d: &ShardedDeployment, keys: &[String]) {
+    let (source, site) = (primary(d, 0).await, site_of(d, 0).await);
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let words =
+        format!("MIGRATE 127.0.0.1 {} {} 0 60000", silent.local_addr().unwrap().port(), keys[KEYS - 1]);
+    let named = async {
+        let is_named = |finding: &Value| finding["detail"].to_string().contains(&format!("of {CLUSTER}-2"));
+        status_when(d, 0, "the wait to show", |status| finding(status, "no_writes").is_some_and(is_named))
+            .await;
+        drop(silent);
+    };
+    assert!(tokio::join!(source.query::<()>(&words), named).0.is_err());
+    d.wait_settled(PATIENCE).await.unwrap();
+    assert_eq!(site_of(d, 0).await, site);
+}
+
+/// How many of the keys a cluster client finds missing, and how many it reads. It may get errors for the others.
+async fn readable(d: &ShardedDeployment, keys: &[String]) -> (usize, usize) {
+    let (mut missing, mut read, port) = (0, 0, primary(d, 0).await.port().to_string());
+    for key in keys {
+        let answer = d
+            .redis
+            .redis_cli(&["-c", "-h", "127.0.0.1", "-p", &port, "EXISTS", key])
+            .await
+            .unwrap_or_default();
+        missing += usize::from(answer.trim() == "0");
+        read += usize::from(answer.trim() == "1");
     }
-    set_slot(target, "CLUSTER SETSLOT 0 STABLE").await;
-    let reopen = format!("CLUSTER SETSLOT 0 IMPORTING {}", id(primary(d, 0).await).await);
-    let remedy = format!("`{reopen}` to {}", target.name());
-    status_when(d, 1, code, |status| {
-        finding(status, code).is_some_and(|stranded| stranded["remedies"].to_string().contains(&remedy))
+    (missing, read)
+}
+
+async fn all_become_readable(d: &ShardedDeployment, keys: &[String]) {
+    eventually("all keys to be readable", async || {
+        let (missing, read) = readable(d, keys).await;
+        anyhow::ensure!(
+            read == keys.len(),
+            "{read} of {} keys are read, and {missing} are missing",
+            keys.len()
+        );
+        Ok(())
     })
     .await;
-    set_slot(target, &reopen).await;
-    status_when(d, 1, "the finding to go", |status| finding(status, code).is_none()).await;
+}
+
+async fn migrate(source: &RedisServer, target: &RedisServer, keys: &[String]) {
+    for key in keys {
+        let words = format!("MIGRATE 127.0.0.1 {} {key} 0 5000 REPLACE", target.port());
+        eventually("a key to move", || source.query::<()>(&words)).await;
+    }
 }
 
 /// Writes keys of a slot of the first shard.
@@ -118,10 +170,7 @@ async fn move_half(d: &ShardedDeployment, keys: &[String]) {
     // So far only a probe of the target can show the move.
     status_when(d, 1, "the import to show", |status| !status["shard"]["moves"][0].is_null()).await;
     set_slot(source, &format!("CLUSTER SETSLOT {slot} MIGRATING {}", id(target).await)).await;
-    for key in &keys[..KEYS / 2] {
-        let words = format!("MIGRATE 127.0.0.1 {} {key} 0 5000 REPLACE", target.port());
-        eventually("a key to move", || source.query::<()>(&words)).await;
-    }
+    migrate(source, target, &keys[..KEYS / 2]).await;
     for shard in [0, 1] {
         status_when(d, shard, "the move to show", |status| finding(status, "slots_moving").is_some()).await;
     }

@@ -47,5 +47,6 @@ on_each_server! {
     gossip::a_higher_epoch_and_a_takeover_by_hand_move_no_data,
     gossip::servers_return_without_their_data_or_their_nodes_conf,
     gossip::after_a_restart_of_everything_the_newest_data_leads,
+    slots::alone_a_move_outlasts_the_primaries_at_both_ends,
     slots::shards_do_not_switch_while_a_slot_moves_and_keep_it_afterwards,
 }

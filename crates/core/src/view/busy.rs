@@ -2,6 +2,7 @@
 
 use super::{Observation, Reach, View};
 use crate::{GroupName, MemberName, Moment};
+use std::time::Duration;
 
 /// The last report on a server that works on one command and answers no client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,6 +11,11 @@ pub struct BusyReport {
     pub since: Moment,
     /// When a node last saw the server work on the command.
     pub at: Moment,
+}
+
+impl BusyReport {
+    /// How long a primary that gives slots away may wait for their receiver. `redis-cli` lets `MIGRATE` wait a minute.
+    pub const MIGRATE_MAX: Duration = Duration::from_secs(70);
 }
 
 impl View {

@@ -1,11 +1,20 @@
 //! Which slots the servers of a Redis Cluster claim, and which claim has won.
 
-use super::{MemberStatus, ShardClaim, ShardStatus, View};
+use super::{MemberStatus, ShardClaim, ShardStatus, View, group_entries};
 use crate::{Group, GroupName, MemberName, Slots};
 
 impl ShardClaim {
     pub(crate) fn supersedes(&self, other: &ShardClaim) -> bool {
         self.at > other.at && self.status.config_epoch > other.status.config_epoch
+    }
+
+    /// Whether the process that has made the claim of the shard `name` still answers the leader as its primary.
+    pub(crate) fn is_serving(&self, name: &GroupName, view: &View) -> bool {
+        let seen = view.of(name, &self.member).find(|(node, ..)| *node == view.me);
+        let shard = seen.and_then(|(_, _, seen)| seen.status()?.condition.shard.as_deref());
+        // The servers of a shard that has given its last slot away follow the receiver.
+        self.status.primary_id.is_some()
+            || shard.is_some_and(|shard| shard.is_promoted && shard.primary_id.is_none())
     }
 }
 
@@ -32,6 +41,18 @@ pub(crate) fn slots_left(group: &Group, view: &View, own: &ShardClaim) -> Slots 
 /// Whether a member of the group has that id on the cluster bus.
 pub(crate) fn has_server(group: &Group, view: &View, id: &str) -> bool {
     last_answers(group, view).any(|shard| shard.id == id && !id.is_empty())
+}
+
+/// The shard of the group's Redis Cluster that has a server with that id. A standby may be the last one to name its primary.
+pub(crate) fn shard_of<'a>(group: &'a Group, view: &'a View, id: &str) -> Option<&'a GroupName> {
+    let find = |is: &dyn Fn(&ShardStatus) -> bool| {
+        other_claims(group, view).map(|(name, _)| name).chain([&group.spec.name]).find(|name| {
+            let seen = group_entries(&view.seen, name).flat_map(|(_, by_node)| by_node.values());
+            seen.filter_map(|seen| seen.last_answer()?.1.condition.shard.as_deref()).any(is)
+        })
+    };
+    find(&|server| server.id == id && !id.is_empty())
+        .or_else(|| find(&|server| server.primary_id.as_deref() == Some(id)))
 }
 
 /// The last answer of a member, also of one that is down.

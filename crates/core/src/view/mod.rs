@@ -47,9 +47,7 @@ pub use primacy_base::{ClusterStatus, OrphanExport, PartitionList, Reset};
 pub use rate::StreamRate;
 pub use reports::{AppliedRevision, GateReport, GateRequests, RemoteCopyReport, WitnessGrant, WitnessReport};
 pub use resources::Resources;
-pub use shard::{
-    MoveDirection, MoveMethod, ReplicationLogin, ShardClaim, ShardStatus, SlotMove, WrongSetting,
-};
+pub use shard::{ReplicationLogin, ShardClaim, ShardStatus, SlotOwner, WrongSetting};
 pub(crate) use transactions::Sighting;
 pub use transactions::{BoundaryWait, Listing};
 pub use turns::{TURN_COVERED, Turns};

@@ -1,7 +1,7 @@
 //! What a server reports of its Redis Cluster, and what the leader remembers of each shard.
 
 use super::{MemberRole, MemberStatus, Observation, View};
-use crate::{Group, GroupName, Moment, Slots};
+use crate::{Group, GroupName, MemberName, Moment, MoveDirection, SiteName, SlotMove, Slots};
 use std::sync::Arc;
 
 /// The place of a server in its Redis Cluster, by its own table.
@@ -19,6 +19,8 @@ pub struct ShardStatus {
     pub moves: Vec<SlotMove>,
     /// The slots that have any owner.
     pub assigned: Slots,
+    /// The other servers with slots. Only a primary reports them, and no node before version 0.6.0.
+    pub owners: Vec<SlotOwner>,
     /// How many servers it knows, with itself; 0 while it loads its data and has not shown its table.
     pub known_nodes: u32,
     /// Whether the server answers `CLUSTERDOWN`.
@@ -51,35 +53,13 @@ pub enum ReplicationLogin {
     Foreign,
 }
 
-/// Slots on their way between two shards.
+/// The slots that a table binds to one server.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct SlotMove {
-    /// The slots.
+pub struct SlotOwner {
+    /// The id of the server.
+    pub id: String,
+    /// Its slots.
     pub slots: Slots,
-    /// Seen from the server that reports.
-    pub direction: MoveDirection,
-    /// The id of the other server; empty if that is not reported.
-    pub peer_id: String,
-    /// How the keys travel.
-    pub method: MoveMethod,
-}
-
-/// Whether a shard gives slots away or receives them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum MoveDirection {
-    /// The shard gives the slots away.
-    Out,
-    /// The shard receives the slots.
-    In,
-}
-
-/// How the keys of a slot travel.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum MoveMethod {
-    /// A client sends `MIGRATE`, as `redis-cli --cluster` does.
-    Keys,
-    /// The atomic migration of Redis 8. It deletes the keys if its target is fenced.
-    UnsafeAtomic,
 }
 
 /// A setting that must change.
@@ -95,6 +75,9 @@ pub struct WrongSetting {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardClaim {
     pub(crate) cluster: GroupName,
+    /// The primary that has answered, and its site.
+    pub(crate) member: MemberName,
+    pub(crate) site: SiteName,
     pub(crate) at: Moment,
     pub(crate) status: Arc<ShardStatus>,
     /// The slots that this leader has seen the shard give away.
@@ -103,6 +86,8 @@ pub struct ShardClaim {
     pub(crate) known_since: Moment,
     /// When the shard's slots or its moves last changed.
     pub(crate) changed_at: Option<Moment>,
+    /// When the shard was last seen to import a slot or to have a new one.
+    pub(crate) received_at: Option<Moment>,
 }
 
 impl ShardStatus {
@@ -157,8 +142,8 @@ impl MemberStatus {
 impl View {
     /// Takes in an observation of the group's primary.
     pub(super) fn note_claim(&mut self, group: &Group, seen: &Observation) {
-        let (Some(shard), Some(primary), Some((at, answer))) =
-            (group.spec.shard(), &group.primary, seen.last_answer())
+        let (Some(shard), Some(primary), Some(member), Some((at, answer))) =
+            (group.spec.shard(), &group.primary, group.primary_member(), seen.last_answer())
         else {
             return;
         };
@@ -175,16 +160,26 @@ impl View {
         };
         let claim = self.claims.entry(group.spec.name.clone()).or_insert_with(|| ShardClaim {
             cluster: shard.cluster.clone(),
+            member: member.name.clone(),
+            site: member.site.clone(),
             at,
             status: status.clone(),
             released: Slots::default(),
             known_since: at,
             changed_at: None,
+            received_at: None,
         });
         if (&claim.status.slots, &claim.status.moves) != (&status.slots, &status.moves) {
             claim.changed_at = claim.changed_at.max(Some(at));
         }
         if at >= claim.at {
+            let has_more = || !status.slots.without(&claim.status.slots).is_empty();
+            if !status.imported().is_empty() || (claim.status.slots != status.slots && has_more()) {
+                claim.received_at = Some(at);
+            }
+            if claim.member != member.name {
+                (claim.member, claim.site) = (member.name.clone(), member.site.clone());
+            }
             if claim.status.slots != status.slots {
                 claim.released = claim.released.union(&claim.status.slots).without(&status.slots);
             }

@@ -34,6 +34,7 @@ mod restore;
 pub(crate) mod scene;
 mod shards;
 mod short_leases;
+mod slot_moves;
 mod stop_first;
 mod sync_standby;
 mod tail;

@@ -344,6 +344,7 @@ impl Scene {
             lost_time: None,
             loss_accepted: false,
             replaced: None,
+            slots: None,
             outcome: None,
             failure: None,
         })

@@ -1,4 +1,4 @@
-//! What differs in a shard of a Redis Cluster. The simulator has one shard, so the rules between shards are tested here.
+//! What differs in a shard of a Redis Cluster. `slot_moves.rs` has what a change of primary does about moving slots.
 
 use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, member, redis, replica_of};
@@ -7,23 +7,23 @@ use primacy_core::decide::detect;
 use primacy_core::report::run::{self, Runner};
 use primacy_core::state::apply::{Unlisted, check_groups};
 use primacy_core::state::findings::FindingKind;
-use primacy_core::view::{
-    Facts, MemberRole, MoveDirection, MoveMethod, ReplicationLogin, ShardStatus, SlotMove, WrongSetting,
-};
+use primacy_core::view::{Facts, MemberRole, ReplicationLogin, ShardStatus, SlotOwner, WrongSetting};
 use primacy_core::{
-    ActionKey, ActionVerb, Cause, Draft, FailoverMode, FencePolicy, GroupSpec, Loss, Moment, Phase, Proof,
-    RunKind, RunRequest, Shard, Slots, State, StepState,
+    ActionKey, ActionVerb, Cause, Draft, FailoverMode, FencePolicy, GroupSpec, Loss, Moment, MoveDirection,
+    MoveMethod, Phase, Proof, RunKind, RunRequest, Shard, SlotMove, Slots, State, StepState,
 };
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-fn slots(range: RangeInclusive<u16>) -> Slots {
+pub(super) const RESHARD: &str = "primacy reshard shop --password-file admin.password";
+
+pub(super) fn slots(range: RangeInclusive<u16>) -> Slots {
     Slots::from_iter([range])
 }
 
 /// `shop-1` has the slots up to 99, and `shop-2` the rest. Their primaries have last answered at `at`.
-fn cluster(at: Moment) -> Scene {
+pub(super) fn cluster(at: Moment) -> Scene {
     let mut scene = redis();
     for number in [2, 1] {
         scene.others = vec![scene.group.clone()];
@@ -36,7 +36,11 @@ fn cluster(at: Moment) -> Scene {
     scene
 }
 
-fn opens(direction: MoveDirection, peer_id: &str, method: MoveMethod) -> impl FnOnce(&mut ShardStatus) {
+pub(super) fn opens(
+    direction: MoveDirection,
+    peer_id: &str,
+    method: MoveMethod,
+) -> impl FnOnce(&mut ShardStatus) {
     move |status| {
         status.moves =
             vec![SlotMove { slots: slots(99..=99), direction, peer_id: peer_id.to_owned(), method }];
@@ -46,7 +50,12 @@ fn opens(direction: MoveDirection, peer_id: &str, method: MoveMethod) -> impl Fn
 impl Scene {
     fn table(&self, name: &str) -> ShardStatus {
         let (number, is_primary) = (self.group.spec.shard().unwrap().number, name == "east");
+        let other = SlotOwner {
+            id: format!("east-{}", 3 - number),
+            slots: slots(if number == 1 { 100..=16_383 } else { 0..=99 }),
+        };
         ShardStatus {
+            owners: is_primary.then_some(other).into_iter().collect(),
             id: format!("{name}-{number}"),
             primary_id: (!is_primary).then(|| format!("east-{number}")),
             slots: slots(if number == 1 { 0..=99 } else { 100..=16_383 }),
@@ -58,13 +67,13 @@ impl Scene {
         }
     }
 
-    fn reports(&mut self, name: &str, at: Moment, change: impl FnOnce(&mut ShardStatus)) {
+    pub(super) fn reports(&mut self, name: &str, at: Moment, change: impl FnOnce(&mut ShardStatus)) {
         let mut table = self.table(name);
         change(&mut table);
         self.answers(name, at, |status| status.condition.shard = Some(Arc::new(table)));
     }
 
-    fn other_primary_reports(&mut self, change: impl FnOnce(&mut ShardStatus)) {
+    pub(super) fn other_primary_reports(&mut self, change: impl FnOnce(&mut ShardStatus)) {
         std::mem::swap(&mut self.group, &mut self.others[0]);
         self.reports("east", NOW, change);
         std::mem::swap(&mut self.group, &mut self.others[0]);
@@ -89,11 +98,11 @@ impl Scene {
 }
 
 #[test]
-fn a_move_that_either_side_has_seen_stops_switchovers_and_needs_consent_for_a_failover() {
+fn a_move_that_either_side_has_seen_stops_switchovers_and_needs_consent_to_replace_the_receiver() {
     let signs: [fn(&mut Scene); 3] = [
-        |scene| scene.reports("east", NOW, opens(MoveDirection::Out, "east-2", MoveMethod::Keys)),
-        |scene| scene.other_primary_reports(opens(MoveDirection::In, "east-1", MoveMethod::Keys)),
-        |scene| scene.reports("east", NOW, |status| status.slots = slots(0..=98)),
+        |scene| scene.reports("east", NOW, opens(MoveDirection::In, "east-2", MoveMethod::Keys)),
+        |scene| scene.other_primary_reports(opens(MoveDirection::Out, "east-1", MoveMethod::Keys)),
+        |scene| scene.reports("east", NOW, |status| status.slots = slots(0..=100)),
     ];
     for sign in signs {
         let mut scene = cluster(NOW);
@@ -196,7 +205,7 @@ fn no_member_gets_a_copy_of_a_primary_that_gossip_has_emptied() {
 
 #[test]
 fn a_move_that_ended_after_the_last_answer_of_a_primary_leaves_its_standbys_candidates() {
-    for last in [97, 101] {
+    for (last, step) in [(97, "start east -> north"), (101, "block: failover would lose an unknown amount")] {
         let mut scene = cluster(ago(9_000));
         std::mem::swap(&mut scene.group, &mut scene.others[0]);
         for at in [ago(5_000), NOW] {
@@ -208,7 +217,7 @@ fn a_move_that_ended_after_the_last_answer_of_a_primary_leaves_its_standbys_cand
         scene.reports("north", NOW, |status| status.slots = slots(0..=last));
         scene.dead("east", ago(9_000));
         assert_eq!(detect::why_not(&scene.group, &member("north"), &scene.view, NOW), None);
-        assert!(scene.steps()[0].starts_with("block: failover would lose an unknown amount"));
+        assert!(scene.steps()[0].starts_with(step), "{:?}", scene.steps());
         assert!(!scene.assessed().has(FindingKind::SlotsUnmanaged));
     }
 }
@@ -253,7 +262,7 @@ fn the_assessment_names_moves_settings_and_versions() {
     for at in [ago(60_000), NOW] {
         scene.reports("east", at, opens(MoveDirection::Out, "east-2", MoveMethod::Keys));
     }
-    assert!(scene.findings(FindingKind::SlotMoveAbandoned)[0].ends_with("--cluster fix 10.0.0.1:6379"));
+    assert!(scene.findings(FindingKind::SlotMoveAbandoned)[0].ends_with(RESHARD));
     assert_eq!(scene.assessed().shard.unwrap().moves[0].peer, "shop-2".parse().ok());
     let kinds = [FindingKind::UnsafeMigration, FindingKind::ClusterSetting, FindingKind::UntestedVersion];
     assert_eq!(kinds.map(|kind| scene.assessed().has(kind)), [false; 3]);
@@ -266,28 +275,6 @@ fn the_assessment_names_moves_settings_and_versions() {
     });
     scene.dead("east", NOW);
     assert!(scene.findings(FindingKind::SlotsUnserved)[0].contains("First let shop-1 serve again"));
-    assert!(!scene.assessed().has(FindingKind::KeysMayBeStranded));
-    scene.taken_over(Phase::Settle);
-    scene.group.transition.as_mut().unwrap().lost = Loss::Unknown;
-    assert!(scene.assessed().has(FindingKind::KeysMayBeStranded));
-}
-
-#[test]
-fn a_move_is_abandoned_at_once_when_its_peer_is_no_longer_a_primary() {
-    let (mut scene, kind) = (cluster(NOW), FindingKind::SlotMoveAbandoned);
-    scene.reports("east", NOW, opens(MoveDirection::Out, "north-2", MoveMethod::Keys));
-    assert!(scene.findings(kind)[0].contains("SETSLOT 99 IMPORTING east-1` to the primary of shop-2"));
-    scene.other_primary_reports(opens(MoveDirection::In, "east-1", MoveMethod::Keys));
-    assert!(scene.findings(kind)[0].ends_with("--cluster fix 10.0.0.1:6379"));
-
-    let mut scene = cluster(NOW);
-    scene.other_primary_reports(|status| {
-        opens(MoveDirection::In, "unknown-to-this-leader", MoveMethod::Keys)(status);
-        status.assigned = Slots::all().without(&slots(99..=99));
-    });
-    std::mem::swap(&mut scene.group, &mut scene.others[0]);
-    assert!(scene.assessed().has(kind));
-    assert_eq!(scene.assessed().shard.unwrap().unserved, slots(99..=99));
 }
 
 #[test]
@@ -296,7 +283,8 @@ fn the_assessment_names_stranded_keys_and_users_that_may_migrate() {
     scene.reports("east", NOW, |status| {
         (status.stranded, status.migration_users) = (slots(100..=100), vec!["admin".to_owned()]);
     });
-    assert!(scene.findings(FindingKind::KeysStranded)[0].contains("SETSLOT 100 IMPORTING east-2` to east"));
+    assert!(scene.findings(FindingKind::KeysStranded)[0].ends_with(RESHARD));
+    assert!(scene.assessed().has(FindingKind::SlotsUnserved));
     assert!(scene.findings(FindingKind::MigrationAllowed)[0].contains("SETUSER admin -cluster|migration"));
 }
 

@@ -33,6 +33,7 @@ fn perform(action: &Action) -> String {
         | ActionKind::Mark { .. }
         | ActionKind::Tune { .. }
         | ActionKind::RaiseEpoch { .. }
+        | ActionKind::RepairSlots(_)
         | ActionKind::Follow { .. } => what,
     }
 }

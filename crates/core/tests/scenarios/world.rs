@@ -403,6 +403,7 @@ impl World {
             ActionKind::Mark { .. } => Ok(Outcome::Marked),
             ActionKind::Tune { .. } => Ok(Outcome::Tuned),
             ActionKind::RaiseEpoch { .. } => Ok(Outcome::EpochRaised),
+            ActionKind::RepairSlots(_) => Ok(Outcome::SlotsRepaired),
             ActionKind::Follow { primary, .. } => {
                 server.min_replicas = 1_000_000;
                 server.read_only = true;

@@ -3,8 +3,8 @@
 use super::{chosen, mirror, parsed};
 use crate::{WireError, v1};
 use primacy_core::report::assess::{MovingSlots, ShardAssessment};
-use primacy_core::view::{MoveDirection, MoveMethod, ReplicationLogin, ShardStatus, SlotMove, WrongSetting};
-use primacy_core::{Shard, Slots};
+use primacy_core::view::{ReplicationLogin, ShardStatus, SlotOwner, WrongSetting};
+use primacy_core::{MoveDirection, MoveMethod, Shard, SlotMove, SlotRecord, Slots};
 
 mirror!(ReplicationLogin { None, ForSource, ForOther, Foreign });
 mirror!(MoveMethod { Keys, UnsafeAtomic });
@@ -59,21 +59,52 @@ impl From<ShardAssessment> for v1::ShardAssessment {
     }
 }
 
-impl From<&ShardStatus> for v1::ShardStatus {
-    fn from(status: &ShardStatus) -> Self {
-        let moving = |one: &SlotMove| v1::SlotMove {
+impl From<&SlotMove> for v1::SlotMove {
+    fn from(one: &SlotMove) -> Self {
+        Self {
             slots: Some((&one.slots).into()),
             incoming: one.direction == MoveDirection::In,
             peer_id: one.peer_id.clone(),
             method: v1::MoveMethod::from(one.method).into(),
-        };
+        }
+    }
+}
+
+impl From<v1::SlotMove> for SlotMove {
+    fn from(one: v1::SlotMove) -> Self {
+        Self {
+            slots: one.slots.unwrap_or_default().into(),
+            direction: if one.incoming { MoveDirection::In } else { MoveDirection::Out },
+            peer_id: one.peer_id,
+            method: chosen::<v1::MoveMethod, _>(one.method, "method").unwrap_or(MoveMethod::Keys),
+        }
+    }
+}
+
+impl From<&SlotRecord> for v1::SlotRecord {
+    fn from(SlotRecord { slots, moves }: &SlotRecord) -> Self {
+        Self { slots: Some(slots.into()), moves: moves.iter().map(Into::into).collect() }
+    }
+}
+
+impl From<v1::SlotRecord> for SlotRecord {
+    fn from(v1::SlotRecord { slots, moves }: v1::SlotRecord) -> Self {
+        Self { slots: slots.unwrap_or_default().into(), moves: moves.into_iter().map(Into::into).collect() }
+    }
+}
+
+impl From<&ShardStatus> for v1::ShardStatus {
+    fn from(status: &ShardStatus) -> Self {
+        let owner =
+            |SlotOwner { id, slots }: &SlotOwner| v1::SlotOwner { id: id.clone(), slots: Some(slots.into()) };
         let setting = |WrongSetting { name, wanted }| v1::WrongSetting { name, wanted };
         Self {
             id: status.id.clone(),
             primary_id: status.primary_id.clone(),
             slots: Some((&status.slots).into()),
             config_epoch: status.config_epoch,
-            moves: status.moves.iter().map(moving).collect(),
+            moves: status.moves.iter().map(Into::into).collect(),
+            owners: status.owners.iter().map(owner).collect(),
             assigned: Some((&status.assigned).into()),
             known_nodes: status.known_nodes,
             is_down: status.is_down,
@@ -89,19 +120,15 @@ impl From<&ShardStatus> for v1::ShardStatus {
 
 impl From<v1::ShardStatus> for ShardStatus {
     fn from(status: v1::ShardStatus) -> Self {
-        let moving = |one: v1::SlotMove| SlotMove {
-            slots: one.slots.unwrap_or_default().into(),
-            direction: if one.incoming { MoveDirection::In } else { MoveDirection::Out },
-            peer_id: one.peer_id,
-            method: chosen::<v1::MoveMethod, _>(one.method, "method").unwrap_or(MoveMethod::Keys),
-        };
+        let owner = |v1::SlotOwner { id, slots }| SlotOwner { id, slots: slots.unwrap_or_default().into() };
         let setting = |v1::WrongSetting { name, wanted }| WrongSetting { name, wanted };
         Self {
             id: status.id,
             primary_id: status.primary_id,
             slots: status.slots.unwrap_or_default().into(),
             config_epoch: status.config_epoch,
-            moves: status.moves.into_iter().map(moving).collect(),
+            moves: status.moves.into_iter().map(Into::into).collect(),
+            owners: status.owners.into_iter().map(owner).collect(),
             assigned: status.assigned.unwrap_or_default().into(),
             known_nodes: status.known_nodes,
             is_down: status.is_down,

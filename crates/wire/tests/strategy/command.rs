@@ -8,13 +8,13 @@ prop_compose! {
             (group_name(), option::of((member_name(), epoch())), member_name(), cause(), any::<bool>()),
         (requested_by, reason, evidence, proof) in
             (option::of(text()), option::of(text()), vec(evidence(), 0..3), option::of(proof())),
-        replaced in option::of(lineage()),
+        (replaced, slots) in (option::of(lineage()), super::seen::slot_record()),
         (expected, to_run_id, end, rescue, lost, loss_accepted, detected_at, at) in
             (option::of(text()), option::of(text()), option::of(position()), node(), loss(), any::<bool>(), wall(), wall()),
     ) -> StartTransition {
         StartTransition {
             group, from, to, cause, planned, requested_by, reason, evidence, proof, expected, end, rescue, lost,
-            loss_accepted, detected_at, at, to_run_id, replaced, lost_time: lost_time(lost),
+            loss_accepted, detected_at, at, to_run_id, replaced, slots, lost_time: lost_time(lost),
         }
     }
 }

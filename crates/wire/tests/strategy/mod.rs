@@ -181,13 +181,13 @@ prop_compose! {
             (phase(), wall(), vec(phase_record(), 0..3), wall(), wall(), acknowledgements()),
         (closed_at, opened_at, lost, outcome, failure) in
             (option::of(wall()), option::of(wall()), loss(), option::of(outcome()), option::of(text())),
-        replaced in option::of(lineage()),
+        (replaced, slots) in (option::of(lineage()), seen::slot_record()),
         (rescue, rescued_bytes, orphaned_bytes, loss_accepted, to_run_id) in
             (node(), number(), option::of(number()), any::<bool>(), option::of(text())),
     ) -> Transition {
         Transition {
             aborted_transactions: to_run_id.clone().map(|id| vec![id]),
-            group, epoch, from, to, cause, planned, requested_by, reason, evidence, proof, expected, end, rescue, replaced,
+            group, epoch, from, to, cause, planned, requested_by, reason, evidence, proof, expected, end, rescue, replaced, slots,
             rescued_bytes, orphaned_bytes, phase, phase_since, phases, detected_at, started_at, closed_at, opened_at, lost, outcome,
             acknowledgements, failure, loss_accepted, to_run_id, lost_time: lost_time(lost), orphaned_partitions: orphaned_partitions(orphaned_bytes),
         }

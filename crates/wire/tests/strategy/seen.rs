@@ -4,10 +4,11 @@ use super::{access, epoch, number, obstacle, text};
 use primacy_core::view::{
     AppliedRevision, AttachedReplica, BootFence, Bypass, BypassKind, Condition, ConnectFailure, DataMark,
     EntranceReport, GateReport, GateRequests, LinkEnd, LocalFacts, LogAtStart, MemberRole, MemberStatus,
-    MoveDirection, MoveMethod, Observation, Persistence, Reach, ReplicationLogin, Resources, ShardStatus,
-    SlotMove, WitnessReport, WrongSetting,
+    Observation, Persistence, Reach, ReplicationLogin, Resources, ShardStatus, SlotOwner, WitnessReport,
+    WrongSetting,
 };
 use primacy_core::{Moment, Tuning};
+use primacy_core::{MoveDirection, MoveMethod, SlotMove, SlotRecord};
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
@@ -43,6 +44,21 @@ fn slots() -> impl Strategy<Value = primacy_core::Slots> {
     any::<[(u16, u16); 3]>().prop_map(|ranges| ranges.into_iter().map(|(first, last)| first..=last).collect())
 }
 
+fn slot_move() -> impl Strategy<Value = SlotMove> {
+    let method = proptest::sample::select(vec![MoveMethod::Keys, MoveMethod::UnsafeAtomic]);
+    let direction = proptest::sample::select(vec![MoveDirection::In, MoveDirection::Out]);
+    (slots(), direction, text(), method).prop_map(|(slots, direction, peer_id, method)| SlotMove {
+        slots,
+        direction,
+        peer_id,
+        method,
+    })
+}
+
+pub fn slot_record() -> impl Strategy<Value = Option<SlotRecord>> {
+    option::of((slots(), slot_move()).prop_map(|(slots, one)| SlotRecord { slots, moves: vec![one] })).boxed()
+}
+
 fn shard() -> impl Strategy<Value = ShardStatus> {
     let login = proptest::sample::select(vec![
         ReplicationLogin::None,
@@ -50,10 +66,6 @@ fn shard() -> impl Strategy<Value = ShardStatus> {
         ReplicationLogin::ForOther,
         ReplicationLogin::Foreign,
     ]);
-    let method = proptest::sample::select(vec![MoveMethod::Keys, MoveMethod::UnsafeAtomic]);
-    let direction = proptest::sample::select(vec![MoveDirection::In, MoveDirection::Out]);
-    let moving = (slots(), direction, text(), method)
-        .prop_map(|(slots, direction, peer_id, method)| SlotMove { slots, direction, peer_id, method });
     let setting = (text(), text()).prop_map(|(name, wanted)| WrongSetting { name, wanted });
     let parts = (
         text(),
@@ -61,7 +73,7 @@ fn shard() -> impl Strategy<Value = ShardStatus> {
         slots(),
         slots(),
         login,
-        moving,
+        slot_move(),
         setting,
         any::<(u64, u32, [bool; 3])>(),
     );
@@ -71,6 +83,7 @@ fn shard() -> impl Strategy<Value = ShardStatus> {
         ShardStatus {
             stranded: assigned.without(&slots),
             migration_users: vec![id.clone()],
+            owners: vec![SlotOwner { id: id.clone(), slots: slots.clone() }],
             id,
             primary_id,
             slots,

@@ -135,6 +135,7 @@ impl World {
             ActionKind::Mark { .. } => Ok(Outcome::Marked),
             ActionKind::Tune { .. } => Ok(Outcome::Tuned),
             ActionKind::RaiseEpoch { .. } => Ok(Outcome::EpochRaised),
+            ActionKind::RepairSlots(_) => Ok(Outcome::SlotsRepaired),
             ActionKind::RecoverTail { .. } => self.rescue(m),
             ActionKind::Kill { .. } => Err("no node is on its host"),
         }

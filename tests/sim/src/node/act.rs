@@ -132,7 +132,9 @@ impl World {
             // The modelled servers have no limit of memory.
             ActionKind::Tune { .. } => Control::Reach,
             ActionKind::RaiseEpoch { above } => Control::RaiseEpoch { above: above.0 },
-            ActionKind::Kill { .. } | ActionKind::RecoverTail { .. } => return None,
+            ActionKind::Kill { .. } | ActionKind::RecoverTail { .. } | ActionKind::RepairSlots(_) => {
+                return None;
+            }
         })
     }
 

@@ -8,8 +8,8 @@ use crate::defect::Defect;
 use crate::message::{Answer, Control};
 use crate::net::End;
 use crate::world::World;
-use primacy_core::Slots;
-use primacy_core::view::{MemberStatus, MoveDirection, MoveMethod, ReplicationLogin, ShardStatus, SlotMove};
+use primacy_core::view::{MemberStatus, ReplicationLogin, ShardStatus};
+use primacy_core::{MoveDirection, MoveMethod, SlotMove, Slots};
 use std::sync::Arc;
 
 const LAST_SLOT: u16 = 5_460;

@@ -32,7 +32,7 @@ pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) ->
     if let Some(why) = detect::kafka::why_unproven(group, to, view) {
         return would_block(&why, absent::any_standby(group, view, now, |standby| standby.priority > 0));
     }
-    if shards::slots_move(group, view) && !spec.max_loss().allows(estimate) {
+    if shards::is_loss_unknown_with_site(group, view) && !spec.max_loss().allows(crate::Estimate::UNKNOWN) {
         return would_block("its slots are moving", vec![Remedy::repair("finish the resharding")]);
     }
     let is_fenced = spec.has_fence_quorum();

@@ -32,7 +32,7 @@ pub(crate) fn gates_lose_nothing(
     let has_gates =
         group.is_fenced_by_gates() || group_entries(&view.gates, name).any(|(_, report)| report.has_gates());
     let all_held = group.spec.holds_replies() && (!primary.was_async || group.is_fenced_by_gates());
-    if !(all_held && has_gates && has_followed) || shards::slots_move(group, view) {
+    if !(all_held && has_gates && has_followed) || shards::is_loss_unknown(group, view) {
         return false;
     }
     let witness = view.witness(group);

@@ -15,7 +15,7 @@
 //! its rate is at least that of the previous primary, and at least its own average since it began to accept
 //! writes.
 //!
-//! The loss of a shard whose slots move is unknown: its stream does not show which keys its successor cannot serve.
+//! The loss of a shard that receives slots is unknown: keys of any age may be only there.
 
 use super::{busy, loss_time};
 use crate::decide::shards;
@@ -33,7 +33,8 @@ const BEGINS_FOR: Duration = Duration::from_secs(1);
 
 /// What the primary may have acknowledged in its last turn of the event loop and sent to no replica.
 pub fn residue(group: &Group, view: &View) -> Estimate {
-    let Some((_, last)) = view.last_of_primary(group).filter(|_| !shards::slots_move(group, view)) else {
+    let Some((_, last)) = view.last_of_primary(group).filter(|_| !shards::is_loss_unknown(group, view))
+    else {
         return Estimate::UNKNOWN;
     };
     Estimate { lost: Loss::AboutBytes(last_turn(group, view, last)), time: Some(last_turn_time()) }
@@ -47,7 +48,7 @@ pub(crate) fn last_turn_time() -> LossTime {
 /// The loss if a candidate takes over whose data reaches `reach_bytes`. The primary accepts writes until
 /// `end`.
 pub(crate) fn estimate(group: &Group, view: &View, reach_bytes: u64, end: Moment) -> Estimate {
-    if shards::slots_move(group, view) {
+    if shards::is_loss_unknown(group, view) {
         return Estimate::UNKNOWN;
     }
     let time = loss_time::of(group, view, reach_bytes, end, TURN);

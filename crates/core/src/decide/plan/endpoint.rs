@@ -151,6 +151,7 @@ pub(crate) fn start(
         lost_time: None,
         loss_accepted: origin.loss_accepted,
         replaced: None,
+        slots: None,
         detected_at: c.view.failed_at(c.group, c.wall.before(c.now.since(since))),
         at: c.wall,
     }

@@ -3,6 +3,7 @@
 
 use super::Context;
 use crate::Durability;
+use crate::decide::shards;
 use crate::view::group_entries;
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ pub(super) fn is_idle(c: &Context<'_>) -> bool {
         && group.spec.durability() != Durability::Site
         && !group.spec.has_sync_standby()
         && c.waits.borrow().is_none()
+        && !shards::slots_move(group, view)
         && view.is_idle(group, c.now)
         && group_entries(&view.unattached, name).next().is_none()
         && group_entries(&view.failures, name).all(|(_, failure)| c.now.since(failure.at) > PLAN_EVERY)

@@ -1,23 +1,33 @@
 //! Slots that move between shards. While they do, the stream of one shard does not show what a failover loses.
 
-use super::{has_server, last_answers, slots_left};
-use crate::view::claims::other_claims;
-use crate::view::{MoveDirection, ShardClaim, SlotMove, View};
-use crate::{Group, Loss, Slots, State, Transition};
+use super::{last_answers, slots_left};
+use crate::view::claims::{other_claims, shard_of};
+use crate::view::{ShardClaim, View};
+use crate::{Group, GroupName, Loss, MoveDirection, SlotMove, SlotRecord, Slots, Transition};
 use std::time::Duration;
 
 /// A resharding opens one slot after the other, and probes see few of them. So a shard's slots count as moving for this
 /// long after each change. By then its standbys have the keys, and know the new owner.
-const SETTLES_AFTER: Duration = Duration::from_secs(2);
+pub(super) const SETTLES_AFTER: Duration = Duration::from_secs(2);
 
-/// What a failover leaves behind while slots move. If both sides are replaced, no server knows of the move any more.
-pub(crate) const STRANDED_KEYS: &str = "slots were moving, so after the failover some keys may read as missing until \
-    the move is reopened; first note the moving slots that the status shows";
+/// Why the loss of a failover is unknown while slots move.
+pub(crate) const KEYS_ON_THEIR_WAY: &str = "slots were moving, so the old primary may be the only server with the keys that \
+    have moved last";
 
 impl ShardClaim {
     /// Whether the shard's slots or its moves had changed just before this answer.
     pub(crate) fn is_changing(&self) -> bool {
         self.changed_at.is_some_and(|changed| self.at.since(changed) < SETTLES_AFTER)
+    }
+
+    /// Whether the shard had received keys or slots just before this answer.
+    pub(super) fn receives(&self) -> bool {
+        self.received_at.is_some_and(|received| self.at.since(received) < SETTLES_AFTER)
+    }
+
+    /// For how long this leader has seen the same slots and moves.
+    pub(crate) fn unchanged_for(&self) -> Duration {
+        self.at.since(self.changed_at.map_or(self.known_since, |at| at.max(self.known_since)))
     }
 }
 
@@ -45,7 +55,8 @@ pub(crate) fn moves<'a>(group: &'a Group, view: &'a View) -> Vec<ReportedMove<'a
         }
     }
     for (_, claim) in other_claims(group, view) {
-        for reported in claim.status.moves.iter().filter(|one| has_server(group, view, &one.peer_id)) {
+        let is_other_end = |one: &&SlotMove| shard_of(group, view, &one.peer_id) == Some(&group.spec.name);
+        for reported in claim.status.moves.iter().filter(is_other_end) {
             let direction = match reported.direction {
                 MoveDirection::Out => MoveDirection::In,
                 MoveDirection::In => MoveDirection::Out,
@@ -58,32 +69,48 @@ pub(crate) fn moves<'a>(group: &'a Group, view: &'a View) -> Vec<ReportedMove<'a
     found
 }
 
-/// Whether the server that a move names is no longer the primary of its shard. No resharding ends such a move.
-pub(crate) fn has_lost_peer(state: &State, view: &View, one: &ReportedMove<'_>) -> bool {
-    let SlotMove { slots, direction, peer_id, .. } = one.reported;
-    let claims = || {
-        state
-            .shards_of(&one.claim.cluster)
-            .filter_map(move |shard| Some((shard, &view.claims.get(&shard.spec.name)?.status)))
-    };
-    claims().all(|(_, primary)| primary.id != *peer_id)
-        && claims().any(|(shard, primary)| {
-            // A new leader may have no answer of the former primary.
-            let is_source = *direction == MoveDirection::In && !primary.slots.common(slots).is_empty();
-            primary.id != one.claim.status.id && (is_source || has_server(shard, view, peer_id))
-        })
-}
-
 /// Whether slots of the shard move, or did so when its primary last answered.
 pub(crate) fn slots_move(group: &Group, view: &View) -> bool {
     let is_unsettled = |own: &ShardClaim| {
-        let received = released_by_others(group, view, own);
         own.is_changing()
             || slots_left(group, view, own) != own.status.slots
-            || (!received.is_empty()
-                && last_answers(group, view).any(|member| !member.slots.common(&received).is_empty()))
+            || has_unseen_slots(group, view, own)
     };
-    view.claims.get(&group.spec.name).is_some_and(is_unsettled) || !moves(group, view).is_empty()
+    view.claims.get(&group.spec.name).is_some_and(is_unsettled)
+        || !moves(group, view).is_empty()
+        || remembered(group, view).is_some()
+}
+
+/// The shard for which a primary that answers no client probably waits in `MIGRATE`.
+pub(crate) fn awaited_receiver<'a>(group: &'a Group, view: &'a View) -> Option<&'a GroupName> {
+    let outgoing = moves(group, view).into_iter().find(|one| one.direction == MoveDirection::Out);
+    // The last probes may have come between two slots.
+    let gives = view.claims.get(&group.spec.name).is_some_and(|own| own.is_changing() && !own.receives());
+    let receiver =
+        || other_claims(group, view).find(|(_, other)| gives && other.receives()).map(|(name, _)| name);
+    outgoing.and_then(|one| shard_of(group, view, one.peer_id)).or_else(receiver)
+}
+
+/// What the transition that replaces the primary has recorded. Nodes that have restarted since a rollback know no more.
+pub(super) fn remembered<'a>(group: &'a Group, view: &View) -> Option<&'a SlotRecord> {
+    let primary = group.primary.as_ref()?;
+    let last = group.newest_first().next().filter(|t| t.epoch > primary.epoch)?;
+    last.slots.as_ref().filter(|_| last.outcome.is_none() || !view.claims.contains_key(&group.spec.name))
+}
+
+/// Whether the shard has got slots after the last answer of its primary, as a standby or the giver shows.
+pub(super) fn has_unseen_slots(group: &Group, view: &View, own: &ShardClaim) -> bool {
+    let released = released_by_others(group, view, own);
+    let is_named = |other: &ShardClaim| {
+        other
+            .status
+            .owners
+            .iter()
+            .any(|owner| owner.id == own.status.id && !owner.slots.common(&released).is_empty())
+    };
+    !released.is_empty()
+        && (last_answers(group, view).any(|member| !member.slots.common(&released).is_empty())
+            || other_claims(group, view).any(|(_, other)| is_named(other)))
 }
 
 /// Whether the transition may have interrupted a move of slots. The stream does not show what that has cost.

@@ -129,7 +129,8 @@ pub(crate) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
         Health::Dead | Health::Silent | Health::Restarted | Health::Demoted => {
             down(&format!("is {}", verdict.health.word()), Certainty::Proven)
         }
-        Health::Busy => down("works on one command", Certainty::Suspected),
+        Health::Busy => waits_for_receiver(facts, group, primary, since)
+            .unwrap_or_else(|| down("works on one command", Certainty::Suspected)),
         Health::Suspected if is_seen_by_quorum(group, primary, view, now, |status| status.is_none()) => {
             down("does not answer", Certainty::Suspected)
         }
@@ -140,6 +141,29 @@ pub(crate) fn writes(facts: &Facts<'_>, group: &Group) -> Writes {
         Health::Suspected | Health::Unseen => Writes::Unknown,
         Health::Up => refusal(facts, group, primary).unwrap_or_else(|| through_gates(facts, group)),
     }
+}
+
+/// A primary answers no client while it waits in `MIGRATE`, for a large key or for a receiver that is lost.
+fn waits_for_receiver(
+    facts: &Facts<'_>,
+    group: &Group,
+    primary: &MemberName,
+    since: Option<WallTime>,
+) -> Option<Writes> {
+    let receiver = facts.state.groups.get(shards::awaited_receiver(group, facts.view)?)?;
+    let name = &receiver.spec.name;
+    // The receiver may have a new primary by now.
+    let target = receiver
+        .transition
+        .iter()
+        .chain(receiver.history.back())
+        .find(|t| t.slots.is_some() && since.is_some_and(|since| t.started_at >= since));
+    let target = target.and_then(|t| t.from.as_ref()).unwrap_or(&receiver.primary.as_ref()?.member);
+    let reason = format!("{primary} waits in MIGRATE for {} of {name}", receiver.spec.locate(target));
+    let remedy = Remedy::repair(
+        "wait until the keys have moved or MIGRATE gives up, which takes a minute with redis-cli",
+    );
+    Some(Writes::fail(reason, vec![remedy], since, Certainty::Suspected))
 }
 
 /// The outage of a transition goes on while the gates hold all acknowledgements.

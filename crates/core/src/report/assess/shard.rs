@@ -2,15 +2,13 @@
 
 use super::differences::member_host;
 use crate::decide::shards::{self, ReportedMove};
-use crate::state::findings::{Finding, FindingKind, Remedy, shell_word};
-use crate::view::{Facts, MoveDirection, MoveMethod, ReplicationLogin, ShardClaim, ShardStatus};
-use crate::{Group, GroupName, Loss, MemberSpec, Phase, Slots, Transition};
+use crate::state::findings::{Finding, FindingKind, Remedy};
+use crate::view::{Facts, ReplicationLogin, ShardClaim, ShardStatus};
+use crate::{Group, GroupName, MemberSpec, MoveDirection, MoveMethod, Slots, Transition};
 use std::time::Duration;
 
 /// A slot that stays open for this long has probably lost the client that moved it.
 const ABANDONED_AFTER: Duration = Duration::from_mins(1);
-/// Redis 8 hides stranded keys from the probes, so a warning follows each unknown loss. It ends after this time.
-const STRANDED_SHOWN: Duration = Duration::from_hours(24);
 
 /// The slots of one shard, and those of its Redis Cluster that no shard has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,7 +17,7 @@ pub struct ShardAssessment {
     pub slots: Option<Slots>,
     /// The slots that it gives away or receives now.
     pub moves: Vec<MovingSlots>,
-    /// The slots of the Redis Cluster that have no owner, or one that is fenced for good or unknown to their receiver.
+    /// The slots of the Redis Cluster of which clients cannot reach some keys, although their shard serves or there is none.
     pub unserved: Slots,
     /// The slots that belong to a server in no group.
     pub unmanaged: Slots,
@@ -50,17 +48,23 @@ pub(super) fn assess(facts: &Facts<'_>, group: &Group) -> (Option<ShardAssessmen
             .map(|peer| peer.spec.name.clone()),
     };
     let (unserved, unmanaged) = unclaimed(facts, cluster);
+    let of_all = |of: fn(&Facts<'_>, &Group) -> Slots| {
+        state.shards_of(cluster).fold(Slots::default(), |all, shard| all.union(&of(facts, shard)))
+    };
+    let broken = of_all(broken_slots);
     let assessment = ShardAssessment {
         slots: view.claims.get(&group.spec.name).map(|claim| shards::slots_left(group, view, claim)),
         moves: moves.iter().map(moving).collect(),
-        unserved: unserved.union(&refused_by_receiver(facts, cluster)),
+        unserved: unserved.union(&broken).union(&of_all(stranded_slots)),
         unmanaged,
     };
     let mut findings = slot_coverage_findings(facts, cluster, &assessment);
-    findings.extend(shards::slots_move(group, view).then(|| moving_slots_finding(facts, cluster, &moves)));
+    findings.extend(
+        shards::slots_move(group, view).then(|| moving_slots_finding(facts, cluster, group, &moves, &broken)),
+    );
     findings.extend(group.spec.members.iter().flat_map(|member| member_findings(facts, group, member)));
     findings.extend(stranded_slots_finding(facts, cluster, group));
-    findings.extend(transition_findings(facts, group));
+    findings.extend(open_takeover_finding(facts, group));
     (Some(assessment), findings)
 }
 
@@ -91,29 +95,46 @@ fn unclaimed(&Facts { state, view, now, .. }: &Facts<'_>, cluster: &GroupName) -
         return (rest.without(&owned), Slots::default());
     }
     let members = state.shards_of(cluster).flat_map(|shard| shards::last_answers(shard, view));
+    let is_former_primary = |id: &str| {
+        let serves = |shard: &Group| {
+            view.serves(shard, now)
+                && view.claims.get(&shard.spec.name).is_some_and(|claim| claim.status.id == id)
+        };
+        state.shards_of(cluster).any(|shard| shards::has_server(shard, view, id) && !serves(shard))
+    };
+    let named = known().flat_map(|status| &status.owners).filter(|owner| is_former_primary(&owner.id));
     let at_members: Slots = members
         .filter(|status| status.primary_id.is_none())
         .flat_map(|status| status.slots.ranges())
+        .chain(named.flat_map(|owner| owner.slots.ranges()))
         .collect();
     let assigned: Slots = known().flat_map(|status| status.assigned.ranges()).collect();
     let unmanaged = owned.common(&assigned).without(&at_members);
     (rest.without(&unmanaged), unmanaged)
 }
 
-/// The last claims of all shards.
-fn primaries<'a>(&Facts { state, view, .. }: &Facts<'a>, cluster: &GroupName) -> Vec<&'a ShardStatus> {
-    state
-        .shards_of(cluster)
-        .filter_map(|shard| view.claims.get(&shard.spec.name))
-        .map(|claim| &*claim.status)
-        .collect()
+/// The slots on their way to this shard for which clients are sent to the wrong server.
+fn broken_slots(facts: &Facts<'_>, receiver: &Group) -> Slots {
+    let broken = shards::broken_moves(receiver, facts.view);
+    let broken: Slots = broken.iter().flat_map(|one| one.slots.ranges()).collect();
+    // A giver may still name a move that has ended.
+    facts
+        .view
+        .claims
+        .get(&receiver.spec.name)
+        .map(|own| broken.without(&own.status.slots))
+        .unwrap_or_default()
 }
 
-/// Redis 7.0 learns no new owner of a slot that it imports, and then answers `CLUSTERDOWN` for the keys that it has got.
-fn refused_by_receiver(facts: &Facts<'_>, cluster: &GroupName) -> Slots {
-    primaries(facts, cluster)
-        .into_iter()
-        .fold(Slots::default(), |all, status| all.union(&status.imported().without(&status.assigned)))
+/// Each node searches at its own pace, so the report of any one counts.
+fn stranded_slots(facts: &Facts<'_>, group: &Group) -> Slots {
+    let seen = group
+        .primary
+        .iter()
+        .flat_map(|primary| facts.view.current(&group.spec.name, &primary.member, facts.now));
+    seen.filter_map(|(_, _, seen)| seen.status()?.condition.shard.as_deref())
+        .flat_map(|status| status.stranded.ranges())
+        .collect()
 }
 
 fn slot_coverage_findings(
@@ -122,12 +143,14 @@ fn slot_coverage_findings(
     ShardAssessment { unserved, unmanaged, .. }: &ShardAssessment,
 ) -> Vec<Finding> {
     let unserved = (!unserved.is_empty()).then(|| {
-        let detail =
-            format!("Some keys cannot be read or written: no shard of {cluster} serves {}", unserved.words());
-        Finding::new(FindingKind::SlotsUnserved, detail).remedies(fix(
+        let detail = format!(
+            "Some keys cannot be read or written: no shard of {cluster} serves all keys of {}",
+            unserved.words()
+        );
+        Finding::new(FindingKind::SlotsUnserved, detail).remedy(fix(
             facts,
             cluster,
-            "give each slot to the shard that has its keys",
+            "bring the keys of each slot to its owner",
         ))
     });
     let unmanaged = (!unmanaged.is_empty()).then(|| {
@@ -142,8 +165,18 @@ fn slot_coverage_findings(
     unserved.into_iter().chain(unmanaged).collect()
 }
 
-fn moving_slots_finding(facts: &Facts<'_>, cluster: &GroupName, moves: &[ReportedMove<'_>]) -> Finding {
-    const LIMITS: &str = "Keys that move can be lost in a fault, the shard does not switch over, and the loss of a failover is unknown";
+fn moving_slots_finding(
+    facts: &Facts<'_>,
+    cluster: &GroupName,
+    group: &Group,
+    moves: &[ReportedMove<'_>],
+    broken: &Slots,
+) -> Finding {
+    let limits = if shards::is_loss_unknown(group, facts.view) {
+        "The shard does not switch over, and the loss of a failover is unknown"
+    } else {
+        "The shard does not switch over"
+    };
     let slots = |is: &dyn Fn(&ReportedMove<'_>) -> bool| {
         let slots: Slots =
             moves.iter().filter(|one| is(one)).flat_map(|one| one.reported.slots.ranges()).collect();
@@ -154,141 +187,94 @@ fn moving_slots_finding(facts: &Facts<'_>, cluster: &GroupName, moves: &[Reporte
             "Keys can be lost: CLUSTER MIGRATION moves {slots}, and deletes the keys if its target lacks a standby for a moment"
         );
         let remedy =
-            "send CLUSTER MIGRATION CANCEL ALL to both primaries, and reshard with redis-cli --cluster";
+            "send CLUSTER MIGRATION CANCEL ALL to both primaries, and move the slots with `primacy reshard`";
         return Finding::new(FindingKind::UnsafeMigration, detail).remedy(Remedy::repair(remedy));
     }
-    if let Some(slots) = slots(&|one| shards::has_lost_peer(facts.state, facts.view, one)) {
+    let finish = || fix(facts, cluster, "unless a resharding still runs, finish the move");
+    if let Some(slots) = slots(&|one| !one.reported.slots.common(broken).is_empty()) {
         let detail = format!(
-            "Keys that have moved may read as missing: a change of primary has interrupted the move of {slots}"
+            "Keys that have moved cannot be reached until the leader has opened the move of {slots} at both ends"
         );
-        return Finding::new(FindingKind::SlotMoveAbandoned, detail).remedies(fix(
-            facts,
-            cluster,
-            "end the move",
-        ));
+        return Finding::new(FindingKind::SlotMoveAbandoned, detail).remedy(finish());
+    }
+    let interrupted: Slots = facts
+        .state
+        .shards_of(cluster)
+        .filter_map(|shard| shard.promotion()?.slots.as_ref())
+        .flat_map(|record| &record.moves)
+        .flat_map(|one| one.slots.ranges())
+        .collect();
+    if let Some(slots) = slots(&|one| !one.reported.slots.common(&interrupted).is_empty()) {
+        let detail =
+            format!("{limits}. A change of primary has interrupted the move of {slots}, which stays open");
+        return Finding::new(FindingKind::SlotMoveAbandoned, detail).remedy(finish());
     }
     if let Some(slots) = slots(&is_abandoned) {
         return Finding::new(
             FindingKind::SlotMoveAbandoned,
-            format!("{LIMITS}. The move of {slots} has not ended for over a minute"),
+            format!("{limits}. The move of {slots} has not ended for over a minute"),
         )
-        .remedies(fix(facts, cluster, "unless a resharding still runs, finish the move"));
+        .remedy(finish());
     }
     let slots = slots(&|_| true).unwrap_or_else(|| "slots".to_owned());
-    let detail = format!("{LIMITS}. This lasts while a resharding moves {slots}");
+    let detail = format!("{limits}. This lasts while a resharding moves {slots}");
     Finding::new(FindingKind::SlotsMoving, detail)
 }
 
-/// Each node searches at its own pace, so the report of any one counts.
 fn stranded_slots_finding(facts: &Facts<'_>, cluster: &GroupName, group: &Group) -> Option<Finding> {
-    let name = &group.primary_member()?.name;
-    let stranded: Slots = facts
-        .view
-        .current(&group.spec.name, name, facts.now)
-        .filter_map(|(_, _, seen)| seen.status()?.condition.shard.as_deref())
-        .flat_map(|status| status.stranded.ranges())
-        .collect();
-    let slot = *stranded.ranges().next()?.start();
-    let owner = primaries(facts, cluster).into_iter().find(|status| status.slots.contains(slot));
-    let owner = owner.map_or("OWNER-ID", |status| status.id.as_str());
-    let detail = format!(
-        "Some keys read as missing: {name} has keys of {}, which it does not serve",
-        stranded.words()
-    );
-    let receiver = format!("{name} on {}", member_host(group, name));
-    Some(Finding::new(FindingKind::KeysStranded, detail).about(name).remedy(reopen(slot, owner, &receiver)))
-}
-
-fn reopen(slot: u16, owner_id: &str, receiver: &str) -> Remedy {
-    Remedy::repair(format!(
-        "send `CLUSTER SETSLOT {slot} IMPORTING {owner_id}` to {receiver}; then, while all shards serve, run redis-cli --cluster fix"
-    ))
-}
-
-/// What must precede the stock repair of an open slot. Redis 8 hides the keys of a slot that it does not import, so the
-/// repair would close the slot without them.
-fn before_fix(facts: &Facts<'_>, cluster: &GroupName) -> Option<Remedy> {
-    let all = primaries(facts, cluster);
-    all.iter().find_map(|source| {
-        let mut outgoing = source
-            .moves
-            .iter()
-            .filter(|one| one.direction == MoveDirection::Out && one.method == MoveMethod::Keys);
-        let one = outgoing.find(|one| {
-            all.iter().all(|other| other.id != one.peer_id && other.imported().common(&one.slots).is_empty())
-        })?;
-        let peer =
-            facts.state.shards_of(cluster).find(|peer| shards::has_server(peer, facts.view, &one.peer_id));
-        let host =
-            peer.and_then(Group::primary_member).map(|primary| format!(" on {}", primary.address.host));
-        let peer = peer.map_or("the receiving shard", |peer| peer.spec.name.as_str());
-        let slot = *one.slots.ranges().next()?.start();
-        Some(reopen(slot, &source.id, &format!("the primary of {peer}{}", host.unwrap_or_default())))
+    let (name, stranded) = (&group.primary_member()?.name, stranded_slots(facts, group));
+    (!stranded.is_empty()).then(|| {
+        let detail = format!(
+            "Some keys may read as missing: {name} on {} has keys of {}, which it does not serve",
+            member_host(group, name),
+            stranded.words()
+        );
+        Finding::new(FindingKind::KeysStranded, detail).about(name).remedy(fix(
+            facts,
+            cluster,
+            "send them to their owner",
+        ))
     })
 }
 
-fn transition_findings(&Facts { view, now, wall, .. }: &Facts<'_>, group: &Group) -> Vec<Finding> {
-    let open = shards::open_takeover(group, view, now).map(|Transition { to, .. }| {
-        let detail = format!(
-            "If slots move before {to} is back, its return deletes their keys and those of the shard. \
-             It may have taken over before a rollback"
-        );
-        Finding::new(FindingKind::TakeoverOpen, detail).about(to).remedy(Remedy::repair(format!(
-            "do not reshard until {to} is back, or delete its nodes.conf on {} before its start",
-            member_host(group, to)
-        )))
-    });
-    // The log does not say why a loss was unknown.
-    let mut recent = group.newest_first().take_while(|t| wall.since(t.started_at) < STRANDED_SHOWN);
-    let blind = recent.find(|t| {
-        t.phase == Phase::Settle
-            && t.lost == Loss::Unknown
-            && t.from.as_ref().is_some_and(|from| *from != t.to)
-    });
-    let stranded = blind.map(|t| {
-        let detail = format!("If slots were moving, keys may lie at a shard that does not serve them. \
-             The failover on {} had an unknown loss", t.started_at);
-        let remedy = "while all shards serve, and before a server restarts, send CLUSTER SETSLOT SLOT IMPORTING OWNER-ID \
-            for each such slot to the primary that was receiving it, then run redis-cli --cluster fix; if only former primaries are unreachable, add the option that it asks for";
-        Finding::new(FindingKind::KeysMayBeStranded, detail).remedy(Remedy::repair(remedy))
-    });
-    open.into_iter().chain(stranded).collect()
+fn open_takeover_finding(&Facts { view, now, .. }: &Facts<'_>, group: &Group) -> Option<Finding> {
+    let Transition { to, .. } = shards::open_takeover(group, view, now)?;
+    let detail = format!(
+        "If slots move before {to} is back, its return deletes their keys and those of the shard. \
+         It may have taken over before a rollback"
+    );
+    Some(Finding::new(FindingKind::TakeoverOpen, detail).about(to).remedy(Remedy::repair(format!(
+        "do not reshard until {to} is back, or delete its nodes.conf on {} before its start",
+        member_host(group, to)
+    ))))
 }
 
 fn is_abandoned(ReportedMove { claim, reported, .. }: &ReportedMove<'_>) -> bool {
-    let since = claim.changed_at.map_or(claim.known_since, |at| at.max(claim.known_since));
-    reported.method == MoveMethod::Keys && claim.at.since(since) >= ABANDONED_AFTER
+    reported.method == MoveMethod::Keys && claim.unchanged_for() >= ABANDONED_AFTER
 }
 
-/// The stock tool's repair. It believes a restarted primary, and would give away a slot whose keys only the standbys have.
-fn fix(facts: &Facts<'_>, cluster: &GroupName, purpose: &str) -> Option<Remedy> {
+/// The command that ends open moves and sends stranded keys to their owner, or what must come before it.
+fn fix(facts: &Facts<'_>, cluster: &GroupName, purpose: &str) -> Remedy {
     let Facts { state, view, now, .. } = *facts;
     if let Some(emptied) = state.shards_of(cluster).find(|shard| shards::was_emptied(shard, view)) {
-        return Some(Remedy::repair(format!(
+        return Remedy::repair(format!(
             "save the data of the other members of {}, then fail over to the one that has the keys: gossip has taken the slots and the keys of its primary",
             emptied.spec.name
-        )));
+        ));
     }
-    let mut with_slots =
-        state.shards_of(cluster).filter(|shard| !shards::is_dissolved(shard, view)).peekable();
-    let first = *with_slots.peek()?;
-    if let Some(down) = with_slots.find(|shard| !view.serves(shard, now)) {
-        return Some(Remedy::repair(format!(
+    let mut with_slots = state.shards_of(cluster).filter(|shard| !shards::is_dissolved(shard, view));
+    match with_slots.find(|shard| !view.serves(shard, now)) {
+        Some(down) => Remedy::repair(format!(
             "first let {0} serve again, as `primacy status {0}` shows",
             down.spec.name
-        )));
-    }
-    if let Some(step) = before_fix(facts, cluster) {
-        return Some(step);
-    }
-    let primary = first.primary_member()?;
-    let tls = if primary.address.tls { " --tls" } else { "" };
-    Some(Remedy::Run {
-        purpose: format!(
-            "{purpose}, with --user and REDISCLI_AUTH of a user who may reshard (if only former primaries are unreachable, add the option that it asks for)"
+        )),
+        None => Remedy::run(
+            format!(
+                "{purpose}, on the host of a node, with the password of the Redis user admin in that file"
+            ),
+            format!("reshard {cluster} --password-file admin.password"),
         ),
-        command: format!("redis-cli{tls} --cluster fix {}", shell_word(&primary.address.authority())),
-    })
+    }
 }
 
 fn migration_users_finding(member: &str, shard: &ShardStatus) -> Option<Finding> {

@@ -104,7 +104,7 @@ impl Service {
             (Some(primary), Some(BlockReason::NoCandidate { .. } | BlockReason::LossOverBudget { .. })) => {
                 let health = detect::verdict(group, &primary.member, facts.view, facts.now).health;
                 let moving =
-                    if shards::slots_move(group, facts.view) { ", its slots were moving" } else { "" };
+                    if shards::is_loss_unknown(group, facts.view) { ", its slots were moving" } else { "" };
                 format!("the primary {} is {}{moving}, and {}", primary.member, health.word(), cause.reason)
             }
             _ => cause.reason,

@@ -145,8 +145,9 @@ impl Outlook {
         let links: Vec<_> =
             standbys.map(|standby| link(facts, group, primary, standby, times, trends)).collect();
         let remote = links.iter().filter(|link| link.site != primary.site).filter_map(|link| link.at_risk);
-        let is_held =
-            spec.holds_every_write() && !group.primary.as_ref()?.degraded && !shards::slots_move(group, view);
+        let is_held = spec.holds_every_write()
+            && !group.primary.as_ref()?.degraded
+            && !shards::is_loss_unknown_with_site(group, view);
         let is_proven = links.iter().any(|link| sync_standby::proof(group, &link.member, view).is_some());
         let is_covered = view.copy_node(group).is_some_and(|(_, copy)| copy.covers);
         let at_risk = remote

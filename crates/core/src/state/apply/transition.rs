@@ -67,6 +67,7 @@ pub(super) fn start(
         epoch,
         from: start.from.as_ref().map(|(member, _)| member.clone()),
         replaced: start.replaced.clone(),
+        slots: start.slots.clone(),
         to: start.to.clone(),
         cause: start.cause,
         planned: start.planned,

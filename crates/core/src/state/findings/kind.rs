@@ -32,7 +32,7 @@ macro_rules! kinds {
 kinds! {
     NoWrites = "no_writes", Outage, "Clients cannot write.";
 
-    SlotsUnserved = "slots_unserved", Outage, "No shard of a Redis Cluster serves some slots.";
+    SlotsUnserved = "slots_unserved", Outage, "Clients cannot reach some keys of a Redis Cluster: their slot has no owner, or they lie at another shard.";
     NoMajority = "no_majority", Risk, "No majority of the nodes answers.";
     NoLeader = "no_leader", Risk, "A majority of the nodes answers, but no leader does.";
     NodeDown = "node_down", Risk, "A node does not answer, or does not acknowledge the log.";
@@ -52,7 +52,7 @@ kinds! {
     UnsafeMigration = "unsafe_migration", Risk, "An atomic migration of Redis 8 runs, which deletes keys if its target is fenced.";
     SlotMoveAbandoned = "slot_move_abandoned", Risk, "The move of a slot has stood still for a minute, or a change of primary has interrupted it.";
     KeysStranded = "keys_stranded", Risk, "A primary has keys of a slot that it neither owns nor imports, so they read as missing.";
-    SlotsMoving = "slots_moving", Risk, "Slots of the shard move, so it does not switch over, and a failover needs consent.";
+    SlotsMoving = "slots_moving", Risk, "Slots of the shard move, so it does not switch over, and the failover of a receiver needs consent.";
     SlotsUnmanaged = "slots_unmanaged", Risk, "Some slots belong to a server that is in no group.";
     ClusterSetting = "cluster_setting", Risk, "A setting lets a Redis Cluster change roles, overwrite data or stop healthy shards.";
     BusUnreachable = "bus_unreachable", Risk, "A node does not reach the cluster bus of a member, which a failover needs for the last writes.";
@@ -89,7 +89,6 @@ kinds! {
     PowerCutLoses = "power_cut_loses", Warning, "A power cut at all sites would lose every write since the last snapshot.";
     UsersUnsaved = "users_unsaved", Warning, "The files of a server lack a change of a user, so a restart of all servers would undo it.";
     MemoryUnbounded = "memory_unbounded", Warning, "A server has no `maxmemory` that keeps it from being killed for its memory.";
-    KeysMayBeStranded = "keys_may_be_stranded", Warning, "A failover of a shard, within a day, may have interrupted a move of slots.";
     MigrationAllowed = "migration_allowed", Warning, "A user may start the atomic migration of Redis 8, which can delete keys.";
     ShardDissolved = "shard_dissolved", Warning, "A shard has given its last slot away, and its servers have joined another one.";
     UntestedVersion = "untested_version", Warning, "A member of a shard runs a version whose cluster bus is untested.";

@@ -1,7 +1,10 @@
 //! What the leader does to members, as values. Each action follows from committed state and carries its
 //! epoch.
 
-use super::{Address, Epoch, Estimate, GroupName, Lineage, Loss, MemberName, NodeId, Position, Slots};
+use super::{
+    Address, Epoch, Estimate, GroupName, Lineage, Loss, MemberName, NodeId, Position, SlotHandover,
+    SlotRepair, Slots,
+};
 use std::time::Duration;
 
 /// One action on one member.
@@ -103,6 +106,8 @@ pub enum ActionKind {
         /// The epoch of that promotion.
         above: Epoch,
     },
+    /// Has the primary of a shard make the keys of some slots reachable again.
+    RepairSlots(SlotRepair),
     /// Fences it, points it at the primary, and undoes what an earlier fence left behind.
     Follow {
         /// The address of the primary.
@@ -129,6 +134,8 @@ pub struct Promotion {
     pub pause: Option<Duration>,
     /// In a shard: the slots that it must claim. The leader has compared them with those of the other shards.
     pub slots: Option<Slots>,
+    /// Set in a shard whose slots may have been moving. No rescue carries such a promotion.
+    pub handover: Option<SlotHandover>,
 }
 
 /// A member that has become the primary and is still fenced.
@@ -160,6 +167,7 @@ impl ActionKind {
             ActionKind::Mark { .. } => ActionVerb::Mark,
             ActionKind::Tune { .. } => ActionVerb::Tune,
             ActionKind::RaiseEpoch { .. } => ActionVerb::RaiseEpoch,
+            ActionKind::RepairSlots(_) => ActionVerb::RepairSlots,
             ActionKind::Follow { .. } => ActionVerb::Follow,
         }
     }
@@ -186,6 +194,8 @@ pub enum ActionVerb {
     Promote,
     /// [`ActionKind::RaiseEpoch`].
     RaiseEpoch,
+    /// [`ActionKind::RepairSlots`].
+    RepairSlots,
     /// [`ActionKind::RecoverTail`].
     Rescue,
     /// [`ActionKind::SetFence`].
@@ -210,6 +220,7 @@ impl ActionVerb {
             Self::Open => "open",
             Self::Promote => "promote",
             Self::RaiseEpoch => "raise_epoch",
+            Self::RepairSlots => "repair_slots",
             Self::Rescue => "rescue",
             Self::SetFence => "set_fence",
             Self::Tune => "tune",
@@ -293,6 +304,8 @@ pub enum Outcome {
     Tuned,
     /// The member's config epoch is higher, and was read back.
     EpochRaised,
+    /// The primaries have accepted the changes to their slots.
+    SlotsRepaired,
     /// The member is fenced and follows the primary.
     Following,
 }

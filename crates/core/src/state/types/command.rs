@@ -3,8 +3,8 @@
 
 use super::{
     Acknowledgements, Act, Approval, BlockReason, Cause, Epoch, Evidence, FenceQuorum, GroupName, GroupSpec,
-    Lineage, Loss, LossTime, MemberName, NodeId, OrphanedPartition, Position, Proof, Settings, Term,
-    WallTime,
+    Lineage, Loss, LossTime, MemberName, NodeId, OrphanedPartition, Position, Proof, Settings, SlotRecord,
+    Term, WallTime,
 };
 
 /// The intent of a transition.
@@ -45,6 +45,8 @@ pub struct StartTransition {
     pub loss_accepted: bool,
     /// The lineage of the primary, for Redis; none while a node runs a version before 0.5.0.
     pub replaced: Option<Lineage>,
+    /// Set for a shard whose slots are moving.
+    pub slots: Option<SlotRecord>,
     /// When the trouble began, or when the operator requested the transition.
     pub detected_at: WallTime,
     /// When the command was proposed.
@@ -77,6 +79,7 @@ impl StartTransition {
             lost_time: None,
             loss_accepted: false,
             replaced: None,
+            slots: None,
             detected_at: at,
             at,
         }

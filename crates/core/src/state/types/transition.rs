@@ -2,7 +2,7 @@
 
 use super::{
     Epoch, Estimate, Evidence, Finding, GroupName, Lineage, Loss, LossTime, MaxLoss, MemberName, NodeId,
-    OrphanedPartition, Position, Proof, WallTime,
+    OrphanedPartition, Position, Proof, SlotRecord, WallTime,
 };
 use std::fmt;
 use std::time::Duration;
@@ -171,6 +171,8 @@ pub struct Transition {
     pub from: Option<MemberName>,
     /// The lineage of that primary, for Redis. Versions before 0.5.0 do not record it.
     pub replaced: Option<Lineage>,
+    /// Set for a shard whose slots were moving.
+    pub slots: Option<SlotRecord>,
     /// The candidate.
     pub to: MemberName,
     /// Why the transition started.

@@ -16,6 +16,8 @@ use tracing::Instrument;
 
 /// How long an action without a bound of its own may take.
 const WITHIN: Duration = Duration::from_secs(1);
+/// A change to the slots of a shard opens connections, asks other shards, and may look at every slot.
+const SLOTS_WITHIN: Duration = Duration::from_secs(4);
 /// How much longer than its bound a fence may take: it also connects, and reads the setting back.
 const FENCE_SLACK: Duration = Duration::from_millis(250);
 
@@ -62,6 +64,7 @@ impl Actions {
                 | ActionKind::Mark { .. }
                 | ActionKind::Tune { .. }
                 | ActionKind::RaiseEpoch { .. }
+                | ActionKind::RepairSlots(_)
                 | ActionKind::Follow { .. } => executor.perform(&action, within).await,
             };
             let done = match &result {
@@ -101,6 +104,8 @@ fn within(kind: &ActionKind) -> Duration {
     match kind {
         ActionKind::Fence { within, .. } => *within + FENCE_SLACK,
         ActionKind::RecoverTail { within, .. } => *within,
+        ActionKind::Promote(promotion) if promotion.handover.is_some() => SLOTS_WITHIN,
+        ActionKind::RepairSlots(_) => SLOTS_WITHIN,
         ActionKind::Lift { .. }
         | ActionKind::Detach { .. }
         | ActionKind::Kill { .. }

@@ -119,6 +119,7 @@ impl ActionExecutor {
                 | ActionKind::Mark { .. }
                 | ActionKind::Tune { .. }
                 | ActionKind::RaiseEpoch { .. }
+                | ActionKind::RepairSlots(_)
                 | ActionKind::Follow { .. } => within,
             };
             let attempt = self.attempt(action, within);
@@ -135,6 +136,7 @@ impl ActionExecutor {
                 ActionKind::Open { min_replicas } => open::perform(&attempt, *min_replicas).await,
                 ActionKind::Mark { replid } => mark::perform(&attempt, replid).await,
                 ActionKind::RaiseEpoch { above } => upstream::raise_epoch(&attempt, *above).await,
+                ActionKind::RepairSlots(repair) => Box::pin(upstream::repair(&attempt, repair)).await,
                 ActionKind::Tune { from, to } => tune::perform(&attempt, *from, *to).await,
                 ActionKind::Kill { .. } | ActionKind::RecoverTail { .. } => Err(Fault::permanent(
                     "it is not done over the control connection",

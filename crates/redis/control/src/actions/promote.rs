@@ -81,6 +81,7 @@ pub(super) async fn perform(attempt: &Attempt<'_>, promotion: &Promotion) -> Res
         answers = settle_history(attempt, &session).await?;
         replication = verified(&answers, expected)?;
     }
+    upstream::find_moves(attempt, promotion).await?;
     let lineage = lineage(run_id, replication, previous.as_deref().or(expected));
     Ok(PromotionResult { lineage, refused })
 }

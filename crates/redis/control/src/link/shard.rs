@@ -6,7 +6,7 @@ use crate::link::logins::{is_own, replication_user, split_user};
 use parking_lot::MutexGuard;
 use primacy_core::view::compare::Users;
 use primacy_core::view::{MemberRole, ShardStatus};
-use primacy_core::{GroupName, HostPort, MemberName, Slots};
+use primacy_core::{GroupName, HostPort, MemberName, Moment, Slots};
 use primacy_runtime::now;
 use std::sync::Arc;
 use std::time::Duration;
@@ -83,6 +83,11 @@ impl Link {
             .member_mut(&self.naming.group, self.member())
             .and_then(|known| known.migration_users.clone());
         read.filter(|(at, _)| now().since(*at) < USERS_VALID).map_or_else(Vec::new, |(_, names)| names)
+    }
+
+    /// Whether the member may have been giving slots away since `since`.
+    pub(crate) fn may_give_slots(&self, since: Moment) -> bool {
+        self.shards.lock().may_give_slots(&self.naming.group, self.member(), since)
     }
 
     /// Whether this node has a connection to the member that has that id on the cluster bus.

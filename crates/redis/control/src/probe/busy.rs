@@ -8,13 +8,18 @@
 //! busy only while its kernel accepts connections from this node: then the question has arrived, and the
 //! server has not read it yet. Or while its kernel accepts none, because too many connections wait for the
 //! server: clients that connect for each request fill that queue within a moment.
+//!
+//! A primary that waits in `MIGRATE` uses no CPU. So while it gives slots away, the accepted connection suffices, also to
+//! a node on another host.
 
 use super::exit::{self, Claim};
 use super::{Sighting, accept_queue};
+use crate::Link;
 use parking_lot::Mutex;
-use primacy_core::view::{ConnectFailure, Reach};
+use primacy_core::view::{BusyReport, ConnectFailure, Reach};
 use primacy_core::{Address, Moment};
 use primacy_runtime::{Task, Unsent, now, sleep, spawn, watch};
+use std::sync::Arc;
 use std::time::Duration;
 
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -27,18 +32,20 @@ const CONNECT_WITHIN: Duration = Duration::from_millis(250);
 /// A server that serves empties its queue of new connections in each turn. So a queue is full if its length
 /// is the same at this many looks.
 const QUEUE_LOOKS: usize = 3;
+/// Probes see few of the slots that a resharding opens. So a change this shortly before a silence counts as a move.
+const MOVES_ON_FOR: Duration = Duration::from_secs(2);
 
 /// Checks whether a member works, from the first missing answer until the next answer.
 #[derive(Debug)]
 pub(super) struct BusyCheck {
-    address: Address,
+    link: Arc<Link>,
     watch: Mutex<Option<BusyWatch>>,
 }
 
 impl BusyCheck {
-    /// Watches the server at that address.
-    pub(super) fn of(address: Address) -> BusyCheck {
-        BusyCheck { address, watch: Mutex::default() }
+    /// Watches the server of that link.
+    pub(super) fn of(link: Arc<Link>) -> BusyCheck {
+        BusyCheck { link, watch: Mutex::default() }
     }
 
     /// Sets `busy_since` in a sighting if the server is busy.
@@ -55,12 +62,12 @@ impl BusyCheck {
             return;
         }
         let claim = sighting.last_up.as_ref().map(|(answered, last)| Claim {
-            address: self.address.clone(),
+            address: self.link.address().clone(),
             pid: last.pid,
             uptime_s: last.uptime_s + now().since(*answered).as_secs(),
             executable: String::new(),
         });
-        let watch = watch.get_or_insert_with(|| BusyWatch::start(self.address.clone(), claim, *since));
+        let watch = watch.get_or_insert_with(|| BusyWatch::start(self.link.clone(), claim, *since));
         *busy_since = watch.is_busy(sighting.at).then_some(watch.since);
     }
 }
@@ -93,29 +100,40 @@ struct BusyWatch {
 impl BusyWatch {
     /// Starts to watch the process of a server that does not answer. Without a claim, the server has never
     /// answered this node: the node may have started while the server was busy.
-    fn start(address: Address, claim: Option<Claim>, since: Moment) -> Self {
+    fn start(link: Arc<Link>, claim: Option<Claim>, since: Moment) -> Self {
         let (tell, worked_at) = watch::channel(None);
         let task = spawn(async move {
-            let sought = address.clone();
+            let (address, sought) = (link.address(), link.address().clone());
+            let may_migrate = || {
+                now().since(since) < BusyReport::MIGRATE_MAX
+                    && link.may_give_slots(since.before(MOVES_ON_FOR))
+            };
             // The uptime in a claim is wrong once the clock of the host was stepped.
             let find = move || {
                 let uptime_s = claim.as_ref().map_or(0, |claim| claim.uptime_s);
                 claim.as_ref().and_then(exit::locate).or_else(|| exit::find(&sought, uptime_s))
             };
-            let Ok(Some(pid)) = primacy_runtime::blocking(find).await else { return };
+            let pid = primacy_runtime::blocking(find).await.ok().flatten();
+            if pid.is_none() && !may_migrate() {
+                return;
+            }
             // One check is enough: if this connection succeeds, no firewall hides the server.
             let taken =
                 primacy_runtime::connect(&address.authority(), CONNECT_WITHIN, Unsent::Forgotten).await;
-            if taken.is_err() && !has_full_queue(&address).await {
+            if taken.is_err() && !has_full_queue(address).await {
                 return;
             }
             let mut before = None;
             loop {
-                let Some(thread) = MainThread::look(pid) else { return };
-                if before.is_some_and(|before| thread.works_since(before)) {
+                let (thread, may_migrate) = (pid.and_then(MainThread::look), may_migrate());
+                if may_migrate
+                    || thread.zip(before).is_some_and(|(thread, before)| thread.works_since(before))
+                {
                     tell.send(Some(now()));
+                } else if thread.is_none() {
+                    return;
                 }
-                before = Some(thread);
+                before = thread;
                 sleep(LOOK_EVERY).await;
             }
         });

@@ -84,8 +84,8 @@ impl Prober {
         let orders = Arc::new(Orders::default());
         let link = links.link(&group, &member, address);
         let every = every.max(Duration::from_millis(1));
+        let busy_check = BusyCheck::of(link.clone());
         let watcher = watcher::Watcher::new(link, group, member, every, sink, orders.clone());
-        let busy_check = BusyCheck::of(address.clone());
         ProberHandle { orders, busy_check, _task: primacy_runtime::spawn(watcher.run()) }
     }
 }

@@ -13,7 +13,7 @@ use crate::link::cluster::{ClusterNode, Topology, has_atomic_migration};
 use crate::link::logins::{SHARD_SETTINGS, replication_user, split_user};
 use crate::link::{PackedCommands, info, reply};
 use primacy_core::HostPort;
-use primacy_core::view::{MemberRole, MemberStatus, ReplicationLogin, ShardStatus, WrongSetting};
+use primacy_core::view::{MemberRole, MemberStatus, ReplicationLogin, ShardStatus, SlotOwner, WrongSetting};
 use redis::Value;
 use std::sync::Arc;
 
@@ -177,7 +177,13 @@ fn topology(nodes: &Value) -> Result<Topology, Unusable> {
 
 fn status_from_topology(topology: &Topology) -> ShardStatus {
     let owner = topology.slot_owner();
+    let owners = topology.others.iter().filter(|node| topology.myself.is_primary && !node.slots.is_empty());
+    let mut owners: Vec<_> =
+        owners.map(|node| SlotOwner { id: node.id.clone(), slots: node.slots.clone() }).collect();
+    // The order of the table changes.
+    owners.sort_by(|one, other| one.id.cmp(&other.id));
     ShardStatus {
+        owners,
         id: topology.myself.id.clone(),
         primary_id: topology.myself.primary.clone(),
         slots: owner.slots.clone(),

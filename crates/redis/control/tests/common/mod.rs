@@ -77,6 +77,7 @@ pub(crate) fn promote(expected: Option<String>) -> ActionKind {
         witness: None,
         pause: None,
         slots: None,
+        handover: None,
     })
 }
 

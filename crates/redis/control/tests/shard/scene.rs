@@ -120,6 +120,7 @@ impl Scene {
             witness: None,
             pause: None,
             // Valkey adds the slots that have keys and no owner.
+            handover: None,
             slots: status
                 .condition
                 .shard

@@ -17,7 +17,7 @@ pub(super) fn check_at_rest(list: &mut Checklist, group: &Group, view: &View) {
 
 /// A primary that is down cannot finish its moves, so they do not prevent its failover.
 pub(super) fn warn_of_moves(list: &mut Checklist, group: &Group, view: &View) {
-    if shards::slots_move(group, view) {
-        list.check(Rule::Warning, true, shards::STRANDED_KEYS);
+    if shards::is_loss_unknown(group, view) {
+        list.check(Rule::Warning, true, shards::KEYS_ON_THEIR_WAY);
     }
 }

@@ -106,6 +106,7 @@ fn single(
             | Outcome::Marked
             | Outcome::Tuned
             | Outcome::EpochRaised
+            | Outcome::SlotsRepaired
             | Outcome::Following,
             _,
         ) => None,

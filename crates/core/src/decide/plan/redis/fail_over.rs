@@ -155,7 +155,7 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
 pub(super) fn over_budget(c: &Context<'_>, to: &MemberName, estimate: Estimate) -> BlockReason {
     let budget = c.group.spec.max_loss();
     let excess = match (budget, estimate.time) {
-        _ if shards::slots_move(c.group, c.view) => Some(shards::STRANDED_KEYS.to_owned()),
+        _ if shards::is_loss_unknown(c.group, c.view) => Some(shards::KEYS_ON_THEIR_WAY.to_owned()),
         (MaxLoss::Bytes(_) | MaxLoss::Any, _) => None,
         (MaxLoss::Auto | MaxLoss::Ms(_), None) => Some(format!("no node knows how far {to} is behind")),
         (MaxLoss::Auto, Some(time)) => {
@@ -261,6 +261,7 @@ pub(crate) fn start(
         lost_time: estimate.time,
         loss_accepted: origin.loss_accepted,
         replaced: super::orphaned::is_measured(c.view).then(|| primary.lineage.clone()),
+        slots: shards::record(c.group, c.view),
         detected_at: c
             .view
             .failed_at(c.group, wall_of(c, down_since(c, primary, &best.member.name, verdict))),

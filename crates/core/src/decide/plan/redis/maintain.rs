@@ -28,6 +28,7 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     }
     steps.extend(reopened);
     steps.extend(raise_epoch::step(c));
+    steps.extend(repair_slots(c));
     if steps.is_empty() {
         steps.extend(mark::step(c));
         steps.extend(tune::steps(c));
@@ -71,6 +72,11 @@ pub(super) fn followers(c: &Context<'_>, rule: &'static str) -> Vec<Step> {
     let mut steps: Vec<Step> = steps.collect();
     steps.extend(orphaned.map(|command| Step { rule, kind: StepKind::Propose(command) }));
     steps
+}
+
+fn repair_slots(c: &Context<'_>) -> Option<Step> {
+    let kind = ActionKind::RepairSlots(shards::repair(c.group, c.view)?);
+    c.perform("repair_slots", c.group.primary.as_ref()?.epoch, c.group.primary_member()?, kind)
 }
 
 fn follows(status: &MemberStatus, primary: &MemberSpec) -> bool {

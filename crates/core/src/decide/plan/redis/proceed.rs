@@ -30,6 +30,8 @@ use std::time::Duration;
 const FENCE_WITHIN: Duration = Duration::from_millis(1_500);
 /// How long a promotion may take, and how long a candidate may be silent before it is given up.
 const PROMOTE_WITHIN: Duration = Duration::from_secs(3);
+/// How long a promotion that may lose any amount waits for the other shards.
+const OTHER_SHARDS_WITHIN: Duration = Duration::from_millis(1_500);
 /// How long the passive bound may be waited for while too few standbys answer.
 const WAIT_OUT_WITHIN: Duration = Duration::from_secs(10);
 /// How long a phase waits for a candidate that answers only now and then.
@@ -342,7 +344,7 @@ fn promote(c: &Context<'_>, t: &Transition) -> Vec<Step> {
             None => over_budget(c, t, RULE, estimate),
         };
     }
-    let wrong_claim = shards::wrong_claim(c.group, c.view, t);
+    let wrong_claim = shards::wrong_claim(c.group, c.view, t).or_else(|| unheard_shard(c, t));
     if let Some(why) = hopeless(c, t, &to.name, ActionVerb::Promote, PROMOTE_WITHIN) {
         return give_up(c, t, RULE, wrong_claim.unwrap_or(why));
     }
@@ -351,6 +353,14 @@ fn promote(c: &Context<'_>, t: &Transition) -> Vec<Step> {
         return vec![];
     }
     c.perform(RULE, t.epoch, to, ActionKind::Promote(promotion(c, t, to))).into_iter().collect()
+}
+
+/// Why a shard whose slots move waits for another one. That may know of a move which no probe has seen.
+fn unheard_shard(c: &Context<'_>, t: &Transition) -> Option<String> {
+    let other = shards::unheard_shard(c.group, c.view, phase_since(c))?;
+    let goes_on_without = t.may_lose(Estimate::UNKNOWN, c.group.spec.max_loss()) || t.keeps_primary();
+    (!goes_on_without || c.now.since(phase_since(c)) < OTHER_SHARDS_WITHIN)
+        .then(|| format!("slots are moving, and the primary of {other} has not answered"))
 }
 
 fn promotion(c: &Context<'_>, t: &Transition, to: &MemberSpec) -> Promotion {
@@ -369,6 +379,7 @@ fn promotion(c: &Context<'_>, t: &Transition, to: &MemberSpec) -> Promotion {
         witness: fence_quorum::witness_for(c, to, None, None),
         pause: gates::candidate_pause(c, t),
         slots: shards::slots_to_claim(c.group, c.view, &to.name),
+        handover: shards::handover(c.group, c.view, t),
     }
 }
 

@@ -78,7 +78,8 @@ pub(super) fn steps(c: &Context<'_>, failover: Vec<Step>) -> Vec<Step> {
         Ok(best) => {
             let lost = lost(c, primary, best, back, &verdict);
             let budget = c.group.spec.max_loss();
-            let needs_consent = budget.is_zero() || (!best.is_primary && shards::slots_move(c.group, c.view));
+            let needs_consent =
+                budget.is_zero() || (!best.is_primary && shards::is_loss_unknown(c.group, c.view));
             if needs_consent && !budget.allows(lost) {
                 return propose(block(c, over_budget(c, &best.spec.name, lost)));
             }

@@ -194,6 +194,7 @@ fn a_phase_counts_from_when_the_leader_first_saw_it() {
         lost_time: None,
         loss_accepted: false,
         replaced: None,
+        slots: None,
         detected_at: WallTime(1),
         at: WallTime(1),
     };

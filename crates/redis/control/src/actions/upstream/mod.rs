@@ -7,8 +7,10 @@
 mod gossip;
 mod join;
 mod login;
+mod slots;
 mod takeover;
 
+pub(super) use slots::repair;
 pub(super) use takeover::raise_epoch;
 
 use super::settings::{Answers, Commands};
@@ -81,6 +83,14 @@ pub(super) fn confirm_promoted(attempt: &Attempt<'_>, answers: &Answers) -> Resu
     match attempt.mode {
         Mode::Plain => answers.all_accepted("REPLICAOF"),
         Mode::Cluster => takeover::confirm(attempt, answers),
+    }
+}
+
+/// Completes the promotion of a shard's member, whose slots may have been moving.
+pub(super) async fn find_moves(attempt: &Attempt<'_>, promotion: &Promotion) -> Result<(), Fault> {
+    match &promotion.handover {
+        Some(handover) if handover.searches_keys => Box::pin(slots::import_found_keys(attempt)).await,
+        Some(_) | None => Ok(()),
     }
 }
 

@@ -3,7 +3,7 @@
 //! The problem: the claim with the higher config epoch wins, and an old primary that is cut off may raise its own. The
 //! idea: servers count epochs one by one, and each promotion leaps by about a million.
 
-use super::{gossip, login};
+use super::{gossip, login, slots};
 use crate::actions::settings::{Answers, BACKLOG_TTL, Commands, MIN_REPLICAS};
 use crate::actions::{Attempt, Fault, is_promoted};
 use crate::link::cluster::{ClusterNode, Topology, bus};
@@ -46,6 +46,9 @@ pub(super) async fn prepare(
     let claim: &[&str] =
         if myself.is_primary { &["CLUSTER", "BUMPEPOCH"] } else { &["CLUSTER", "FAILOVER", "TAKEOVER"] };
     commands.add(claim).add(&STATE);
+    if let Some(handover) = &promotion.handover {
+        slots::hand_over(handover, &topology, commands);
+    }
     Ok(())
 }
 

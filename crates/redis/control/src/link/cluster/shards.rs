@@ -2,7 +2,7 @@
 
 use crate::Link;
 use primacy_core::view::{MemberRole, ShardStatus};
-use primacy_core::{GroupName, GroupSpec, HostPort, MemberName, MemberSpec, Moment};
+use primacy_core::{GroupName, GroupSpec, HostPort, MemberName, MemberSpec, Moment, MoveDirection};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
@@ -23,6 +23,8 @@ pub(crate) struct ShardMember {
     pub(crate) status: Arc<ShardStatus>,
     /// The operator's users whose rules cover `CLUSTER MIGRATION`, and when this node read them.
     pub(crate) migration_users: Option<(Moment, Vec<String>)>,
+    /// When its slots or its moves last changed.
+    changed_at: Option<Moment>,
     /// The link over which `status` came.
     link: Weak<Link>,
     /// The address of its upstream in gossip, which need not be that of groups.toml.
@@ -40,6 +42,7 @@ impl Shards {
                 spec: spec.clone(),
                 status: Arc::default(),
                 migration_users: None,
+                changed_at: None,
                 link: Weak::new(),
                 upstream_at: None,
             })
@@ -67,6 +70,20 @@ impl Shards {
         self.0.values().flat_map(|shard| &shard.members).find(|member| member.status.id == id)?.link.upgrade()
     }
 
+    /// Whether a member may have been giving slots away since `since`, by its own answers or by those of a receiver.
+    pub(crate) fn may_give_slots(&self, group: &GroupName, name: &MemberName, since: Moment) -> bool {
+        let member = self.members(group).iter().find(|member| member.spec.name == *name);
+        member.filter(|member| member.status.primary_id.is_none()).is_some_and(
+            |ShardMember { status, changed_at, .. }| {
+                let mut of_all =
+                    self.0.values().flat_map(|shard| &shard.members).flat_map(|other| &other.status.moves);
+                *changed_at >= Some(since)
+                    || status.moves.iter().any(|one| one.direction == MoveDirection::Out)
+                    || of_all.any(|one| one.direction == MoveDirection::In && one.peer_id == status.id)
+            },
+        )
+    }
+
     /// Takes an answer of a member.
     pub(crate) fn note(
         &mut self,
@@ -76,6 +93,10 @@ impl Shards {
         upstream_at: Option<HostPort>,
     ) {
         if let Some(known) = self.member_mut(group, link.member()) {
+            let has_changed = (&known.status.slots, &known.status.moves) != (&status.slots, &status.moves);
+            if has_changed && known.status.id == status.id {
+                known.changed_at = Some(primacy_runtime::now());
+            }
             (known.status, known.link, known.upstream_at) = (status, Arc::downgrade(link), upstream_at);
         }
     }

@@ -1,8 +1,7 @@
 //! What one server knows of its Redis Cluster: the answer to `CLUSTER NODES`.
 
 use crate::link::reply;
-use primacy_core::Slots;
-use primacy_core::view::{MoveDirection, MoveMethod, SlotMove};
+use primacy_core::{MoveDirection, MoveMethod, SlotMove, Slots};
 use redis::Value;
 use std::ops::RangeInclusive;
 

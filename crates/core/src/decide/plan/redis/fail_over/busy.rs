@@ -5,6 +5,8 @@
 
 use crate::decide::plan::redis::proceed::{give_up, hopeless_after, kill};
 use crate::decide::plan::{Context, Step};
+use crate::decide::shards;
+use crate::view::BusyReport;
 use crate::{
     ActionVerb, BlockReason, FailoverMode, Hindrance, MemberName, MemberSpec, Moment, NodeId, Primary,
     Transition, TransitionOutcome,
@@ -69,7 +71,11 @@ pub(in crate::decide::plan) fn steps(
 /// Says that the end of its command is waited for.
 pub(super) fn wait(c: &Context<'_>, member: &MemberName, since: Moment) {
     let over = since.after(busy_max(c));
-    c.wait(format!("{member} runs one command and answers no other"), since, Some(over));
+    let what = match shards::awaited_receiver(c.group, c.view) {
+        Some(receiver) => format!("waits in MIGRATE for {receiver}"),
+        None => "runs one command and answers no other".to_owned(),
+    };
+    c.wait(format!("{member} {what}"), since, Some(over));
 }
 
 fn is_over(c: &Context<'_>, since: Moment) -> bool {
@@ -87,5 +93,6 @@ pub(super) fn may_be_unreported(c: &Context<'_>, primary: &Primary) -> bool {
 }
 
 fn busy_max(c: &Context<'_>) -> Duration {
-    Duration::from_millis(c.group.spec.redis().map_or(0, |redis| redis.busy_max_ms))
+    let max = Duration::from_millis(c.group.spec.redis().map_or(0, |redis| redis.busy_max_ms));
+    if shards::awaited_receiver(c.group, c.view).is_some() { max + BusyReport::MIGRATE_MAX } else { max }
 }

@@ -9,7 +9,7 @@ use crate::{Estimate, Loss, Moment, Proof, Transition};
 
 /// The loss with the tail that can be read now: the node that had it may be gone since the intent.
 pub(super) fn lost_by_now(c: &Context<'_>, t: &Transition, until: Until) -> Estimate {
-    if shards::slots_move(c.group, c.view) {
+    if shards::is_loss_unknown(c.group, c.view) {
         return Estimate::UNKNOWN;
     }
     let candidates = detect::candidates(c.group, c.view, c.now);

@@ -152,6 +152,7 @@ fn read_from(
     let decided = primary.witness == Some(tail_node)
         && matches!(t.proof, Some(Proof::ProcessDead { .. }))
         && shards::wrong_claim(c.group, c.view, t).is_none()
+        && shards::handover(c.group, c.view, t).is_none()
         && residue.lost != Loss::Unknown
         && t.may_lose(residue, c.group.spec.max_loss());
     // The committed estimate assumes the tail of the committed node.

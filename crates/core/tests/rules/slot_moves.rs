@@ -1,0 +1,141 @@
+//! What a change of primary does about slots that move. `shop-1` gives slot 99 away, or receives slot 100.
+
+use crate::rules::scene::{NOW, Scene, WALL, ago};
+use crate::rules::shards::{RESHARD, cluster, slots};
+use primacy_core::decide::plan::{self, StepKind};
+use primacy_core::state::findings::FindingKind;
+use primacy_core::view::{BusyReport, ShardStatus, SlotOwner};
+use primacy_core::{
+    ActionKind, BrokenMove, Cause, MoveDirection, MoveMethod, Phase, SlotHandover, SlotMove, SlotRecord,
+    SlotRepair, Slots,
+};
+
+fn moving(slot: u16, direction: MoveDirection, peer_id: &str) -> Vec<SlotMove> {
+    let (slots, peer_id) = (slots(slot..=slot), peer_id.to_owned());
+    vec![SlotMove { slots, direction, peer_id, method: MoveMethod::Keys }]
+}
+
+/// The other shard has given slot 100 to that server.
+fn has_given_to(id: &str) -> impl FnOnce(&mut ShardStatus) {
+    move |status| {
+        status.slots = slots(101..=16_383);
+        status.owners = vec![SlotOwner { id: id.to_owned(), slots: slots(0..=100) }];
+    }
+}
+
+impl Scene {
+    fn in_other_shard(&mut self, change: impl FnOnce(&mut Scene)) {
+        std::mem::swap(&mut self.group, &mut self.others[0]);
+        change(self);
+        std::mem::swap(&mut self.group, &mut self.others[0]);
+    }
+
+    fn action(&self) -> Option<ActionKind> {
+        self.plan().steps.into_iter().find_map(|step| match step.kind {
+            StepKind::Perform(action) => Some(action.kind),
+            StepKind::Propose(_) => None,
+        })
+    }
+
+    fn handover(&self) -> Option<SlotHandover> {
+        let ActionKind::Promote(promotion) = self.action()? else { return None };
+        promotion.handover
+    }
+}
+
+#[test]
+fn a_giver_is_replaced_without_consent_only_while_the_receiver_can_name_the_open_slot() {
+    let mut scene = cluster(NOW);
+    scene.other_primary_reports(|status| status.moves = moving(99, MoveDirection::In, "east-1"));
+    scene.dead("east", NOW);
+    let moves = moving(99, MoveDirection::Out, "east-2");
+    assert_eq!(scene.intent().slots, Some(SlotRecord { slots: slots(0..=99), moves }));
+    scene.in_other_shard(|other| other.dead("east", NOW));
+    assert!(scene.steps()[0].starts_with("block: failover would lose an unknown amount"));
+}
+
+#[test]
+fn a_successor_opens_the_recorded_move_once_the_other_shard_has_answered() {
+    let mut scene = cluster(ago(900));
+    scene.dead("east", ago(900));
+    let moves = moving(99, MoveDirection::Out, "north-2");
+    scene.in_phase(Phase::Promote, Cause::Death).slots = Some(SlotRecord { slots: slots(0..=99), moves });
+    scene.view.phase_since.insert(scene.name(), ago(100));
+    assert_eq!(scene.action(), None);
+    scene.other_primary_reports(|_| {});
+    assert_eq!(scene.handover().unwrap().moves, moving(99, MoveDirection::Out, "east-2"));
+}
+
+#[test]
+fn a_successor_takes_the_slot_that_only_the_giver_knows_to_have_arrived() {
+    let mut scene = cluster(ago(900));
+    scene.dead("east", ago(900));
+    scene.other_primary_reports(has_given_to("east-1"));
+    assert!(scene.steps()[0].starts_with("block: failover would lose an unknown amount"));
+    scene.in_phase(Phase::Promote, Cause::Death);
+    scene.view.phase_since.insert(scene.name(), ago(100));
+    let handover = SlotHandover { received: slots(100..=100), moves: vec![], searches_keys: true };
+    assert_eq!(scene.handover(), Some(handover));
+}
+
+#[test]
+fn a_primary_takes_an_unclaimed_slot_of_its_predecessor_and_none_of_a_stranger() {
+    let repair = |id| {
+        let mut scene = cluster(ago(9_000));
+        scene.reports("east", NOW, |_| {});
+        scene.in_other_shard(|other| other.reports("east", ago(2_000), has_given_to(id)));
+        scene.other_primary_reports(has_given_to(id));
+        (scene.action(), scene.assessed().has(FindingKind::SlotsUnmanaged))
+    };
+    assert_eq!(repair("north-1"), (Some(ActionKind::RepairSlots(SlotRepair::Take(slots(100..=100)))), false));
+    assert_eq!(repair("stranger"), (None, true));
+}
+
+#[test]
+fn a_move_is_opened_at_both_ends_at_once_after_a_failover_and_else_after_two_seconds() {
+    // The ids that the giver and the receiver name, for how long, and whether the leader acts.
+    for (named, source, ms, is_broken) in [
+        (Some("north-1"), None, 0, true),
+        (None, Some("north-2"), 0, true),
+        (Some("east-1"), Some("north-2"), 0, true),
+        (Some("east-1"), None, 1_999, false),
+        (Some("east-1"), None, 2_000, true),
+        (None, Some("east-2"), 1_999, false),
+        (None, Some("east-2"), 2_000, true),
+        (Some("east-1"), Some("east-2"), 2_000, false),
+        (Some("stranger"), None, 2_000, false),
+    ] {
+        let mut scene = cluster(ago(9_000));
+        let moves = |id: Option<&str>, direction| id.map(|id| moving(100, direction, id)).unwrap_or_default();
+        for at in [ago(ms), NOW] {
+            scene.reports("east", at, |status| status.moves = moves(source, MoveDirection::In));
+            scene.in_other_shard(|other| {
+                other.reports("east", at, |status| status.moves = moves(named, MoveDirection::Out));
+            });
+        }
+        let (giver_id, named_id) = ("east-2".to_owned(), named.map(str::to_owned));
+        let reopen = SlotRepair::Reopen(BrokenMove { slots: slots(100..=100), giver_id, named_id });
+        assert_eq!(
+            scene.action(),
+            is_broken.then_some(ActionKind::RepairSlots(reopen)),
+            "{named:?} {source:?}"
+        );
+        let unserved = if is_broken { slots(100..=100) } else { Slots::default() };
+        assert_eq!(scene.assessed().shard.unwrap().unserved, unserved);
+        assert!(scene.findings(FindingKind::SlotsUnserved).iter().all(|finding| finding.ends_with(RESHARD)));
+    }
+}
+
+#[test]
+fn a_giver_that_waits_in_migrate_is_neither_replaced_nor_said_to_need_an_operator() {
+    let mut scene = cluster(ago(60_000));
+    scene.reports("east", ago(60_000), |status| status.moves = moving(99, MoveDirection::Out, "east-2"));
+    scene.silent("east", ago(60_000));
+    let key = (scene.name(), "east".parse().unwrap());
+    scene.view.busy.insert(key, BusyReport { since: ago(60_000), at: NOW });
+    assert_eq!(scene.steps(), [""; 0]);
+    assert_eq!(
+        plan::wait(&scene.group, &scene.view, NOW, WALL).unwrap().reason,
+        "east waits in MIGRATE for shop-2"
+    );
+}

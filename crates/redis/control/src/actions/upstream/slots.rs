@@ -1,0 +1,204 @@
+//! Gives a primary of a shard the slots and the open moves that a change of primary would lose (ADR 0120).
+//!
+//! The leader has decided by tables that are a moment old. So each step reads the tables again, and leaves alone what a
+//! resharding has changed meanwhile.
+
+use super::{gossip, takeover};
+use crate::actions::settings::{Answers, Commands};
+use crate::actions::{Attempt, Fault};
+use crate::link::cluster::{ClusterNode, Topology, has_atomic_migration};
+use crate::link::{Link, Session};
+use futures::future::try_join;
+use primacy_core::{BrokenMove, MoveDirection, Outcome, SlotHandover, SlotRepair, Slots};
+use redis::Value;
+use std::sync::Arc;
+
+const DECIDES_ANEW: &str = "nothing: the leader decides anew";
+const COUNT: &str = "COUNTKEYSINSLOT";
+
+/// Adds the commands that follow the takeover in the same write. A giver that served a single client without its open
+/// moves would answer that the moved keys do not exist.
+pub(super) fn hand_over(handover: &SlotHandover, table: &Topology, commands: &mut Commands) {
+    take(&handover.received, table, commands);
+    let owned = table.slot_owner().slots.union(&handover.received);
+    for one in &handover.moves {
+        match one.direction {
+            MoveDirection::In => import(&one.slots.without(&owned), table, commands),
+            MoveDirection::Out => {
+                // Gossip may not have told yet that the receiver has a new primary too.
+                let peer = table.node(&one.peer_id).map(|peer| peer.primary.as_ref().unwrap_or(&peer.id));
+                if let Some(peer_id) = peer {
+                    set_slots(&one.slots.common(&owned), &["MIGRATING", peer_id], commands);
+                }
+            }
+        }
+    }
+}
+
+/// Has the new primary import each foreign slot of which it has keys.
+pub(super) async fn import_found_keys(attempt: &Attempt<'_>) -> Result<(), Fault> {
+    let primary = Primary::open(attempt, attempt.link.clone()).await?;
+    let ClusterNode { slots: owned, moving, .. } = &primary.table.myself;
+    let open: Slots = moving.iter().flat_map(|one| one.slots.ranges()).collect();
+    let foreign = Slots::all().without(owned).without(&open);
+    let hides_keys = has_atomic_migration(&primary.found.server()?.redis_version);
+    let mut count = Commands::default();
+    let mut places = Vec::new();
+    for slot in foreign.ranges().flatten() {
+        let one = Slots::from_iter([slot..=slot]);
+        // Redis 8 counts only the keys of a slot that it owns or imports.
+        if hides_keys {
+            import(&one, &primary.table, &mut count);
+        }
+        places.push((slot, count.pipeline().len()));
+        count.add(&["CLUSTER", COUNT, &slot.to_string()]);
+        if hides_keys {
+            set_slots(&one, &["STABLE"], &mut count);
+        }
+    }
+    let counts = attempt.act(&primary.session, count.pipeline()).await?;
+    let has_keys = |place: usize| counts.get(place) != Some(&Value::Int(0));
+    if let Some(odd) = places.iter().map(|(_, place)| &counts[*place]).find(|n| !matches!(n, Value::Int(_))) {
+        return Err(Fault::unexpected(COUNT, odd));
+    }
+    let with_keys = places.iter().filter(|(_, place)| has_keys(*place)).map(|&(slot, _)| slot..=slot);
+    let mut commands = Commands::default();
+    import(&with_keys.collect(), &primary.table, &mut commands);
+    primary.send(attempt, &commands).await
+}
+
+/// Performs [`primacy_core::ActionKind::RepairSlots`].
+pub(in crate::actions) async fn repair(attempt: &Attempt<'_>, repair: &SlotRepair) -> Result<Outcome, Fault> {
+    match repair {
+        SlotRepair::Take(slots) => take_unclaimed(attempt, slots).await?,
+        SlotRepair::Reopen(broken) => reopen(attempt, broken).await?,
+    }
+    Ok(Outcome::SlotsRepaired)
+}
+
+async fn take_unclaimed(attempt: &Attempt<'_>, slots: &Slots) -> Result<(), Fault> {
+    let receiver = Primary::open(attempt, attempt.link.clone()).await?;
+    let slots = slots.without(&receiver.table.myself.slots);
+    // A server deletes the keys of a slot that another one wins.
+    for owner in receiver.table.others.iter().filter(|owner| !owner.slots.common(&slots).is_empty()) {
+        let link = attempt.links.shards().link_to(&owner.id).filter(|link| link.live().is_some());
+        let is_member =
+            attempt.links.shards().members(&attempt.action.group).iter().any(|m| m.status.id == owner.id);
+        if let Some(link) = link.filter(|_| !is_member)
+            && let Ok(other) = Primary::open(attempt, link).await
+            && !other.table.myself.slots.common(&slots).is_empty()
+        {
+            return Err(Fault::passing(format!("another primary claims {}", slots.words()), DECIDES_ANEW));
+        }
+    }
+    receiver.take(attempt, &slots).await
+}
+
+async fn reopen(attempt: &Attempt<'_>, broken: &BrokenMove) -> Result<(), Fault> {
+    let BrokenMove { slots, giver_id, named_id } = broken;
+    let link = attempt.links.shards().link_to(giver_id);
+    let link =
+        link.ok_or_else(|| Fault::passing("the giver has not answered this node yet", DECIDES_ANEW))?;
+    let (receiver, giver) =
+        try_join(Primary::open(attempt, attempt.link.clone()), Primary::open(attempt, link)).await?;
+    let (own, of_giver) = (&receiver.table.myself, &giver.table.myself);
+    let named =
+        |slot: u16| of_giver.moving.iter().find(|one| one.slots.contains(slot)).map(|one| &one.peer_id);
+    let is_imported = |slot: u16| own.moving.iter().any(|one| one.slots.contains(slot));
+    let unchanged = slots.ranges().flatten().filter(|&slot| {
+        of_giver.id == *giver_id
+            && named(slot) == named_id.as_ref()
+            && (named_id.is_some() || is_imported(slot))
+    });
+    let slots: Slots = unchanged.map(|slot| slot..=slot).collect();
+    let mut open = slots.common(&of_giver.slots).without(&own.slots);
+    let mut at_giver = Commands::default();
+    set_slots(&slots.without(&of_giver.slots), &["STABLE"], &mut at_giver);
+    // The former receiver may have taken a slot that has no keys left, and would win it when it returns.
+    if named_id.as_ref().is_some_and(|id| *id != own.id) {
+        let emptied = giver.without_keys(attempt, &open).await?;
+        receiver.take(attempt, &emptied).await?;
+        set_slots(&emptied, &["NODE", &own.id], &mut at_giver);
+        open = open.without(&emptied);
+    }
+    let mut at_receiver = Commands::default();
+    let bound = receiver.table.node(giver_id).map(|node| node.slots.clone()).unwrap_or_default();
+    set_slots(&open.without(&bound), &["NODE", giver_id], &mut at_receiver);
+    set_slots(&open, &["IMPORTING", giver_id], &mut at_receiver);
+    receiver.send(attempt, &at_receiver).await?;
+    set_slots(&open, &["MIGRATING", &own.id], &mut at_giver);
+    giver.send(attempt, &at_giver).await
+}
+
+/// A promoted process, over a connection that no probe waits for. Valkey answers `CLUSTER SETSLOT` after its standbys.
+struct Primary {
+    session: Session,
+    found: Answers,
+    table: Topology,
+}
+
+impl Primary {
+    async fn open(attempt: &Attempt<'_>, link: Arc<Link>) -> Result<Primary, Fault> {
+        let session =
+            Session::open(link.address(), &link.access(), "primacy-slots", attempt.remaining()).await?;
+        let mut look = Commands::default();
+        takeover::ask_restarted(look.add(&gossip::NODES).info("server"));
+        let found = look.answers(attempt.act(&session, look.pipeline()).await?);
+        takeover::check_not_restarted(&found)?;
+        let table = gossip::topology(&found)?;
+        if !table.myself.is_primary {
+            return Err(Fault::passing(format!("gossip has demoted {}", link.member()), DECIDES_ANEW));
+        }
+        Ok(Primary { session, found, table })
+    }
+
+    async fn send(&self, attempt: &Attempt<'_>, commands: &Commands) -> Result<(), Fault> {
+        commands.answers(attempt.act(&self.session, commands.pipeline()).await?).all_accepted("")
+    }
+
+    async fn take(&self, attempt: &Attempt<'_>, slots: &Slots) -> Result<(), Fault> {
+        // Its epoch rises, so it would win back a slot that another shard has just got from it.
+        if !slots.is_empty() && self.table.myself.moving.iter().any(|one| one.direction == MoveDirection::Out)
+        {
+            return Err(Fault::passing(
+                "it gives other slots away",
+                "finish that move with `primacy reshard`",
+            ));
+        }
+        let mut commands = Commands::default();
+        take(slots, &self.table, &mut commands);
+        self.send(attempt, &commands).await
+    }
+
+    async fn without_keys(&self, attempt: &Attempt<'_>, slots: &Slots) -> Result<Slots, Fault> {
+        let mut count = Commands::default();
+        for slot in slots.ranges().flatten() {
+            count.add(&["CLUSTER", COUNT, &slot.to_string()]);
+        }
+        let counts = attempt.act(&self.session, count.pipeline()).await?;
+        let empty = slots.ranges().flatten().zip(counts).filter(|(_, keys)| *keys == Value::Int(0));
+        Ok(empty.map(|(slot, _)| slot..=slot).collect())
+    }
+}
+
+/// Only the end of an import raises the server's epoch, and tells all other servers at once.
+fn take(slots: &Slots, table: &Topology, commands: &mut Commands) {
+    import(slots, table, commands);
+    set_slots(slots, &["NODE", &table.myself.id], commands);
+}
+
+/// An import names a primary: the owner of the slot, or else any other.
+fn import(slots: &Slots, table: &Topology, commands: &mut Commands) {
+    for slot in slots.ranges().flatten() {
+        let primaries = table.others.iter().filter(|node| node.is_primary);
+        if let Some(source) = primaries.max_by_key(|node| (node.slots.contains(slot), node.is_connected)) {
+            commands.add(&["CLUSTER", "SETSLOT", &slot.to_string(), "IMPORTING", &source.id]);
+        }
+    }
+}
+
+fn set_slots(slots: &Slots, state: &[&str], commands: &mut Commands) {
+    for slot in slots.ranges().flatten() {
+        commands.add(&[&["CLUSTER", "SETSLOT", &slot.to_string()], state].concat());
+    }
+}
