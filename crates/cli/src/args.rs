@@ -3,8 +3,8 @@
 use crate::command::{
     access, adopt, apply, approve, audit, backup, cert, check, clients, cluster, completions, demo, failback,
     failover, groups, help, history, import_sentinel, init, kafka, man, pause, primary, redis_conf,
-    redis_prepare, redis_set, redis_try, release, reload, report, restore, resume, runs, serve, site, status,
-    switchover, users, wait, watch,
+    redis_prepare, redis_set, redis_try, release, reload, report, reshard, restore, resume, runs, serve,
+    site, status, switchover, users, wait, watch,
 };
 use crate::screen::Format;
 use clap::{ArgAction, Args, Parser, Subcommand};
@@ -124,6 +124,7 @@ pub(crate) enum Command {
     Site(site::SiteCommand),
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
+    Reshard(reshard::ReshardArgs),
     Adopt(adopt::AdoptArgs),
     Release(release::ReleaseArgs),
     ImportSentinel(import_sentinel::ImportSentinelArgs),

@@ -64,6 +64,7 @@ fn every_documented_command_exists() {
         "users",
         "adopt",
         "release",
+        "reshard",
         "groups",
         "status",
         "primary",

@@ -5,6 +5,7 @@ mod changes;
 mod gossip;
 mod libraries;
 mod page;
+mod reshard;
 mod restore;
 mod slots;
 mod upgrade;

@@ -18,7 +18,7 @@ Act     switchover, failover, failback     change the primary of a group
         pause, resume                      stop and restart automatic action
         backup, restore, kafka             find lost data, and bring it back
 Set up  check, apply, serve, reload        check files, and put them in force
-        site, cluster                      change hosts and nodes
+        site, cluster, reshard             change hosts, nodes and shards
         adopt, release, import-sentinel    take over running Redis, give it back
         redis-conf, redis-set              configure Redis servers
         redis-prepare, redis-try           prepare and try the start of a server

@@ -37,6 +37,7 @@ mod rejoin;
 pub(crate) mod release;
 pub(crate) mod reload;
 pub(crate) mod report;
+pub(crate) mod reshard;
 pub(crate) mod restore;
 pub(crate) mod resume;
 pub(crate) mod runs;
@@ -116,6 +117,7 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Users(args) => users::run(args, &ask()?).await,
         Command::Backup(command) => Box::pin(backup::run(command, global, screen)).await,
         Command::Adopt(args) => adopt::run(args, &ask()?).await,
+        Command::Reshard(args) => Box::pin(reshard::run(&args, &ask()?)).await,
         Command::Release(args) => release::run(args, &ask()?).await,
         Command::Report(args) => report::run(args, &ask()?).await,
         Command::Restore(args) => Box::pin(restore::run(*args, global, screen)).await,

@@ -86,8 +86,10 @@ pub(crate) async fn run(ReleaseArgs { of }: ReleaseArgs, ask: &Ask) -> Result<()
 fn check_drained(spec: &GroupSpec, slots: &Slots) -> Result<(), Failure> {
     let Some(shard) = spec.shard().filter(|_| !slots.is_empty()) else { return Ok(()) };
     Err(Failure::refused("servers", format!("{} still has slots: {slots}", spec.name)).remedy(format!(
-        "move them away with `redis-cli --cluster reshard`, or give all shards back: primacy release {}",
-        shard.cluster
+        "move them away with `primacy reshard {cluster} --drain {} --password-file admin.password`, \
+         or give all shards back: primacy release {cluster}",
+        spec.name,
+        cluster = shard.cluster
     )))
 }
 

@@ -44,6 +44,7 @@ pub use setup::conf::{ConfError, ConfSecrets, backup_user, redis_conf};
 pub use setup::first_log::keep_snapshot;
 pub use setup::inspect::{InspectError, Inspection, inspect};
 pub use setup::lasting_setting::LastingSetting;
+pub use setup::reshard;
 pub use setup::trial_start::{ServerMemory, try_server};
 pub use witness::{
     Read, Replay, Tail, TailAccess, TailGap, TailOffer, TailServer, Witness, WitnessOptions, WitnessStatus,
