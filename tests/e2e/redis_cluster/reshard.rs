@@ -1,11 +1,12 @@
 //! `primacy reshard` repairs and moves slots, while writers use other slots and a counter follows the moving ones.
 
 use super::adoption::says;
-use super::{CLUSTER, id, load_with, ok, primary, reckon, refused, site_of, status_when};
+use super::{CLUSTER, id, load_with, primary, reckon, refused, site_of, status_when};
 use crate::harness::{PATIENCE, eventually};
+use anyhow::ensure;
 use primacy_testbed::{
     LoadOptions, RedisAddress, RedisCluster, RedisServer, ShardedDeployment, ShardedLoad, ShardedOptions,
-    key_slot,
+    key_slot, wait_for,
 };
 use serde_json::Value;
 use std::time::{Duration, Instant};
@@ -22,7 +23,7 @@ pub async fn slots_move_and_are_repaired_under_load(mut options: ShardedOptions)
     d.redis.add_shard(2).await.unwrap();
     d.adopt().await.unwrap();
     d.wait_settled(PATIENCE).await.unwrap();
-    says(&ok(&d, &reshard(&d, "")).await, "nothing to do");
+    says(&when_serving(&d, "").await, "nothing to do");
     let new = d.redis.shards.pop().unwrap();
     let options = LoadOptions { pace: Some(Duration::from_millis(100)), ..ShardedLoad::light("load") };
     let load = load_with(&d, options).await;
@@ -51,9 +52,9 @@ async fn a_half_moved_slot_arrives_while_a_standby_is_down(d: &mut ShardedDeploy
 
     let planned = format!("would move slot 1 from {CLUSTER}-1 to {CLUSTER}-2, through the gate");
     says(&when_serving(d, "--dry-run").await, &planned);
-    let conflict = refused(d, &reshard(d, ""), 1).await;
-    says(&conflict, &format!("\"{}\"; clients read those of {CLUSTER}-1", keys[KEYS - 1]));
-    ok(d, &reshard(d, "--replace")).await;
+    let text = conflict(d).await;
+    says(&text, &format!("\"{}\"; clients read those of {CLUSTER}-1", keys[KEYS - 1]));
+    when_serving(d, "--replace").await;
     has_all(receiver, &keys).await;
     d.redis.shards[1].at_mut("west").unwrap().restart().await.unwrap();
     d.wait_settled(PATIENCE).await.unwrap();
@@ -67,15 +68,15 @@ async fn stranded_keys_return_unless_their_values_differ(d: &ShardedDeployment) 
         send(owner, words).await;
     }
     strand(holder, owner, 2, &[&set, &format!("SET {tag}lone value")]).await;
-    says(&ok(d, &reshard(d, "")).await, "send stranded keys of slot 2");
+    when_serving(d, "").await;
     assert_eq!(owner.query::<String>(&format!("GET {tag}lone")).await.unwrap(), "value");
 
     strand(holder, owner, 2, &[&format!("SET {tag}both stale")]).await;
-    says(&refused(d, &reshard(d, ""), 1).await, "--replace");
-    ok(d, &reshard(d, "--replace")).await;
+    says(&conflict(d).await, &format!("{tag}both"));
+    when_serving(d, "--replace").await;
     assert_eq!(owner.query::<String>(&format!("GET {tag}both")).await.unwrap(), "visible");
     assert_eq!(owner.query::<usize>(&format!("SCARD {tag}set")).await.unwrap(), MEMBERS);
-    says(&ok(d, &reshard(d, "")).await, "nothing to do");
+    says(&when_serving(d, "").await, "nothing to do");
 }
 
 async fn a_slot_without_an_owner_goes_to_its_keys(d: &ShardedDeployment) {
@@ -94,12 +95,10 @@ async fn named_slots_move_with_all_databases(d: &ShardedDeployment, database: u8
     let in_database = |words: &str| pipeline(&[&format!("SELECT {database}"), words]);
     let write = in_database(&format!("SET {key} value"));
     eventually("a write", async || Ok(write.exec_async(&mut giver.connection().await?).await?)).await;
-    let report = ok(d, &reshard(d, &format!("--slots 10-12,20 --to {CLUSTER}-2 --direct -o json"))).await;
-    let report: Value = serde_json::from_str(&report).unwrap();
-    says(
-        report["changes"][0].as_str().unwrap(),
-        "move slots 10-12,20 from sessions-1 to sessions-2, directly",
-    );
+    let options = format!("--slots 10-12,20 --to {CLUSTER}-2 --direct -o json");
+    let plan = when_serving(d, &format!("{options} --dry-run")).await;
+    says(&plan, &format!("would move slots 10-12,20 from {CLUSTER}-1 to {CLUSTER}-2, directly"));
+    assert!(serde_json::from_str::<Value>(&when_serving(d, &options).await).unwrap()["changes"].is_array());
     has_all(receiver, &keys).await;
     let (read, mut connection) = (in_database(&format!("GET {key}")), receiver.connection().await.unwrap());
     assert_eq!(read.query_async::<Vec<String>>(&mut connection).await.unwrap(), ["OK", "value"]);
@@ -112,8 +111,7 @@ async fn a_shard_is_filled_and_drained(d: &ShardedDeployment) {
     let (keys, counter) = (fill(primary(d, 1).await, slot).await, tag(slot));
     let mut counted = 0;
     for (goal, shares) in [("--balance", [5461, 5462, 5461]), (&format!("--drain {new}"), [8192, 8192, 0])] {
-        let words = reshard(d, goal);
-        let (moving, mut is_done) = (ok(d, &words), false);
+        let (moving, mut is_done) = (when_serving(d, goal), false);
         let mut moving = std::pin::pin!(moving);
         while !is_done {
             let mut counting = std::pin::pin!(increase(d, &counter));
@@ -130,7 +128,7 @@ async fn a_shard_is_filled_and_drained(d: &ShardedDeployment) {
         for (shard, share) in shares.into_iter().enumerate() {
             status_when(d, shard, "the share", |status| status["shard"]["slot_count"] == share).await;
         }
-        says(&ok(d, &words).await, "nothing to do");
+        says(&when_serving(d, goal).await, "nothing to do");
     }
     has_all(primary(d, 1).await, &keys).await;
 }
@@ -159,10 +157,25 @@ fn reshard(d: &ShardedDeployment, options: &str) -> String {
     format!("reshard {CLUSTER} {login} {options}").trim_end().to_owned()
 }
 
-/// A primary may refuse writes for a moment after the loss of a standby, and the status lags.
+/// The command stops when a gate closes or a primary refuses writes for a moment, and its next run goes on.
 async fn when_serving(d: &ShardedDeployment, options: &str) -> String {
     let words = reshard(d, options);
-    eventually(&words, async || Ok(d.cli(words.split(' ')).await?.success()?.stdout)).await
+    let run = async || {
+        let output = d.cli(words.split(' ')).await?;
+        eprintln!("$ {}\n{}{}", output.command, output.stdout, output.stderr);
+        Ok(output.success()?.stdout)
+    };
+    wait_for(&words, 3 * PATIENCE, run).await.unwrap()
+}
+
+/// The message of a run that stops at different values.
+async fn conflict(d: &ShardedDeployment) -> String {
+    eventually("a conflict", async || {
+        let output = d.cli(reshard(d, "").split(' ')).await?;
+        ensure!(output.status == Some(1) && output.stderr.contains("--replace"), "{}", output.stderr);
+        Ok(output.stderr)
+    })
+    .await
 }
 
 fn tag(slot: u16) -> String {

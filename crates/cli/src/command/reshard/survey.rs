@@ -74,7 +74,20 @@ impl Resharding<'_> {
         Ok(moves.fold(Slots::default(), |all, slots| all.union(&slots)))
     }
 
+    /// Waits for `--timeout` at most while the nodes elect a leader.
     async fn status(&self, group: Option<&GroupName>) -> Result<v1::StatusResponse, Failure> {
+        let began = Instant::now();
+        loop {
+            match self.status_of_leader(group).await {
+                Err(failure) if failure.exit == Exit::NoLeader && began.elapsed() < self.ask.timeout => {
+                    sleep(SURVEY_EVERY).await;
+                }
+                answer => return answer,
+            }
+        }
+    }
+
+    async fn status_of_leader(&self, group: Option<&GroupName>) -> Result<v1::StatusResponse, Failure> {
         let request = v1::StatusRequest { group: group.map(GroupName::to_string) };
         let answer = self.ask.client.admin().status(request).await.map_err(|error| failure_of(&error))?;
         let report = understood(crate::show::status::StatusReport::try_from(answer.clone()))?;

@@ -60,7 +60,7 @@ pub struct Plan {
     pub repairs: Vec<Step>,
     /// The moves that reach the goal after the repairs.
     pub moves: Vec<Step>,
-    /// The slots that need work, but also a shard that is not in the list.
+    /// The slots that need work, but also a shard that is not in the list. No step moves them.
     pub stuck: Slots,
 }
 
@@ -84,10 +84,10 @@ impl Plan {
             };
             if let Some(next) = next {
                 repairs.extend(repairs_of(shards, slot, owner, next).into_iter().map(|work| (work, slot)));
-                owners[usize::from(slot)] = Some(next);
             } else {
                 stuck.push(slot);
             }
+            owners[usize::from(slot)] = next;
         }
         let owned_by = |index| set_of((0..Slots::COUNT).filter(|s| owners[usize::from(*s)] == Some(index)));
         let owned: Vec<Slots> = (0..shards.len()).map(owned_by).collect();

@@ -43,12 +43,14 @@ impl ShardPrimary {
             return Err(self.fault(format!("it has got new keys in slot {slot}")));
         }
         receiver.set_slots(slots, &["NODE", receiver.id()]).await?;
-        let closed = self.set_slots(slots, &["NODE", receiver.id()]).await;
-        // Gossip may make a server that has lost its last slot a replica, which refuses the command.
-        if closed.is_err() && self.present_table().await?.myself.primary.as_deref() == Some(receiver.id()) {
-            return Ok(());
+        let Err(error) = self.set_slots(slots, &["NODE", receiver.id()]).await else { return Ok(()) };
+        // Gossip may make a server that has lost its last slot a replica, which refuses the command or closes the
+        // connection. The slots have arrived, and the next plan shows what has become of the giver.
+        if self.present_table().await.is_ok_and(|table| table.myself.is_primary) {
+            Err(error)
+        } else {
+            Ok(())
         }
-        closed
     }
 
     /// Takes slots that have no owner. The end of an import raises its config epoch, so that all servers believe it.

@@ -48,7 +48,7 @@ fn a_slot_stays_open_if_its_other_end_is_not_in_the_list() {
     shards[0].exports = [(1, None)].into();
     shards[1].imports = slots(11_000..=11_000);
     shards[1].stranded = [(12_000, 1)].into();
-    let plan = plan(&shards, &Goal::Move(slots(13_000..=13_001), 0));
+    let plan = plan(&shards, &Goal::Move(slots(1..=1).union(&slots(13_000..=13_001)), 1));
     assert_eq!(plan.stuck.to_string(), "1,11000,12000,13000-13001");
     assert_eq!((plan.repairs, plan.moves), (vec![], vec![]));
 }
