@@ -8,4 +8,5 @@ pub mod backup;
 pub mod restore;
 pub mod sentinel_gate;
 pub mod stray_writers;
+pub mod tables;
 pub mod users;

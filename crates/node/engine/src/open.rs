@@ -2,7 +2,7 @@
 
 use crate::dial::Dialer;
 use crate::engine::{Engine, consensus_config};
-use crate::lead::stray_writers;
+use crate::lead::{stray_writers, tables};
 use crate::peers::Peers;
 use crate::reload::Reloader;
 use crate::site::{Gates, hooks};
@@ -82,6 +82,7 @@ impl Engine {
                 &consensus,
                 site.clone().keep_comparing(neighbours.clone()),
             );
+            engine.tasks.add_when_reached("tables", &consensus, tables::run(site.clone()));
             engine.tasks.add_when_reached("backups", &consensus, crate::site::backup::run(site.clone()));
             engine.tasks.add_when_reached("canary", &consensus, crate::site::canary::run(site.clone()));
             engine.tasks.add("gates", spawn(crate::site::sample_gates(site.clone(), neighbours.clone())));

@@ -77,6 +77,11 @@ pub(super) async fn write_shards(
         report.notes.push(format!(
             "to lose no write with a site, add durability = \"site\" to {name} in groups.toml, and use gates"
         ));
+        report.notes.push(
+            "a lost standby leaves CLUSTER SLOTS within seconds, but CLUSTER NODES flags it only after an hour; connect \
+             clients that choose replicas by that flag through gates"
+                .to_owned(),
+        );
     }
     if !found.shards.is_empty() {
         let mode = path.metadata().map_or(0o644, |file| file.permissions().mode() & 0o777);

@@ -18,6 +18,7 @@ mod round;
 mod series;
 mod starts;
 pub(crate) mod stray_writers;
+pub(crate) mod tables;
 mod verdicts;
 
 pub(crate) use placement::place_leader;

@@ -35,6 +35,7 @@ mod read_tail;
 mod settings;
 pub(crate) mod stale_replicas;
 pub(crate) mod stray_writers;
+mod tables;
 mod tune;
 mod upstream;
 pub(crate) mod user_writer;

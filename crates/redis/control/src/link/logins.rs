@@ -34,12 +34,15 @@ pub(crate) const SHARD_DENIED: &str = "-cluster +cluster|slots +cluster|shards +
      +cluster|myid +cluster|keyslot +cluster|replicas +cluster|slaves +cluster|countkeysinslot \
      +cluster|getkeysinslot +cluster|links";
 
+/// The setting with which a shard serves while most others are lost, and its value in milliseconds.
+pub(crate) const NODE_TIMEOUT: (&str, &str) = ("cluster-node-timeout", "3600000");
+
 /// The settings that leave all decisions about a shard to Primacy.
 pub(crate) const SHARD_SETTINGS: &[(&str, &str)] = &[
     ("cluster-replica-no-failover", "yes"),
     ("cluster-allow-replica-migration", "no"),
     ("cluster-require-full-coverage", "no"),
-    ("cluster-node-timeout", "3600000"),
+    NODE_TIMEOUT,
     ("cluster-link-sendbuf-limit", "16777216"),
 ];
 

@@ -1,7 +1,7 @@
 //! What a link knows of the shard of its member.
 
 use super::{Link, Links};
-use crate::link::cluster::{Mode, Shards};
+use crate::link::cluster::{Mode, Shards, TableReading, Topology};
 use crate::link::logins::{is_own, replication_user, split_user};
 use parking_lot::MutexGuard;
 use primacy_core::view::compare::Users;
@@ -25,6 +25,13 @@ impl Links {
             .map(|member| &member.status)
             .max_by_key(|status| (status.config_epoch, status.primary_id.is_none()));
         latest.map(|status| status.slots.clone()).unwrap_or_default()
+    }
+
+    /// The slots that a member has last claimed for itself; none unless it is a primary in cluster mode.
+    pub fn own_slots(&self, group: &GroupName, member: &MemberName) -> Option<Slots> {
+        let shards = self.shards();
+        let status = &shards.members(group).iter().find(|known| known.spec.name == *member)?.status;
+        status.primary_id.is_none().then(|| status.slots.clone())
     }
 
     /// Take no other lock while the guard lives.
@@ -58,6 +65,14 @@ impl Link {
     /// Takes an answer of the member, with the address that gossip has for its upstream.
     pub(crate) fn note_shard(self: &Arc<Self>, status: Arc<ShardStatus>, upstream_at: Option<HostPort>) {
         self.shards.lock().note(&self.naming.group, self, status, upstream_at);
+    }
+
+    /// Takes the table of the member, for [`Links::doubtful_tables`].
+    pub(crate) fn note_table(&self, topology: &Topology) {
+        let session = self.live();
+        if let Some(known) = self.shards.lock().member_mut(&self.naming.group, self.member()) {
+            known.table = session.map(|session| TableReading::new(&session, topology, known.table.as_ref()));
+        }
     }
 
     /// Takes the users of the member, for [`Link::migration_users`].

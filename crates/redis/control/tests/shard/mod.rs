@@ -6,6 +6,7 @@ use crate::common::{DEADLINE, LIFT, OPEN, group};
 use crate::witness::rescue::serve;
 use crate::witness::tls::{Party, party};
 use anyhow::ensure;
+use primacy_core::upkeep::tables::TableRepair;
 use primacy_core::view::{BootFence, MemberRole, MemberStatus, ReplicationLogin};
 use primacy_core::{
     ActionKind, Address, Epoch, GroupKind, GroupSpec, Outcome, Position, Promotion, RedisSpec, Slots,
@@ -215,7 +216,19 @@ async fn servers_without_nodes_conf_join_again(s: &mut Scene) {
         s.status(member, |status, shard| is_detached(status) && shard.known_nodes == 1).await;
     }
     s.follow(&[B, C], A).await;
-    s.status(A, |_, shard| shard.known_nodes == 3 && shard.slots == Slots::all()).await;
+    wait_for("the former ids to be forgotten", DEADLINE, async || {
+        for table in s.links.doubtful_tables() {
+            let former = table.unanswered.iter().filter(|entry| !table.reachable.contains_key(&entry.id));
+            s.links
+                .repair_table(&table, former.map(|entry| TableRepair::Forget(entry.id.clone())).collect())
+                .await;
+        }
+        let table = s.table(A).await;
+        ensure!(table.others.len() == 2 && table.myself.slots == Slots::all(), "{table:?}");
+        Ok(())
+    })
+    .await
+    .unwrap();
 }
 
 async fn a_restarted_primary_leads_with_its_snapshot(s: &mut Scene) {

@@ -3,6 +3,7 @@
 //!
 //! No command demotes a server that claims slots. It gives them up when it hears a claim with a higher epoch, which
 //! gossip may take long to bring. `CLUSTER MEET` makes two servers speak at once, over a new connection.
+//! Other faults of a table are left to [`primacy_core::upkeep::tables`].
 
 use super::gossip::{self, NODES};
 use super::login::{self, ROLE};
@@ -12,9 +13,9 @@ use crate::actions::{Attempt, Fault, applications};
 use crate::link::cluster::bus::NO_PORT;
 use crate::link::cluster::{ClusterNode, Topology};
 use crate::link::info::Replication;
-use futures::future::{join, join_all};
+use futures::future::join;
 use primacy_core::{Address, MemberSpec, Slots};
-use primacy_runtime::{names, now, sleep};
+use primacy_runtime::{now, sleep};
 use std::time::Duration;
 
 const POLL_PAUSE: Duration = Duration::from_millis(10);
@@ -83,42 +84,6 @@ pub(super) async fn introduce(
         }
         sleep(POLL_PAUSE).await;
     }
-}
-
-/// Has all servers forget the ids that were lost with a nodes.conf. Clients would go on trying them.
-///
-/// A member that is forgotten by mistake is introduced again when it is told to follow.
-pub(super) async fn forget_former_ids(attempt: &Attempt<'_>, primary: &ShardPrimary, own: &Topology) {
-    let member = &own.myself;
-    let present = primary.topology.node(&member.id).unwrap_or(member);
-    let has_no_address = |node: &ClusterNode| {
-        node.ip.is_empty()
-            || node.bus_port == NO_PORT
-            || (node.ip == present.ip && node.bus_port == present.bus_port)
-    };
-    let members = attempt.links.shards().members_of_cluster(&attempt.action.group);
-    let is_in_use = |id: &str| {
-        id == member.id
-            || members
-                .iter()
-                .any(|(_, other)| other.status.id == id && other.spec.address != attempt.action.address)
-    };
-    let mut forget = redis::pipe();
-    // A server refuses to forget its upstream, so the member may be the last one that knows an id.
-    let only_here = own.others.iter().filter(|node| primary.topology.node(&node.id).is_none());
-    for node in primary.topology.others.iter().chain(only_here) {
-        if node.slots.is_empty() && has_no_address(node) && !is_in_use(&node.id) {
-            forget.cmd("CLUSTER").arg("FORGET").arg(&node.id);
-        }
-    }
-    if forget.is_empty() || attempt.permitted().is_err() {
-        return;
-    }
-    let links =
-        members.iter().map(|(group, other)| attempt.links.link(group, &other.spec.name, &other.spec.address));
-    let sessions: Vec<_> = links.filter_map(|link| link.live()).collect();
-    let deadline = now().after(attempt.remaining() / 4);
-    join_all(sessions.iter().map(|session| session.ask_until(&forget, deadline)).collect::<Vec<_>>()).await;
 }
 
 async fn read_primary(at_primary: &Attempt<'_>, member: &MemberSpec) -> Result<ShardPrimary, Fault> {
@@ -225,32 +190,10 @@ async fn meet(
             add_meet(&mut by_member, &node.ip, node);
         }
     }
-    meet_moved(at_member, own, &mut by_member);
-    meet_moved(at_primary, of_primary, &mut by_primary);
     let (of_member, of_primary) =
         join(at_member.exchange(&by_member), at_primary.exchange(&by_primary)).await;
     of_member?.all_accepted("CLUSTER")?;
     of_primary?.all_accepted("CLUSTER")
-}
-
-/// Two servers that have both restarted at other addresses never find each other.
-fn meet_moved(attempt: &Attempt<'_>, topology: &Topology, commands: &mut Commands) {
-    let members = attempt.links.shards().members_of_cluster(&attempt.action.group);
-    for (group, other) in members {
-        let MemberSpec { name, address, .. } = &other.spec;
-        let Some(node) =
-            topology.node(&other.status.id).filter(|node| !node.is_connected && node.bus_port > NO_PORT)
-        else {
-            continue;
-        };
-        let ip =
-            attempt.link.source_for(address).ip().or_else(|| names::reached(&address.host, address.port));
-        if let Some(ip) = ip.map(|ip| ip.to_string()).filter(|ip| *ip != node.ip)
-            && attempt.links.link(&group, name, address).live().is_some()
-        {
-            add_meet(commands, &ip, node);
-        }
-    }
 }
 
 fn add_meet(commands: &mut Commands, ip: &str, node: &ClusterNode) {

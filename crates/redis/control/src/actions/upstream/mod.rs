@@ -133,11 +133,7 @@ pub(super) async fn confirm_following(
                 REPOINTED,
             ))
         }
-        Upstream::Cluster(primary) => {
-            login::confirm_given(attempt, primary, answers).await?;
-            join::forget_former_ids(attempt, primary, &gossip::topology(answers)?).await;
-            Ok(())
-        }
+        Upstream::Cluster(primary) => login::confirm_given(attempt, primary, answers).await,
     }
 }
 

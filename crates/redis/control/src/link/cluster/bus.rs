@@ -1,5 +1,5 @@
 //! Packets on the cluster bus, for what no command does: raising a server's epoch, changing the address from which it
-//! replicates, and making it connect to another server.
+//! replicates, making it connect to another server, and withdrawing a replica from its clients.
 //!
 //! The bus is no public interface. So each caller reads the effect back by a command, and is safe without it.
 
@@ -55,6 +55,12 @@ pub(crate) fn redirect(upstream: &ClusterNode, to: Location<'_>) -> Vec<u8> {
 /// Keeps the receiver from speaking to `server`, until that one speaks to it.
 pub(crate) fn hide(server: &ClusterNode) -> Vec<u8> {
     packet(TYPE_PING, server, 0, server.config_epoch, Location::NOWHERE)
+}
+
+/// Has the receiver leave `replica` out of `CLUSTER SLOTS`, until that one speaks to it. Each of these packets has the
+/// offset 0, by which a replica says that it has no data yet.
+pub(crate) fn withdraw(replica: &ClusterNode) -> Vec<u8> {
+    raise_epoch(replica, 0)
 }
 
 /// Sends packets to the server at `address`, and waits until it has read them. Without packets it only tries the port.

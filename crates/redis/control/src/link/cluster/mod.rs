@@ -4,10 +4,12 @@
 //! server anywhere, but data flows only with a login that an action has given, and that is valid at one member.
 
 pub(crate) mod bus;
+mod reading;
 mod shards;
 mod topology;
 
-pub(crate) use shards::Shards;
+pub(crate) use reading::TableReading;
+pub(crate) use shards::{ShardMember, Shards};
 pub use topology::{ClusterNode, Topology};
 
 use crate::link::logins::{DEFAULT_DENIED, PROBE_KEY, SHARD_DENIED, join_user};

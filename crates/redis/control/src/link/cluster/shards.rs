@@ -1,5 +1,6 @@
 //! Which groups are shards, and what their members last told this node.
 
+use super::TableReading;
 use crate::Link;
 use primacy_core::view::{MemberRole, ShardStatus};
 use primacy_core::{GroupName, GroupSpec, HostPort, MemberName, MemberSpec, Moment, MoveDirection};
@@ -25,6 +26,7 @@ pub(crate) struct ShardMember {
     pub(crate) migration_users: Option<(Moment, Vec<String>)>,
     /// When its slots or its moves last changed.
     changed_at: Option<Moment>,
+    pub(crate) table: Option<TableReading>,
     /// The link over which `status` came.
     link: Weak<Link>,
     /// The address of its upstream in gossip, which need not be that of groups.toml.
@@ -43,6 +45,7 @@ impl Shards {
                 status: Arc::default(),
                 migration_users: None,
                 changed_at: None,
+                table: None,
                 link: Weak::new(),
                 upstream_at: None,
             })
@@ -62,6 +65,15 @@ impl Shards {
         let shards = self.0.iter().filter(|(_, shard)| Some(&shard.cluster) == cluster);
         shards
             .flat_map(|(name, shard)| shard.members.iter().map(|member| (name.clone(), member.clone())))
+            .collect()
+    }
+
+    /// The members of all shards whose table may need a repair.
+    pub(crate) fn with_doubtful_table(&self) -> Vec<(GroupName, ShardMember)> {
+        let all =
+            self.0.iter().flat_map(|(name, shard)| shard.members.iter().map(move |member| (name, member)));
+        all.filter(|(_, member)| member.table.as_ref().is_some_and(TableReading::is_doubtful))
+            .map(|(name, member)| (name.clone(), member.clone()))
             .collect()
     }
 

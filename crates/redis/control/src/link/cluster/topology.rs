@@ -34,8 +34,12 @@ pub struct ClusterNode {
     pub primary: Option<String>,
     /// Whether the server has the role of a primary.
     pub is_primary: bool,
-    /// Whether the server that answered has a connection to it.
+    /// Whether the server that answered has a connection to it, or is opening one.
     pub is_connected: bool,
+    /// When the server that answered sent it a ping that still has no answer, by that server's clock; 0 for none.
+    pub ping_sent_ms: u64,
+    /// Whether the server that answered flags it as failed.
+    pub is_failed: bool,
     /// The server's configuration epoch. Of two claims to a slot, the one with the higher epoch wins.
     pub config_epoch: u64,
     /// The slots that it claims.
@@ -95,13 +99,21 @@ impl Topology {
     /// `tasks` is the reply of Redis 8 to `CLUSTER MIGRATION STATUS ALL`.
     pub(crate) fn moves(&self, tasks: Option<&Value>) -> Vec<SlotMove> {
         let atomic = tasks.and_then(reply::items).unwrap_or_default().iter().filter_map(atomic_move);
-        self.myself.moving.iter().cloned().chain(atomic).collect()
+        // A server lists each slot by itself, and hundreds may be open.
+        let mut joined: Vec<SlotMove> = Vec::new();
+        for one in &self.myself.moving {
+            match joined.iter_mut().find(|all| (all.direction, &all.peer_id) == (one.direction, &one.peer_id)) {
+                Some(all) => all.slots = all.slots.union(&one.slots),
+                None => joined.push(one.clone()),
+            }
+        }
+        joined.into_iter().chain(atomic).collect()
     }
 }
 
 impl ClusterNode {
     fn parse(words: &[&str]) -> Option<ClusterNode> {
-        let [id, address, _flags, primary, _ping, _pong, epoch, link, slots @ ..] = words else {
+        let [id, address, _flags, primary, ping, _pong, epoch, link, slots @ ..] = words else {
             return None;
         };
         if id.len() != ID_BYTES || !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
@@ -120,6 +132,8 @@ impl ClusterNode {
             primary: (*primary != "-").then(|| (*primary).to_owned()),
             is_primary: has_flag(words, "master"),
             is_connected: *link == "connected",
+            ping_sent_ms: ping.parse().ok()?,
+            is_failed: has_flag(words, "fail"),
             config_epoch: epoch.parse().ok()?,
             slots: owned.into_iter().map(range).collect::<Option<_>>()?,
             moving: moving.into_iter().map(move_by_keys).collect::<Option<_>>()?,

@@ -1,7 +1,7 @@
 //! Finds the shards of a Redis Cluster from one of its servers.
 //!
 //! The table of one server may have outdated roles, and ids of servers that are gone. So it gives only the addresses, and
-//! each server is asked for its own role.
+//! each server is asked for its own role and name.
 
 use super::Client;
 use super::server::{LOG_IN, NAME, topology};
@@ -63,6 +63,9 @@ impl Discovery<'_> {
             for ((node, address), answer) in listed.into_iter().zip(answers) {
                 match answer {
                     Ok(own) if own.myself.id == node.id => {
+                        // Gossip brings the name of a server later than its IP address.
+                        let host = own.myself.hostname.clone().unwrap_or(address.host);
+                        let address = Address { host, ..address };
                         servers.insert(address.to_string(), (address, own.myself));
                     }
                     Ok(_) => found

@@ -3,8 +3,7 @@
 use super::primary::RETRY_PAUSE;
 use super::{ReshardError, ShardPrimary, numbers, set_of};
 use crate::Topology;
-use primacy_core::Slots;
-use primacy_core::view::MoveDirection;
+use primacy_core::{MoveDirection, Slots};
 use primacy_runtime::{now, sleep};
 use std::time::Duration;
 

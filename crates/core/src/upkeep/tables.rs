@@ -1,0 +1,113 @@
+//! Compares what each server of a Redis Cluster knows of the others with what the nodes see (ADR 0121).
+//!
+//! The problem: Redis corrects its table only after the node timeout, which is an hour. Until then a server looks for
+//! another one at a former address, offers clients a standby that is dead, or takes a living primary for failed. The idea: such
+//! an entry has a flag, or gets no answer on the cluster bus, and the nodes know why. So a healthy cluster costs nothing.
+//!
+//! No repair changes a role, a slot or an epoch, so a late or wrong one moves no data.
+
+use crate::view::Facts;
+use crate::view::claims::last_answer;
+use crate::{Group, GroupName, MemberName};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+/// The part of one server's table that may be wrong.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Table {
+    /// The shard of the server.
+    pub group: GroupName,
+    /// The server.
+    pub member: MemberName,
+    /// The servers of which it has had no answer on the bus, in two readings in a row.
+    pub unanswered: Vec<TableEntry>,
+    /// Whether it flags a primary with slots as failed, although that one answers it. With most primaries flagged, it
+    /// answers `CLUSTERDOWN`.
+    pub has_stale_flag: bool,
+    /// Where it could reach the members that answer this node, by their ids.
+    pub reachable: BTreeMap<String, BusAddress>,
+}
+
+/// What a server knows of another one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TableEntry {
+    /// The id of the other server.
+    pub id: String,
+    /// None if that address is lost, or is one at which no server listens.
+    pub address: Option<BusAddress>,
+    /// Whether the other server is listed as a replica.
+    pub is_replica: bool,
+    /// Whether the other server is listed with slots.
+    pub has_slots: bool,
+}
+
+/// The address of a server on the cluster bus.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BusAddress {
+    /// The IP address. Gossip knows no names.
+    pub ip: IpAddr,
+    /// The port of the bus.
+    pub port: u16,
+}
+
+/// One change of a server's table. A text is the id of the entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TableRepair {
+    /// The server learns the present address of a member.
+    Meet(String, BusAddress),
+    /// The server deletes an id that was lost with a nodes.conf.
+    Forget(String),
+    /// The server stops offering a replica to clients, until it hears of that replica again.
+    Withdraw(String),
+    /// The server gets a short node timeout for a moment, and so clears the flags of the servers that answer it.
+    ClearFlags,
+}
+
+/// The repairs of one table. The servers of a paused group get none.
+pub fn repairs(facts: &Facts<'_>, table: &Table) -> Vec<TableRepair> {
+    let group = facts.state.groups.get(&table.group).filter(|group| group.paused.is_none());
+    let Some(shard) = group.and_then(|group| group.spec.shard()) else { return vec![] };
+    let members: Vec<_> =
+        facts.state.shards_of(&shard.cluster).flat_map(|shard| seen_members(facts, shard)).collect();
+    // The short timeout would flag a primary that does not answer.
+    let clears_flags = table.has_stale_flag && table.unanswered.iter().all(|entry| !entry.has_slots);
+    let of_entries = table.unanswered.iter().filter_map(|entry| repair(entry, table, &members));
+    of_entries.chain(clears_flags.then_some(TableRepair::ClearFlags)).collect()
+}
+
+/// What the nodes see of a member.
+struct SeenMember<'a> {
+    /// None if the member has not shown its table.
+    id: Option<&'a str>,
+    answers: bool,
+    /// Whether its shard is changing the primary. A rescue takes addresses away on purpose.
+    is_in_transition: bool,
+}
+
+fn seen_members<'a>(&Facts { view, now, .. }: &Facts<'a>, shard: &Group) -> Vec<SeenMember<'a>> {
+    let seen = |member: &MemberName| {
+        let status = last_answer(shard, view, member).and_then(|answer| answer.condition.shard.as_deref());
+        SeenMember {
+            id: status.map(|status| status.id.as_str()).filter(|id| !id.is_empty()),
+            answers: view.answer(&shard.spec.name, member, now).is_some(),
+            is_in_transition: shard.transition.as_ref().is_some_and(|t| t.phase.refuses_writes()),
+        }
+    };
+    shard.spec.members.iter().map(|member| seen(&member.name)).collect()
+}
+
+fn repair(entry: &TableEntry, table: &Table, members: &[SeenMember<'_>]) -> Option<TableRepair> {
+    let id = entry.id.clone();
+    let member = members.iter().find(|member| member.id == Some(entry.id.as_str()));
+    if let Some(member) = member.filter(|member| member.answers) {
+        let present = *table.reachable.get(&id)?;
+        let is_wrong = entry.address.map_or(!member.is_in_transition, |listed| listed != present);
+        return is_wrong.then_some(TableRepair::Meet(id, present));
+    }
+    let is_of_no_member = member.is_none() && members.iter().all(|member| member.id.is_some());
+    let is_displaced = entry.address.is_none_or(|listed| table.reachable.values().any(|at| *at == listed));
+    if is_of_no_member && is_displaced && !entry.has_slots {
+        return Some(TableRepair::Forget(id));
+    }
+    entry.is_replica.then_some(TableRepair::Withdraw(id))
+}
