@@ -11,16 +11,19 @@ use primacy_wire::v1;
 /// Redis does not replicate users. This command settles the differences that `primacy status` reports. It copies
 /// passwords and rights, to the primary first, and changes no file. With users = "copy" in groups.toml the leader
 /// does that by itself, except where nothing shows which member is right.
+///
+/// In a Redis Cluster, --from may name a shard. The users of its primary are copied then, and its functions too.
 #[derive(Clone, Debug, Args)]
 #[command(after_long_help = "Examples:
   primacy users features --from east-a --dry-run
-  primacy users features --from east-a --prune")]
+  primacy users features --from east-a --prune
+  primacy users shop-4 --from shop-1")]
 pub(crate) struct UsersArgs {
     /// The group, or a Redis Cluster
     #[arg(value_name = "GROUP")]
     group: String,
 
-    /// The member that has the right users
+    /// The member that has the right users, or another shard
     #[arg(long, value_name = "MEMBER")]
     from: String,
 

@@ -12,22 +12,22 @@ use primacy_core::{Cause, Moment, NodeId, RunKind, RunRequest, WriteObstacle};
 use std::sync::Arc;
 use std::time::Duration;
 
-type Change = fn(&mut Profile);
+pub(super) type Change = fn(&mut Profile);
 
-const EQUAL: Change = |_| {};
-const NO_USER: Change = |p| drop(p.users.by_name.remove("app"));
-const FEW_DATABASES: Change = |p| set(p, Setting::Databases, "4");
+pub(super) const EQUAL: Change = |_| {};
+pub(super) const NO_USER: Change = |p| drop(p.users.by_name.remove("app"));
+pub(super) const FEW_DATABASES: Change = |p| set(p, Setting::Databases, "4");
 const NO_LOG: Change = |p| set(p, Setting::AppendOnly, "no");
 
-fn set(profile: &mut Profile, setting: Setting, value: &str) {
+pub(super) fn set(profile: &mut Profile, setting: Setting, value: &str) {
     profile.settings.insert(setting, value.to_owned());
 }
 
-fn user(profile: &mut Profile, name: &str, words: &str) {
+pub(super) fn user(profile: &mut Profile, name: &str, words: &str) {
     profile.users.by_name.insert(name.to_owned(), User::parse(words));
 }
 
-fn profile(name: &str, change: Change) -> Profile {
+pub(super) fn profile(name: &str, change: Change) -> Profile {
     let values = ["16", "1000", "allkeys-lru", "500", "xE", "yes", "everysec", ""].map(str::to_owned);
     let mut profile = Profile {
         run_id: format!("run-{name}"),
@@ -36,6 +36,7 @@ fn profile(name: &str, change: Change) -> Profile {
         replicates_as: Some(Login { user: format!("primacy-repl-{name}"), hash: PasswordHash::new("aa") }),
         commands: Some(Arc::default()),
         modules: Some([("json".to_owned(), 2), ("lua".to_owned(), 1)].into()),
+        libraries: None,
         settings: Setting::ALL.into_iter().zip(values).collect(),
         used_bytes: 6 << 20,
         host_bytes: 16 << 20,

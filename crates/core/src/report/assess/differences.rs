@@ -1,5 +1,6 @@
 //! Standbys that differ from their primary, and users whom a change of the primary has locked out.
 
+use super::shard_differences::copy_to_host;
 use crate::state::findings::{Finding, FindingKind, Remedy};
 use crate::view::Facts;
 use crate::view::compare::{self, Comparison, Difference, Harm, LockedOut, Setting};
@@ -11,8 +12,8 @@ pub(super) fn findings(facts: &Facts<'_>, group: &Group) -> Vec<Finding> {
     let answers = |member: &MemberName| facts.view.answer(name, member, facts.now).is_some();
     let mut all = Vec::new();
     for member in comparison.standbys.keys() {
-        let standby =
-            Standby { group: name, comparison, member, host: member_host(group, member), answers: &answers };
+        let (host, for_host) = (member_host(group, member), &|| copy_to_host(facts, group, member));
+        let standby = Standby { group: name, comparison, member, host, answers: &answers, for_host };
         all.extend(standby.findings(compare::at_least(Harm::Admits, group, facts.view, member)));
     }
     all.extend(
@@ -78,6 +79,8 @@ struct Standby<'a> {
     member: &'a MemberName,
     host: &'a str,
     answers: Answers<'a>,
+    /// The remedy for the standbys of all shards on that host.
+    for_host: &'a dyn Fn() -> Option<Remedy>,
 }
 
 impl Standby<'_> {
@@ -116,6 +119,8 @@ impl Standby<'_> {
                         setting.name()
                     ));
                 }
+                // Replication copies functions.
+                Difference::MissingLibrary(_) | Difference::OtherLibrary(_) => {}
                 Difference::HostMemory { .. } => repair(format!("give the host {host} more memory")),
                 Difference::Clock { .. } => {
                     repair(format!("synchronise the clocks of {host} and of the host of {primary}"));
@@ -162,7 +167,7 @@ impl Standby<'_> {
         } else if differences.iter().all(|found| matches!(found, Difference::User { .. })) {
             vec![from_primary, from_standby]
         } else {
-            vec![from_primary]
+            (self.for_host)().into_iter().chain([from_primary]).collect()
         }
     }
 }

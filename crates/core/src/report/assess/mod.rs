@@ -24,6 +24,7 @@ mod restore;
 mod schedule;
 mod servers;
 mod shard;
+mod shard_differences;
 mod site_loss;
 mod standbys;
 mod surroundings;
@@ -51,6 +52,7 @@ const GROUP_RULES: &[fn(&Facts<'_>, &Group) -> Vec<Finding>] = &[
     fence::findings,
     refusals::findings,
     restore::findings,
+    shard_differences::findings,
     unstable::member_findings,
 ];
 

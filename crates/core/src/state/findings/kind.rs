@@ -67,6 +67,7 @@ kinds! {
     CannotAttach = "cannot_attach", Risk, "A standby fails to attach to the primary.";
     WouldLockOut = "would_lock_out", Risk, "A standby would lock out a user of applications, or a replica.";
     StandbyDiffers = "standby_differs", Risk, "A standby lacks a module, databases, memory or connections, or has another setting or time.";
+    ShardDiffers = "shard_differs", Risk, "A shard lacks a user, a function or a module of another shard, or has another setting.";
     RefusesWrites = "refuses_writes", Risk, "A member refuses writes, or would as the primary.";
     RefusesConnections = "refuses_connections", Risk, "A member has reached `maxclients`, or a gate takes no new clients.";
     RefusesNodes = "refuses_nodes", Risk, "A member refuses the queries of nodes.";
@@ -94,7 +95,7 @@ kinds! {
     UntestedVersion = "untested_version", Warning, "A member of a shard runs a version whose cluster bus is untested.";
     DirectClient = "direct_client", Warning, "A client uses no gate, although `entrance` says that all do.";
     FailoverPauses = "failover_pauses", Warning, "After repeated failovers the next one would pause.";
-    MinorDifference = "minor_difference", Warning, "A standby admits more than the primary, persists less, or has an earlier module.";
+    MinorDifference = "minor_difference", Warning, "A standby admits more than the primary, a shard has another `maxmemory`, or either persists less or has an earlier module.";
     BackupShared = "backup_shared", Warning, "Another cluster writes a group of the same name into the store.";
     BackupGap = "backup_gap", Warning, "A gap in the backup has ended in the last day.";
     BackupDamaged = "backup_damaged", Warning, "Objects of the backup are damaged, missing or without their key, or an earlier restore test has failed.";

@@ -2,6 +2,7 @@
 
 use super::{Setting, UserDifference};
 use crate::MemberName;
+use std::fmt::Display;
 
 /// A line names at most so many differences.
 const NAMED_MAX: usize = 5;
@@ -19,7 +20,7 @@ pub enum Harm {
     LocksOut,
 }
 
-/// How a standby differs from its primary.
+/// How a standby differs from its primary, or one shard from another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Difference {
     /// The standby lacks this user.
@@ -39,6 +40,10 @@ pub enum Difference {
     MissingModule(String),
     /// The standby has an earlier version of this module.
     OlderModule(String),
+    /// The shard lacks this library of functions.
+    MissingLibrary(String),
+    /// The shard has other code in this library of functions.
+    OtherLibrary(String),
     /// A setting is lower, or has another effect.
     Setting {
         /// Which one.
@@ -67,7 +72,11 @@ impl Difference {
     pub fn harm(&self) -> Harm {
         match self {
             Self::MissingUser(_) | Self::RefusesReplica(_) => Harm::LocksOut,
-            Self::MissingModule(_) | Self::HostMemory { .. } | Self::Clock { .. } => Harm::Felt,
+            Self::MissingModule(_)
+            | Self::MissingLibrary(_)
+            | Self::OtherLibrary(_)
+            | Self::HostMemory { .. }
+            | Self::Clock { .. } => Harm::Felt,
             Self::OlderModule(_) => Harm::Weakens,
             Self::ExtraUser(_) => Harm::Admits,
             Self::User { how, .. } => match how {
@@ -112,6 +121,10 @@ impl Difference {
             Self::OlderModule(name) => {
                 format!("has an earlier version of the module {}", name.escape_debug())
             }
+            Self::MissingLibrary(name) => format!("lacks the function library {}", name.escape_debug()),
+            Self::OtherLibrary(name) => {
+                format!("has other code in the function library {}", name.escape_debug())
+            }
             Self::Setting { setting, wanted, found } => {
                 let found = if found.is_empty() { "\"\"" } else { found };
                 format!("has {} {found} instead of {wanted}", setting.name())
@@ -135,16 +148,16 @@ impl Difference {
 }
 
 /// One line about these differences of `member` from `other`.
-pub fn describe<'a>(
+pub fn describe<'a, Name: Display + PartialEq>(
     differences: impl IntoIterator<Item = &'a Difference>,
-    member: &MemberName,
-    other: &MemberName,
+    member: &Name,
+    other: &Name,
 ) -> String {
     let mut rest = differences.into_iter();
     let mut parts: Vec<String> = rest.by_ref().take(NAMED_MAX).map(Difference::words).collect();
     if let more @ 1.. = rest.count() {
         parts.push(format!("and {more} more"));
     }
-    let other = if other == member { "before its restart" } else { other.as_str() };
+    let other: &dyn Display = if other == member { &"before its restart" } else { other };
     format!("unlike {other}, {member} {}", parts.join(", "))
 }

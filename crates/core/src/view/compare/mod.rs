@@ -11,13 +11,15 @@ mod profile;
 mod readings;
 mod rights;
 mod settings;
+mod shards;
 mod users;
 
 pub use difference::{Difference, Harm, describe};
-pub use profile::{Extent, Login, PasswordHash, Profile, Profiles, User, Users};
+pub use profile::{Extent, Libraries, Login, PasswordHash, Profile, Profiles, User, Users};
 pub use readings::{Comparison, LockedOut, Readings, StandbyComparison};
 pub use rights::CommandTable;
 pub use settings::Setting;
+pub use shards::{ShardComparison, ShardPair, ShardReadings};
 pub use users::{UserDifference, is_of_applications, user_differences};
 
 use crate::view::{MemberRole, View};

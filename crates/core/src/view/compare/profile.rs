@@ -1,7 +1,7 @@
 //! What a Redis server has that replication does not copy.
 
 use super::{CommandTable, Setting};
-use crate::MemberName;
+use crate::{MemberName, Moment};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -25,6 +25,8 @@ pub struct Profile {
     pub commands: Option<Arc<CommandTable>>,
     /// The names and versions of its modules.
     pub modules: Option<BTreeMap<String, u64>>,
+    /// Its functions. Replication copies them, so they are read only on the primary of a shard.
+    pub libraries: Option<Libraries>,
     /// The settings that it has told, as `CONFIG GET` prints them.
     pub settings: BTreeMap<Setting, String>,
     /// The memory that it uses; 0 if unknown.
@@ -33,6 +35,24 @@ pub struct Profile {
     pub host_bytes: u64,
     /// The server's wall clock minus the monotonic clock of the reading node. The range is as wide as the round trip.
     pub clock_us: Option<RangeInclusive<i128>>,
+}
+
+/// The libraries of functions that applications have loaded.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Libraries {
+    /// The code of each library, by its name.
+    pub code: Arc<BTreeMap<String, Vec<u8>>>,
+    /// When they were read. That is done less often than for the rest of a profile.
+    pub read_at: Moment,
+    /// The memory that all functions of the server used then. Most changes show in it.
+    pub used_bytes: u64,
+}
+
+impl Libraries {
+    /// The names and the code of the libraries that `other` lacks, or has with other code.
+    pub fn missing_in<'a>(&'a self, other: &'a Libraries) -> impl Iterator<Item = (&'a String, &'a Vec<u8>)> {
+        self.code.iter().filter(|(name, code)| other.code.get(*name) != Some(code))
+    }
 }
 
 /// The users of a server.

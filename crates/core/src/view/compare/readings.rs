@@ -1,6 +1,6 @@
 //! The last profile of each member of one group, and the comparison that follows from them.
 
-use super::{Difference, Extent, Harm, Profile, Profiles, settings, users};
+use super::{Difference, Extent, Harm, Profile, Profiles, ShardComparison, settings, users};
 use crate::{CollectOrdered, Group, MemberName, Moment};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -24,6 +24,8 @@ pub struct Comparison {
     pub names_only: Vec<MemberName>,
     /// The users that a former primary admitted, and this one does not.
     pub locked_out: Vec<LockedOut>,
+    /// In a Redis Cluster: the primary, compared with that of another shard.
+    pub shards: Option<ShardComparison>,
 }
 
 /// One standby, compared with its primary.
@@ -122,6 +124,7 @@ impl Readings {
                 .map(|(member, _)| member.clone())
                 .collect(),
             locked_out: self.formers.iter().map(|former| self.locked_out(former, control_user)).collect(),
+            shards: None,
         })
     }
 

@@ -11,7 +11,7 @@ use crate::observe::Neighbours;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::{self, FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
-use primacy_core::view::compare::{self, Comparison, Profiles, Readings};
+use primacy_core::view::compare::{self, Comparison, Profiles, Readings, ShardReadings};
 use primacy_core::{CollectOrdered, Group, GroupName, Moment};
 use primacy_redis::CommandTables;
 use primacy_runtime::{blocking, interval, now, timeout};
@@ -41,6 +41,7 @@ pub(super) struct Comparisons {
     /// A group is locked while it is read.
     pub(super) groups: Mutex<BTreeMap<GroupName, GroupReadings>>,
     pub(super) passwords: Mutex<PasswordUpkeep>,
+    shards: Mutex<ShardReadings>,
     tables: CommandTables,
 }
 
@@ -90,6 +91,7 @@ impl SiteServices {
         } else {
             self.comparisons.groups.lock().remove(name);
             self.comparisons.passwords.lock().forget(name);
+            self.comparisons.shards.lock().forget(name);
         }
     }
 
@@ -125,11 +127,15 @@ impl SiteServices {
         }
         let name = &group.spec.name;
         let control_user = access_for(&self.latest().redis, name).username;
+        let slots = group.primary.as_ref().and_then(|primary| self.links.own_slots(name, &primary.member));
+        let has_slots = slots.is_some_and(|slots| !slots.is_empty());
+        let pair = self.comparisons.shards.lock().take_in(group, &fresh, has_slots, now());
         let (mut next, group) = (readings.clone(), group.clone());
         let users = count_users(&fresh).max(count_users(readings.last()));
         let compared = work_on_users(users, move || {
             let comparison = next.take_in(&group, fresh, control_user.as_deref(), now());
-            (next, comparison.map(Arc::new))
+            let shards = pair.map(|pair| pair.compare(control_user.as_deref()));
+            (next, comparison.map(|comparison| Arc::new(Comparison { shards, ..comparison })))
         });
         let Some((next, comparison)) = compared.await else { return };
         *readings = next;

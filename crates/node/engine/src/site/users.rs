@@ -14,8 +14,8 @@ use super::comparisons::{count_users, work_on_users};
 use crate::credentials::access_for;
 use futures::future::{BoxFuture, join_all};
 use primacy_core::upkeep::users::{self, CopyObstacle, GroupMemory, MemberChanges, Sweep};
-use primacy_core::view::compare::Profiles;
-use primacy_core::{Epoch, Group, MemberName};
+use primacy_core::view::compare::{Profile, Profiles};
+use primacy_core::{Epoch, Execution, Group, MemberName, Primary};
 use primacy_redis::{UserWriter, WriteReport};
 use primacy_runtime::{blocking, wall};
 use primacy_wire::{Refusal, v1};
@@ -38,29 +38,54 @@ pub(super) struct UserUpkeep {
 type MemberWrite<'a> = (MemberName, BoxFuture<'a, Result<WriteReport, String>>);
 
 impl SiteServices {
-    /// Gives all members the applications' users of `from`, also while the group is paused.
+    /// Gives all members the applications' users of the member `from` of `source`, also while the group is paused. If
+    /// `source` is another shard, the group gets its functions too.
     ///
     /// # Errors
     /// When `from` or the primary cannot take part. Nothing was changed then.
     pub fn copy_users<'a>(
         &'a self,
         group: &'a Group,
-        from: &'a MemberName,
+        (source, from): (&'a Group, &'a MemberName),
         request: &'a v1::CopyUsersRequest,
     ) -> BoxFuture<'a, Result<v1::CopyUsersResponse, Refusal>> {
         Box::pin(async move {
             let readings = self.comparisons.groups.lock().entry(group.spec.name.clone()).or_default().clone();
             let mut locked = readings.lock().await;
-            let profiles = self.read_profiles(group, locked.0.last()).await;
-            let answer = copy_from(&self.user_writer(group, &profiles), group, from, request).await;
+            // Without earlier profiles the functions are read anew too.
+            let profiles = self.read_profiles(group, &Profiles::new()).await;
+            let of_other_shard = if source.spec.name == group.spec.name {
+                None
+            } else {
+                Some(self.read_profiles(source, &Profiles::new()).await)
+            };
+            let writer = self.user_writer(group, &profiles);
+            let answer = async {
+                let of_source = match &of_other_shard {
+                    Some(profiles) => promoted(source, profiles)?,
+                    None => participant(group, &profiles, from)?,
+                };
+                let mut answer = copy_from(&writer, group, of_source, request).await?;
+                if let Some(primary) = group.open_primary().filter(|_| of_other_shard.is_some()) {
+                    let execution = if request.dry_run { Execution::DryRun } else { Execution::Real };
+                    let report = writer.copy_libraries(&primary.member, of_source, execution).await;
+                    answer.changes.extend(report.changes);
+                    answer.problems.extend(report.problems);
+                }
+                Ok::<_, String>(answer)
+            };
+            let answer = answer.await;
             if !request.dry_run
                 && answer.is_ok()
-                && group.primary.as_ref().is_some_and(|primary| primary.member == *from)
+                && source.primary.as_ref().is_some_and(|primary| primary.member == *from)
             {
                 locked.0.forget_former_primaries();
             }
             drop(locked);
             self.compare_now(vec![group.spec.name.clone()]).await;
+            if of_other_shard.is_some() {
+                self.compare_now(vec![source.spec.name.clone()]).await;
+            }
             answer.map_err(|why| Refusal::rule("users", format!("{why}; nothing was changed")))
         })
     }
@@ -145,25 +170,43 @@ impl SiteServices {
     }
 }
 
+/// The profile of a member that can take part in a copy, or else why it cannot.
+fn participant<'a>(
+    group: &Group,
+    profiles: &'a Profiles,
+    member: &MemberName,
+) -> Result<&'a Profile, String> {
+    let name = &group.spec.name;
+    users::participant(profiles, member).map_err(|obstacle| match obstacle {
+        CopyObstacle::Silent => format!("{member} {obstacle}"),
+        CopyObstacle::Unlisted => format!("{member} {obstacle}: `primacy status {name}` has the remedy"),
+        CopyObstacle::ForeignLogin => format!("{member} {obstacle}: run `primacy adopt {name}`"),
+    })
+}
+
+/// The profile of the primary of another shard. A process that has restarted has only the users of its files.
+fn promoted<'a>(shard: &Group, profiles: &'a Profiles) -> Result<&'a Profile, String> {
+    let (name, primary) = (&shard.spec.name, serving_primary(shard)?);
+    let profile = participant(shard, profiles, &primary.member).map_err(|why| format!("in {name}, {why}"))?;
+    (profile.run_id == primary.lineage.run_id)
+        .then_some(profile)
+        .ok_or_else(|| format!("the primary of {name} has restarted"))
+}
+
+fn serving_primary(group: &Group) -> Result<&Primary, String> {
+    group.open_primary().ok_or_else(|| format!("{} has no primary that serves", group.spec.name))
+}
+
 async fn copy_from(
     writer: &UserWriter<'_>,
     group: &Group,
-    from: &MemberName,
+    source: &Profile,
     request: &v1::CopyUsersRequest,
 ) -> Result<v1::CopyUsersResponse, String> {
-    let name = &group.spec.name;
     let own = writer.own_users().ok_or(NO_OWN_USER)?;
-    let primary = &group.open_primary().ok_or_else(|| format!("{name} has no primary that serves"))?.member;
-    let profile = |member: &MemberName| {
-        users::participant(writer.profiles, member).map_err(|obstacle| match obstacle {
-            CopyObstacle::Silent => format!("{member} {obstacle}"),
-            CopyObstacle::Unlisted => {
-                format!("{member} {obstacle}: `primacy status {name}` has the remedy")
-            }
-            CopyObstacle::ForeignLogin => format!("{member} {obstacle}: run `primacy adopt {name}`"),
-        })
-    };
-    let source = profile(primary).and(profile(from))?;
+    let primary = &serving_primary(group)?.member;
+    let profile = |member: &MemberName| participant(group, writer.profiles, member);
+    profile(primary)?;
     let (mut report, mut kept, mut all) = (WriteReport::default(), BTreeSet::new(), Vec::new());
     for member in group.spec.members.iter().map(|member| &member.name) {
         match profile(member) {

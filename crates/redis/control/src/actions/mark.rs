@@ -106,7 +106,7 @@ fn library(suffix: &str, epoch: Epoch, id: &str) -> String {
 }
 
 /// None for a library of an application.
-fn mark_of(library: &Value) -> Option<(&str, DataMark)> {
+pub(crate) fn mark_of(library: &Value) -> Option<(&str, DataMark)> {
     let suffix = reply::setting_named(library, "library_name")?.strip_prefix(LIBRARY)?;
     let [function] = reply::items(reply::field(library, "functions")?)? else { return None };
     reply::setting_named(function, "name")?.strip_prefix(FUNCTION).filter(|rest| *rest == suffix)?;

@@ -1,4 +1,4 @@
-//! Writes the users that [`primacy_core::upkeep::users`] has chosen.
+//! Writes the users that [`primacy_core::upkeep::users`] has chosen, and the functions of another shard.
 //!
 //! This process may freeze between its reading and a write. So each write first checks that the server is as it was
 //! read, and then that this node may still act. It goes over the connection of that check, which a promotion closes.
@@ -15,8 +15,8 @@ use futures::future::BoxFuture;
 use primacy_core::upkeep::users::{
     Declaration, MemberChanges, OwnPassword, OwnUsers, Repair, UPKEEP_RIGHTS, UserChange,
 };
-use primacy_core::view::compare::{Profiles, User};
-use primacy_core::{CollectOrdered, DEFAULT_USER, GroupSpec, LEDGER_USER, MemberName};
+use primacy_core::view::compare::{Profile, Profiles, User};
+use primacy_core::{CollectOrdered, DEFAULT_USER, Execution, GroupSpec, LEDGER_USER, MemberName};
 use primacy_runtime::{blocking, now};
 use redis::{Pipeline, Value};
 use std::collections::BTreeMap;
@@ -100,6 +100,35 @@ impl UserWriter<'_> {
         Box::pin(async move {
             let member = wanted.member.clone();
             self.copy_to(wanted).await.map_err(|why| format!("{member}: cannot write its users: {why}"))
+        })
+    }
+
+    /// Gives the primary the functions of `source`, and deletes none. Replication takes them to the standbys.
+    pub fn copy_libraries<'a>(
+        &'a self,
+        primary: &'a MemberName,
+        source: &'a Profile,
+        execution: Execution,
+    ) -> BoxFuture<'a, WriteReport> {
+        Box::pin(async move {
+            let mut report = WriteReport::default();
+            let found = self.profiles.get(primary).and_then(|profile| profile.libraries.as_ref());
+            let Some((wanted, found)) = source.libraries.as_ref().zip(found) else {
+                report.problems.push(format!("{primary}: the functions of the two shards cannot be read"));
+                return report;
+            };
+            for (name, code) in wanted.missing_in(found) {
+                let verb = if found.code.contains_key(name) { "replace" } else { "load" };
+                let what = format!("{primary}: {verb} the function library {}", name.escape_debug());
+                let mut load = redis::pipe();
+                load.cmd("FUNCTION").arg(&["LOAD", "REPLACE"]).arg(code);
+                let loaded = async { accepted(&self.send(&*self.session(primary).await?, &load).await?) };
+                match if execution.is_dry() { Ok(()) } else { loaded.await } {
+                    Ok(()) => report.changes.push(what),
+                    Err(why) => report.problems.push(format!("{what}: {why}")),
+                }
+            }
+            report
         })
     }
 

@@ -1,13 +1,14 @@
-//! Reads what a server has besides its data: users, modules, settings and the time.
+//! Reads what a server has besides its data: users, modules, settings and the time, and the functions of a shard.
 //!
 //! The questions use the control connection, so they cost no login and work at `maxclients`. Long answers come over a
 //! connection of their own, so that no probe or promotion waits behind them.
 
+use crate::actions::mark::mark_of;
 use crate::link::logins::split_user;
 use crate::link::{Link, Session, info, log_in, reply, users};
 use crate::{ApplicationUsers, Links};
 use futures::future::BoxFuture;
-use primacy_core::view::compare::{CommandTable, Extent, Login, Profile, Setting, User, Users};
+use primacy_core::view::compare::{CommandTable, Extent, Libraries, Login, Profile, Setting, User, Users};
 use primacy_core::{CollectOrdered, DEFAULT_USER, GroupSpec, MemberSpec, Moment};
 use primacy_runtime::{blocking, now, timeout};
 use redis::{Pipeline, Value};
@@ -21,6 +22,10 @@ const WITHIN: Duration = Duration::from_secs(1);
 const LONG_WITHIN: Duration = Duration::from_secs(3);
 /// A list of more users is a long answer.
 pub(crate) const FEW_USERS_MAX: usize = 200;
+/// More code of functions is a long answer.
+const FEW_FUNCTIONS_BYTES_MAX: u64 = 256 << 10;
+/// Functions are read again after this time, because other code may use the same memory.
+const LIBRARIES_EVERY: Duration = Duration::from_secs(10);
 
 type Modules = BTreeMap<String, u64>;
 /// The version and the modules of a server.
@@ -43,7 +48,7 @@ impl Links {
             let link = self.link(&group.name, &member.name, &member.address);
             let control_user = link.access().own_user().unwrap_or(DEFAULT_USER).to_owned();
             let reader = Reader { session: link.session(WITHIN).await.ok()?, link, control_user };
-            let (mut profile, version) = reader.settings().await?;
+            let (mut profile, version, functions_bytes) = reader.settings().await?;
             let (mut users, names_only) = reader.users(group, before, &version).await?;
             let in_rules = |name| reader.link.user_in_rules(name);
             users.by_name =
@@ -64,6 +69,12 @@ impl Links {
                 let commands = reader.commands((version, profile.modules.clone()), tables);
                 profile.commands = timeout(LONG_WITHIN, commands).await.ok().flatten();
             }
+            if self.own_slots(&group.name, &member.name).is_some()
+                && reader.may_run(&users, "function|list", &["@scripting", "@slow"])
+            {
+                let before = same.and_then(|before| before.libraries.as_ref());
+                profile.libraries = reader.libraries(before, functions_bytes).await;
+            }
             let profile = Profile { users, names_only, ..profile };
             let present = ApplicationUsers::of(&profile, Some(&reader.control_user));
             let present = present.map(|users| (profile.run_id.clone(), users));
@@ -83,8 +94,8 @@ struct Reader {
 }
 
 impl Reader {
-    /// Returns the server's version too.
-    async fn settings(&self) -> Option<(Profile, String)> {
+    /// Returns the server's version too, and the memory that its functions use.
+    async fn settings(&self) -> Option<(Profile, String, u64)> {
         let mut questions = redis::pipe();
         for section in ["server", "memory", "modules"] {
             questions.cmd("INFO").arg(section);
@@ -116,7 +127,31 @@ impl Reader {
             clock_us: time_us.map(|time_us| since(time_us, now())..=since(time_us, asked_at)),
             ..Profile::default()
         };
-        Some((profile, version))
+        Some((profile, version, info::number(memory, "used_memory_functions")))
+    }
+
+    async fn libraries(&self, before: Option<&Libraries>, used_bytes: u64) -> Option<Libraries> {
+        let read_at = now();
+        let is_valid = |read: &&Libraries| {
+            read.used_bytes == used_bytes && read_at.since(read.read_at) < LIBRARIES_EVERY
+        };
+        if let Some(before) = before.filter(is_valid) {
+            return Some(before.clone());
+        }
+        let mut question = redis::pipe();
+        question.cmd("FUNCTION").arg(&["LIST", "WITHCODE"]);
+        let answers = if used_bytes > FEW_FUNCTIONS_BYTES_MAX {
+            self.ask_apart(&question).await?
+        } else {
+            ask(&self.session, &question, WITHIN).await?
+        };
+        let of_applications =
+            reply::items(answers.first()?)?.iter().filter(|library| mark_of(library).is_none());
+        Some(Libraries {
+            code: Arc::new(of_applications.map(read_library).collect::<Option<_>>()?),
+            read_at,
+            used_bytes,
+        })
     }
 
     /// Asks for the list only where that is allowed, because each refusal enters the server's `ACL LOG`.
@@ -229,6 +264,11 @@ fn read_modules(text: &str) -> Modules {
         Some((name.to_owned(), rest.split(',').next()?.parse().unwrap_or(0)))
     };
     text.lines().filter_map(module).collect_ordered()
+}
+
+fn read_library(library: &Value) -> Option<(String, Vec<u8>)> {
+    let Value::BulkString(code) = reply::field(library, "library_code")? else { return None };
+    Some((reply::setting_named(library, "library_name")?.to_owned(), code.clone()))
 }
 
 fn add_commands(table: &mut CommandTable, commands: &[Value]) {
