@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// The bounds of the slots that are open together. Commands with several keys may get `TRYAGAIN` in an open slot, and
 /// each slot with keys takes a `MIGRATE` of its own.
-const OPEN_SLOTS_MAX: usize = 128;
+const OPEN_SLOTS_MAX: usize = 512;
 const OPEN_SLOTS_WITH_KEYS_MAX: usize = 32;
 const OPEN_KEYS_MAX: u64 = 5_000;
 /// Redis has taken up to 18 s to resolve a collision of config epochs.
