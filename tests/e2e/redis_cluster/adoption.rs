@@ -1,6 +1,6 @@
 //! An operator adopts a running Redis Cluster from one address, changes its shards, and gives it back.
 
-use super::{CLUSTER, SITES, id, ok, primary, refused, status_when, when_possible};
+use super::{CLUSTER, SITES, differences, id, ok, primary, refused, status_when, when_possible};
 use crate::adoption::{edit_as_printed, state_of};
 use crate::harness::{PATIENCE, eventually};
 use anyhow::ensure;
@@ -75,8 +75,10 @@ pub async fn a_shard_comes_and_goes_and_redis_fails_over_by_itself_after_a_relea
     let mut d = start(options, &[0, 1, 2]).await;
     adopt(&d).await;
     write(&d, 0, &format!("SET {FIRST_KEY} 1")).await;
+    differences::all_shards_get_a_user_and_a_function(&d).await;
     d.redis.add_shard(2).await.unwrap();
     adopt(&d).await;
+    differences::the_remedy_prepares_a_new_shard(&d, 3).await;
     move_slot(&d, 0, 3).await;
     status_when(&d, 3, "the slot to arrive", |status| status["shard"]["slots"] == "0").await;
     gate_leads(&d, &d.shard_gate("west", 0).unwrap(), 3).await;

@@ -1,6 +1,6 @@
 //! Gossip never decides who has the data. In a stock cluster each of these events loses writes, or a server.
 
-use super::{CLUSTER, SITES, at_rest, goes_on, load, primary, reckon, site_of, when_possible};
+use super::{CLUSTER, SITES, at_rest, goes_on, load, primary, reckon, site_of, tables, when_possible};
 use crate::harness::eventually;
 use anyhow::ensure;
 use primacy_testbed::{RedisServer, ShardedDeployment, ShardedOptions, info_fields};
@@ -82,6 +82,8 @@ pub async fn after_a_restart_of_everything_the_newest_data_leads(mut options: Sh
         d.restart_site(site).await.unwrap();
     }
     reckon(&d, load).await;
+    tables::servers_find_each_other_at_new_addresses(&mut d).await;
+    tables::clients_are_offered_a_standby_only_while_it_runs(&mut d).await;
 }
 
 async fn standby_site(d: &ShardedDeployment, shard: usize) -> &'static str {

@@ -2,12 +2,14 @@
 
 mod adoption;
 mod changes;
+mod differences;
 mod gossip;
 mod libraries;
 mod page;
 mod reshard;
 mod restore;
 mod slots;
+mod tables;
 mod upgrade;
 mod versions;
 

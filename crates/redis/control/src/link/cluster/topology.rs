@@ -102,7 +102,8 @@ impl Topology {
         // A server lists each slot by itself, and hundreds may be open.
         let mut joined: Vec<SlotMove> = Vec::new();
         for one in &self.myself.moving {
-            match joined.iter_mut().find(|all| (all.direction, &all.peer_id) == (one.direction, &one.peer_id)) {
+            match joined.iter_mut().find(|all| (all.direction, &all.peer_id) == (one.direction, &one.peer_id))
+            {
                 Some(all) => all.slots = all.slots.union(&one.slots),
                 None => joined.push(one.clone()),
             }
