@@ -1,7 +1,7 @@
 //! Slots move from the first shard to the second, as `redis-cli` moves them.
 
 use super::{
-    CLUSTER, SITES, goes_on, id, load, options, primary, reckon, refused, site_of, status_when, when_possible,
+    CLUSTER, SITES, goes_on, id, load, primary, reckon, refused, site_of, status_when, when_possible,
 };
 use crate::harness::{PATIENCE, eventually};
 use crate::remedy;
