@@ -104,6 +104,17 @@ pub enum Reads {
     Eventual,
 }
 
+impl Reads {
+    /// The value of the key `reads`.
+    pub fn word(self) -> &'static str {
+        match self {
+            Reads::Strong => "strong",
+            Reads::Session => "session",
+            Reads::Eventual => "eventual",
+        }
+    }
+}
+
 /// What a gate to Redis does with a subscriber that may have missed messages in a failover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnMissedMessages {
@@ -142,10 +153,12 @@ pub struct ClusterGateConfig {
     pub name: GroupName,
     /// The address that applications are given.
     pub listen: SocketAddr,
-    /// One port for each shard, from the number 1 on.
+    /// One port for each shard, from the number 1 on. The upper half is for replicas and the clients of other gates.
     pub ports: RangeInclusive<u16>,
     /// The host that clients are told to connect to, if not the one that they have reached.
     pub announce: Option<String>,
+    /// Whether this gate and the gates of other nodes announce each other to their clients.
+    pub announce_peers: bool,
 }
 
 impl GateConfig {
@@ -324,7 +337,7 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
     let connections_max = section.optional("connections_max", |v| integer(v, 1, 1_000_000));
     let relays = [("commands", false), ("bytes", true)];
     let relays_bytes = section.optional("relay", |v| word(v, &relays)).unwrap_or(false);
-    let levels = [("strong", Reads::Strong), ("session", Reads::Session), ("eventual", Reads::Eventual)];
+    let levels = [Reads::Strong, Reads::Session, Reads::Eventual].map(|level| (level.word(), level));
     let reads = section.optional("reads", |v| word(v, &levels)).unwrap_or(Reads::Strong);
     let stale_max = section.optional("stale_max", stale_max).unwrap_or(STALE_MAX);
     let standby_commands = section.optional("standby_commands", |v| standby_commands(v, reads));
@@ -349,7 +362,9 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
     section.finish();
     let listen = listen?;
     let (cluster, kafka) = match cluster {
-        Some(name) => (Some(ClusterGateConfig { name, listen, ports: ports?, announce }), None),
+        Some(name) => {
+            (Some(ClusterGateConfig { name, listen, ports: ports?, announce, announce_peers }), None)
+        }
         None => (
             None,
             ports.zip(announce).map(|(ports, announce)| KafkaGateConfig { ports, announce, announce_peers }),
@@ -387,7 +402,7 @@ fn check_keys(section: &Section<'_>, relays_bytes: bool) {
         section.wrong(lacks, ValueError::new(format!("it is missing, and {has} is set"), remedy));
     }
     if given("cluster") {
-        let others = ["group", "announce_peers", "broker_cert_file", "sentinel_announce"];
+        let others = ["group", "broker_cert_file", "sentinel_announce"];
         for key in others.into_iter().chain(relays_bytes.then_some("relay")).filter(|key| given(key)) {
             section.wrong(
                 key,

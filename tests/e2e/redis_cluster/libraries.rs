@@ -27,8 +27,10 @@ const STALL_MS: u64 = 30_000;
 async fn heavy_six_libraries_notice_no_switchover_and_outlive_a_site() {
     Tool::Clients.require();
     let d = ShardedDeployment::start_serving(options()).await.unwrap();
+    gates_show_replicas_and_each_other(&d).await;
     let mut all = vec![Application::redis_rs(&d)];
-    for (name, site) in PROGRAMS.into_iter().zip(["north", "west"].into_iter().cycle()) {
+    // redis-py forgets its seeds, and loses its gate with the site.
+    for (name, site) in PROGRAMS.into_iter().zip(["east", "west", "north", "west", "north"]) {
         all.push(Application::program(&d, name, site));
     }
     // Loading the libraries takes seconds of CPU time, in which their first attempts may time out.
@@ -73,6 +75,39 @@ async fn heavy_six_libraries_notice_no_switchover_and_outlive_a_site() {
         eprintln!("{name}: back {next_ms} ms after the new primaries, at every shard after {all_ms} ms");
         assert!(*all_ms < STALL_MS, "{name} stalled: {delays_ms:?} ms");
     }
+}
+
+/// Each server that a client of east is shown leads it back to east.
+async fn gates_show_replicas_and_each_other(d: &ShardedDeployment) {
+    let connect =
+        |address: &str| redis::Client::open(on_loopback(format!("redis://{address}")))?.get_connection();
+    let servers = |address: &str| -> Result<Vec<String>> {
+        let nodes: String = redis::cmd("CLUSTER").arg("NODES").query(&mut connect(address)?)?;
+        Ok(nodes.lines().filter_map(|line| Some(line.split([' ', '@']).nth(1)?.to_owned())).collect())
+    };
+    let shown = eventually("the gates to know each other", async || {
+        let shown = servers(d.gate("east")?)?;
+        ensure!(shown.len() == 8, "{shown:?}");
+        for address in &shown {
+            ensure!(servers(address)? == shown, "{address}");
+        }
+        Ok(shown)
+    })
+    .await;
+    assert_eq!(shown[0], d.shard_gate("east", 0).unwrap());
+    let mut subscriber = connect(&shown[1]).unwrap();
+    let mut subscriber = subscriber.as_pubsub();
+    subscriber.subscribe("news").unwrap();
+    let mut subscribers = 0;
+    for (index, address) in shown.iter().enumerate() {
+        let mut server = connect(address).unwrap();
+        subscribers +=
+            redis::cmd("PUBSUB").arg(&["NUMSUB", "news"]).query::<(String, u64)>(&mut server).unwrap().1;
+        // The key is one of the last shard.
+        let redirect = server.get("a").err().map(|error| error.redirect_node().unwrap().0.to_owned());
+        assert_eq!(redirect.as_ref(), (index / 2 != 2).then_some(&shown[4]), "{address}");
+    }
+    assert_eq!(subscribers, 1);
 }
 
 /// When the last shard opened its new primary. An application sends one write at a time, so any shard holds it up.

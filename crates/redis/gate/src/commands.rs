@@ -202,7 +202,8 @@ const KINDS: [(Kind, &str); 6] = [
         "scan sscan hscan zscan touch object memory|usage fcall_ro info role time lastsave pubsub \
          config|get client|info client|list client|trackinginfo client|unpause acl|whoami script|exists function|list module|list \
          slowlog|get slowlog|len cluster|slots cluster|shards cluster|info cluster|nodes cluster|myid \
-         cluster|myshardid cluster|replicas cluster|keyslot cluster|countkeysinslot cluster|getkeysinslot",
+         cluster|myshardid cluster|replicas cluster|keyslot cluster|countkeysinslot cluster|getkeysinslot \
+         pubsub|numsub pubsub|shardnumsub pubsub|numpat",
     ),
     (Kind::Publish, "publish spublish"),
     (Kind::Script, "fcall"),
@@ -213,7 +214,7 @@ const READ_ONLY_SCRIPTS: [&str; 3] = ["eval_ro", "evalsha_ro", "fcall_ro"];
 /// The commands that leave a cursor at their server when they have `WITHCURSOR`.
 const SEARCHES: [&str; 2] = ["ft.aggregate", "ft.hybrid"];
 
-const HANDLES: [(Handle, &str); 12] = [
+const HANDLES: [(Handle, &str); 14] = [
     (Handle::Cursor(1), "scan"),
     (Handle::Cursor(2), "sscan hscan zscan"),
     (Handle::IdArguments, "client|kill client|unblock client|tracking"),
@@ -223,7 +224,9 @@ const HANDLES: [(Handle, &str); 12] = [
     (Handle::Cluster(Question::Slots), "cluster|slots"),
     (Handle::Cluster(Question::Shards), "cluster|shards"),
     (Handle::Cluster(Question::Nodes), "cluster|nodes"),
-    (Handle::Cluster(Question::Id), "cluster|myid cluster|myshardid"),
+    (Handle::Cluster(Question::Id), "cluster|myid"),
+    (Handle::Cluster(Question::ShardId), "cluster|myshardid"),
+    (Handle::Cluster(Question::Subscribers), "pubsub|numsub pubsub|shardnumsub pubsub|numpat"),
     (Handle::Cluster(Question::Info), "cluster|info"),
     (Handle::Cluster(Question::Replicas), "cluster|replicas"),
 ];

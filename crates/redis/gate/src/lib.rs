@@ -43,7 +43,7 @@ mod traffic;
 mod view;
 
 pub use clients::{ClientLink, GateClient};
-pub use cluster::{ClusterGate, ClusterGateOptions};
+pub use cluster::{ClusterGate, ClusterGateOptions, GateAddress, PeerGates};
 pub use gate::RedisGate;
 pub use reader::frame_requests;
 pub use route::{GateTls, LocalReads, MissedMessages, RedisGateOptions, Route, Sharing, Stage};

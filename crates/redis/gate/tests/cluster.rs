@@ -68,7 +68,7 @@ impl Scene {
         }
         let addresses = listeners.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect();
         let options =
-            ClusterGateOptions { name: "shop".to_owned(), first_port: 1, announce: Some("gate".to_owned()) };
+            ClusterGateOptions { name: "shop".to_owned(), ports: 1..=2, announce: Some("gate".to_owned()) };
         let cluster = ClusterGate::spawn(listeners.into_iter().map(Into::into).collect(), options);
         // Gossip knows the members by other addresses.
         let by_name = |of: &RedisServer| {
@@ -126,6 +126,7 @@ impl Scene {
                 client.ask(&format!("CLUSTER NODES; CLUSTER REPLICAS {two}")).await,
                 format!("{nodes}; []")
             );
+            assert_eq!(client.ask("PUBSUB NUMSUB nothing; PUBSUB NUMPAT").await, "[nothing 0]; 0");
             assert!(client.ask("CLUSTER INFO").await.contains("cluster_known_nodes:2\r\n"));
             for command in ["SET a 1", "EVAL return~1 1 a", "SSUBSCRIBE a", "XREAD BLOCK 0 STREAMS a $"] {
                 assert_eq!(client.ask(command).await, "-MOVED 15495 gate:2", "{command}");

@@ -1,4 +1,4 @@
-//! What each node has last said about its gates. It is shown and charted, and no decision depends on it.
+//! What each node has last said about its gates. It is shown and charted, and no guarantee depends on it.
 
 use parking_lot::Mutex;
 use primacy_core::{Moment, NodeId};

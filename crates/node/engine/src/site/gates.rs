@@ -13,6 +13,7 @@
 mod bypasses;
 mod clients;
 mod cluster;
+mod cluster_peers;
 mod copy;
 mod entrance;
 mod intake;

@@ -87,6 +87,8 @@ impl CommandInfo {
 impl Server {
     /// What the protocol calls a primary.
     pub const PRIMARY_ROLE: &str = "master";
+    /// What `CLUSTER NODES` calls a replica.
+    pub const REPLICA_ROLE: &str = "slave";
 
     /// Short questions use the member's control connection.
     pub fn new(links: &Links, group: &GroupName, member: &MemberName, address: &Address) -> Server {

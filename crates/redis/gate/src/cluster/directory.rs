@@ -1,6 +1,7 @@
 //! Which shard a server belongs to. Gossip may know a member by another address than groups.toml, so each member is asked.
 
-use super::ClusterGateOptions;
+use super::ports::Layout;
+use super::{ClusterGateOptions, PeerGates};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use primacy_core::Address;
@@ -28,6 +29,7 @@ struct State {
     by_address: BTreeMap<(u16, String), u16>,
     /// The new shards whose members have yet to answer, or to fail.
     unasked: BTreeSet<u16>,
+    peers: PeerGates,
 }
 
 impl Directory {
@@ -51,6 +53,21 @@ impl Directory {
 
     pub(super) fn numbers(&self) -> Vec<u16> {
         self.state.lock().members.keys().copied().collect()
+    }
+
+    pub(super) fn set_peers(&self, peers: PeerGates) {
+        self.state.lock().peers = peers;
+    }
+
+    /// `read` must not use the directory.
+    pub(super) fn with_layout<R>(&self, read: impl FnOnce(Layout<'_>) -> R) -> R {
+        let (shards, ClusterGateOptions { ports, announce, .. }) = (self.numbers(), &self.options);
+        read(Layout {
+            ports,
+            announce: announce.as_deref(),
+            shards: &shards,
+            peers: &self.state.lock().peers,
+        })
     }
 
     /// Whether a list of the slots should wait a moment, because it may lack a shard.

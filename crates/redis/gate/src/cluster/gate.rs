@@ -1,6 +1,6 @@
 //! What the gates of all shards have in common: the directory, and the ports.
 
-use super::{Directory, Shard};
+use super::{Directory, PeerGates, Role, Shard};
 use crate::gate::{RedisGate, admit};
 use crate::route::{GateTls, RedisGateOptions};
 use crate::shared::Shared;
@@ -9,7 +9,7 @@ use primacy_redis::Server;
 use primacy_relay::Port;
 use primacy_runtime::{Listener, Task, now, spawn};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
 
 /// Where clients find the shards.
@@ -17,20 +17,10 @@ use std::sync::{Arc, Weak};
 pub struct ClusterGateOptions {
     /// The name of the cluster. The ids that clients see follow from it.
     pub name: String,
-    /// The port of the shard with the number 1.
-    pub first_port: u16,
+    /// The shard with the number 1 has the first port.
+    pub ports: RangeInclusive<u16>,
     /// None: the IP address at which a client has reached the gate.
     pub announce: Option<String>,
-}
-
-impl ClusterGateOptions {
-    pub(super) fn host(&self, via: SocketAddr) -> String {
-        self.announce.clone().unwrap_or_else(|| via.ip().to_canonical().to_string())
-    }
-
-    pub(super) fn port(&self, number: u16) -> u16 {
-        self.first_port + (number - 1)
-    }
 }
 
 /// The gate to a Redis Cluster. A port without a shard leads to any shard that serves, which redirects the client.
@@ -69,6 +59,16 @@ impl ClusterGate {
         self.directory.numbers()
     }
 
+    /// Says which gates the clients are shown besides this one.
+    pub fn set_peers(&self, peers: PeerGates) {
+        self.directory.set_peers(peers);
+    }
+
+    /// Whether the ports suffice for a replica of each shard, and for the clients of each node.
+    pub fn has_room(&self) -> bool {
+        self.directory.with_layout(|layout| layout.has_room())
+    }
+
     /// Like [`RedisGate::spawn`], for one of those shards.
     pub fn spawn_shard(&self, number: u16, options: RedisGateOptions, tls: GateTls) -> RedisGate {
         let gate =
@@ -87,11 +87,16 @@ impl ClusterGate {
         }
         for (of, listener) in unopened.extract_if(.., |of, _| *of == number || !shards.contains(of)) {
             let (gates, directory) = (self.gates.clone(), self.directory.clone());
+            let port = of.checked_sub(1).and_then(|index| directory.options.ports.clone().nth(index.into()));
             open.push(Port::open(listener, self.directory.options.name.clone(), move |client| {
-                let choices = if directory.numbers().contains(&of) { of..=of } else { 0..=u16::MAX };
+                let role = directory.with_layout(|layout| layout.role(port?));
+                let choices = match role {
+                    Some(Role::Primary(number) | Role::Replica(number)) => number..=number,
+                    Some(Role::Peer(_)) | None => 0..=u16::MAX,
+                };
                 let all: Vec<_> =
                     gates.lock().range(choices).filter_map(|(_, gate)| gate.upgrade()).collect();
-                if let Some(gate) = all.iter().min_by_key(|gate| drawbacks(gate)) {
+                if let Some(gate) = all.iter().min_by_key(|gate| drawbacks(gate, role)) {
                     admit(gate, client);
                 }
             }));
@@ -106,13 +111,18 @@ impl ClusterGate {
     }
 }
 
-/// The gravest comes first.
-fn drawbacks(gate: &Shared) -> [bool; 4] {
+/// The gravest comes first. The clients of another gate take their port for a replica of the first shard, however far that is.
+fn drawbacks(gate: &Shared, role: Option<Role>) -> [bool; 4] {
     let view = gate.view();
     let serving = view
         .primary
         .as_ref()
         .filter(|primary| primary.takes_requests(now()) && primary.durability.failing_since().is_none());
     let is_full = gate.counters.snapshot().open >= gate.options.connections_max;
-    [!gate.may_serve(&view, now()), is_full, serving.is_none(), serving.is_some_and(|primary| primary.is_far)]
+    [
+        !gate.may_serve(&view, now()),
+        is_full,
+        serving.is_none(),
+        role.is_none() && serving.is_some_and(|primary| primary.is_far),
+    ]
 }

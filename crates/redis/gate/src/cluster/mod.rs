@@ -1,19 +1,22 @@
 //! The gates of a Redis Cluster (ADR 0110).
 //!
 //! The problem: a cluster tells its clients the addresses of its servers, and they cling to one that is lost. The idea: each
-//! shard has an ordinary gate, which clients take for the only server of that shard. The servers still check logins and slots.
+//! shard has an ordinary gate, which clients take for the primary and a replica of that shard. The servers still check logins and slots.
 //! The gate puts its own ports into their answers.
 //!
 //! This module must not know which shard has a slot, or which keys a command has.
 
 mod directory;
 mod gate;
+mod ports;
 mod topology;
 
 use crate::defect::Defect;
 use crate::shared::Shared;
 pub(crate) use directory::Directory;
 pub use gate::{ClusterGate, ClusterGateOptions};
+use ports::Role;
+pub use ports::{GateAddress, PeerGates};
 use std::net::SocketAddr;
 use std::sync::Arc;
 pub(crate) use topology::Question;
@@ -47,20 +50,26 @@ impl Shard {
 
     /// Whether a redirect leads back to `via`: the client has come by a port that another shard has got since.
     pub(crate) fn leads_back(&self, shown: &[u8], via: SocketAddr) -> bool {
-        via.port() != self.directory.options.port(self.number)
-            && Redirect::of(shown).is_some_and(|to| to.port == via.port())
+        Redirect::of(shown).is_some_and(|to| to.port == via.port())
+            && self.directory.with_layout(|layout| {
+                matches!(layout.role(via.port()), Some(Role::Primary(number)) if number != self.number)
+            })
     }
 
     /// A redirect as a client must get it that has reached the gate at `via`. None for any other reply.
     pub(crate) fn redirect(&self, reply: &[u8], via: SocketAddr) -> Option<Vec<u8>> {
         let to = Redirect::of(reply).filter(|_| !Defect::ShowsServers.is_on())?;
-        let options = &self.directory.options;
-        Some(self.directory.shard_at(to.host, to.port).map_or_else(
-            || NO_SHARD.to_vec(),
-            |number| {
-                format!("{} {}:{}\r\n", to.code_and_slot, options.host(via), options.port(number)).into()
-            },
-        ))
+        let shown = self.directory.shard_at(to.host, to.port).and_then(|number| {
+            self.directory.with_layout(|layout| {
+                let (_, GateAddress { host, ports }) = layout.home(via);
+                Some(format!(
+                    "{} {host}:{}\r\n",
+                    to.code_and_slot,
+                    layout.port(&ports, Role::Primary(number))?
+                ))
+            })
+        });
+        Some(shown.map_or_else(|| NO_SHARD.to_vec(), String::into_bytes))
     }
 }
 

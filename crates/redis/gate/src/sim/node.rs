@@ -76,7 +76,7 @@ impl Node {
         };
         let shard = (group.setup == Setup::Shard).then(|| {
             let (name, announce) = ("shop".to_owned(), Some("gate".to_owned()));
-            let directory = Arc::new(Directory::new(ClusterGateOptions { name, first_port: 11, announce }));
+            let directory = Arc::new(Directory::new(ClusterGateOptions { name, ports: 11..=12, announce }));
             directory.set_shards([(1, vec![server(1), server(2)]), (2, vec![server(3)])].into());
             Shard { number: 1, directory }
         });

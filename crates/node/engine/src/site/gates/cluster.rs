@@ -34,7 +34,7 @@ pub(super) fn open(config: &GateConfig, listeners: &Listeners) -> Result<Vec<Ent
         addresses.map(|at| take_listener(listeners, at)).collect::<Result<_, _>>()?,
         ClusterGateOptions {
             name: of.name.to_string(),
-            first_port: *of.ports.start(),
+            ports: of.ports.clone(),
             announce: of.announce.clone(),
         },
     ));

@@ -1,6 +1,7 @@
 //! Reads the counters of this node's gates once a second, for the status and the time series.
 
 use super::cluster;
+use super::cluster_peers::{self, ClusterPeers};
 use super::entrance::{Entrance, Relay};
 use super::intake::Intake;
 use crate::observe::Neighbours;
@@ -14,7 +15,7 @@ use std::time::Duration;
 /// Runs until it is dropped.
 pub(crate) async fn sample_gates(services: Arc<SiteServices>, neighbours: Arc<Neighbours>) {
     let (mut ticks, mut last) = (interval(Duration::from_secs(1)), BTreeMap::new());
-    let mut noted = [None, None];
+    let (mut noted, mut peers) = ([None, None], ClusterPeers::default());
     loop {
         ticks.tick().await;
         let gates = services.gates.all().into_iter().filter(|gate| !gate.is_spare()).map(|gate| {
@@ -33,6 +34,7 @@ pub(crate) async fn sample_gates(services: Arc<SiteServices>, neighbours: Arc<Ne
                 listen: gate.config.listen.to_string(),
                 open: !gate.is_closed(),
                 lost: gate.is_lost(),
+                offer: cluster_peers::offer(&services, &gate),
                 refused_commits: match &*gate.relay() {
                     Relay::Kafka(gate) => gate.refused_commits().1,
                     Relay::Unknown | Relay::Tcp(_) | Relay::Redis(_) => Vec::new(),
@@ -43,6 +45,7 @@ pub(crate) async fn sample_gates(services: Arc<SiteServices>, neighbours: Arc<Ne
             }
         });
         neighbours.gates.note(services.me, gates.collect());
+        peers.follow(&services, &neighbours);
         let ignored = services.gates.all().iter().find_map(|gate| ignored_commands(gate));
         let problems = [("standby_commands", ignored), ("gate", cluster::problem(&services))];
         for ((key, problem), noted) in problems.into_iter().zip(&mut noted) {
