@@ -84,7 +84,7 @@ pub async fn a_shard_comes_and_goes_and_redis_fails_over_by_itself_after_a_relea
     gate_leads(&d, &d.shard_gate("west", 0).unwrap(), 3).await;
     let port_of_last = d.shard_gate("west", 3).unwrap();
     let last = format!("{CLUSTER}-4");
-    says(&refused(&d, &words(&d, "release", &last), 3).await, "still has slots");
+    says(&refused(&d, &words(&d, "release", &last), 3).await, "still has slot 0");
     when_possible(&d, &format!("switchover {last}")).await;
     let last_primary = primary(&d, 3).await.port();
     move_slot(&d, 3, 1).await;

@@ -85,7 +85,7 @@ pub(crate) async fn run(ReleaseArgs { of }: ReleaseArgs, ask: &Ask) -> Result<()
 /// The gates would no longer lead to the slots of a shard that leaves the others.
 fn check_drained(spec: &GroupSpec, slots: &Slots) -> Result<(), Failure> {
     let Some(shard) = spec.shard().filter(|_| !slots.is_empty()) else { return Ok(()) };
-    Err(Failure::refused("servers", format!("{} still has slots: {slots}", spec.name)).remedy(format!(
+    Err(Failure::refused("servers", format!("{} still has {}", spec.name, slots.words())).remedy(format!(
         "move them away with `primacy reshard {cluster} --drain {} --password-file admin.password`, \
          or give all shards back: primacy release {cluster}",
         spec.name,

@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 
 /// After many moves a shard has hundreds of ranges, and a table shows only their number.
 const RANGES_WIDTH: usize = 24;
+/// The status of one shard lists so many ranges. Its JSON has all.
+const RANGES_MAX: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct RedisClusterReport {
@@ -75,9 +77,9 @@ impl GroupStatusReport {
         self.shard.is_some() && self.slot_count() != Some(0)
     }
 
-    /// The ranges of slots, if the group is a shard that has some.
-    pub(crate) fn slot_ranges(&self) -> Option<&str> {
-        self.shard.as_ref()?.slots.as_deref().filter(|_| self.slot_count() > Some(0))
+    /// The first ranges of slots, if the group is a shard that has some.
+    pub(crate) fn slot_ranges(&self) -> Option<String> {
+        self.shard.as_ref()?.slots.as_deref().filter(|_| self.slot_count() > Some(0)).map(first_ranges)
     }
 
     /// The slots of a shard, or the kind of any other group.
@@ -172,5 +174,25 @@ impl ShardReport {
             slots: slots.map(|slots| slots.to_string()),
             moves: moves.collect(),
         })
+    }
+}
+
+fn first_ranges(ranges: &str) -> String {
+    let all: Vec<_> = ranges.split(',').collect();
+    match all.split_at_checked(RANGES_MAX) {
+        Some((first, more @ [_, _, ..])) => {
+            format!("{} and {} more ranges", first.join(","), count(more.len() as u64))
+        }
+        _ => ranges.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn scattered_slots_fit_into_a_line() {
+        let scattered: Vec<_> = (0..2_000).map(|slot| (2 * slot).to_string()).collect();
+        assert_eq!(super::first_ranges(&scattered.join(",")), "0,2,4,6,8,10,12,14 and 1,992 more ranges");
+        assert_eq!(super::first_ranges("0-5460,6000"), "0-5460,6000");
     }
 }
