@@ -14,6 +14,7 @@ mod loss;
 mod max_loss;
 mod name;
 mod ordered;
+mod slots;
 pub mod text;
 mod time;
 
@@ -26,4 +27,5 @@ pub use loss::{Loss, LossBudget, LossBudgetError, Precision};
 pub use max_loss::{Estimate, LossTime, MaxLoss, MaxLossError};
 pub use name::{Epoch, GroupName, MemberName, NameError, NodeId, Revision, SiteName, Term};
 pub use ordered::{CollectOrdered, Ordered};
+pub use slots::Slots;
 pub use time::{Moment, WallTime};

@@ -6,11 +6,12 @@ use crate::harness::{self, PATIENCE, eventually};
 use anyhow::ensure;
 use primacy_testbed::{RedisOptions, RedisServer, ShardedDeployment, ShardedOptions, key_slot, ports};
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 /// The number of members of a set that is large enough to be restored in pieces.
 const LARGE: u64 = 30_000;
 
-pub async fn keys_come_back_into_their_shards_or_into_files_unless_their_slots_have_moved(
+pub async fn keys_come_back_into_their_shards_or_into_files_also_after_a_resharding(
     mut options: ShardedOptions,
 ) {
     let mut plain = harness::options();
@@ -38,7 +39,7 @@ pub async fn keys_come_back_into_their_shards_or_into_files_unless_their_slots_h
     assert!(!done.contains("\"dry_run\":true"), "{done}");
     has_keys(&d, &before).await;
     assert_eq!(primary(&d, 0).await.query::<u64>("SCARD big").await.unwrap(), LARGE);
-    let last: Value = serde_json::from_str(done.lines().last().unwrap()).unwrap();
+    let [first, last] = &reports(&done)[..] else { panic!("{done}") };
     assert_eq!(last["set_aside"]["writes"], 2, "{last}");
     ok(&d, &format!("restore {CLUSTER}-2 --undo {}", last["id"])).await;
     has_keys(&d, &[before[0].clone(), vec!["a".to_owned()]]).await;
@@ -51,15 +52,51 @@ pub async fn keys_come_back_into_their_shards_or_into_files_unless_their_slots_h
     started.program = plain.member_program;
     let server = RedisServer::start(started).await.unwrap();
     assert_eq!(keys_of(&server).await, before[0]);
+    says(&server.query::<String>("CLUSTER NODES").await.unwrap(), " connected 0-8191\n");
     says(&refused(&d, &restore("-1", &format!("--into {}", server.address())), 3).await, "cluster mode");
 
-    move_slot(&d, 0, 1).await;
-    for (shard, why) in [("-1", "1 of these keys are in slots that another"), ("-2", "moved to this shard")] {
-        says(&refused(&d, &restore(shard, "--in-place --keys * --prune --again"), 1).await, why);
-    }
-    says(&refused(&d, &restore("", "--in-place --keys *"), 3).await, "name each shard of that time");
-    assert_eq!(keys(&d).await[1], ["a", FIRST_KEY]);
+    keys_follow_a_slot_that_has_moved(&d, &before, &first["id"]).await;
     one_failover_replaces_all_lost_primaries(&d).await;
+}
+
+/// The first shard has its keys of `before`, by the restore `first`. The second one has only the key `a`.
+async fn keys_follow_a_slot_that_has_moved(d: &ShardedDeployment, before: &[Vec<String>; 2], first: &Value) {
+    move_slot(d, 0, 1).await;
+    for (shard, slots) in [(0, "1-8191"), (1, "0,8192-16383")] {
+        status_when(d, shard, "the slot to move", |status| status["shard"]["slots"] == slots).await;
+    }
+    let newer = format!("{FIRST_KEY}-newer");
+    write(d, 1, &format!("MSET {FIRST_KEY} changed {newer} 1")).await;
+    let value = async || primary(d, 1).await.query::<String>(&format!("GET {FIRST_KEY}")).await.unwrap();
+    let stayed: Vec<_> = before[0].iter().filter(|key| *key != FIRST_KEY).cloned().collect();
+    let sorted = |keys: &[&str]| {
+        keys.iter().map(|key| (*key).to_owned()).collect::<BTreeSet<_>>().into_iter().collect()
+    };
+    let restore = |name: &str| {
+        format!("restore {CLUSTER}{name} --before FLUSHALL --in-place --keys * --prune --again -o json")
+    };
+
+    // The keys of the other slots of the receiver stay as they are.
+    let parts = reports(&when_possible(d, &restore("-1")).await);
+    has_keys(d, &[stayed.clone(), sorted(&["a", FIRST_KEY])]).await;
+    assert_eq!(value().await, "old");
+    assert_eq!(parts[1]["source"], format!("{CLUSTER}-1"));
+    assert_eq!(parts[1]["slots"], "0");
+    write(d, 1, "DEL a").await;
+    ok(d, &format!("restore {CLUSTER}-2 --undo {}", parts[1]["id"])).await;
+    has_keys(d, &[stayed.clone(), sorted(&[FIRST_KEY, &newer])]).await;
+    assert_eq!(value().await, "changed");
+
+    ok(d, &format!("restore {CLUSTER}-1 --undo {first}")).await;
+    has_keys(d, &[Vec::new(), Vec::new()]).await;
+
+    ok(d, &restore("")).await;
+    let received: Vec<_> = before[1].iter().map(String::as_str).chain([FIRST_KEY]).collect();
+    has_keys(d, &[stayed, sorted(&received)]).await;
+}
+
+fn reports(output: &str) -> Vec<Value> {
+    output.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 async fn one_failover_replaces_all_lost_primaries(d: &ShardedDeployment) {

@@ -40,7 +40,7 @@ on_each_server! {
 on_each_server! {
     installed:
     adoption::a_cluster_is_adopted_from_one_address_named_as_a_whole_and_given_back_as_it_was,
-    restore::keys_come_back_into_their_shards_or_into_files_unless_their_slots_have_moved,
+    restore::keys_come_back_into_their_shards_or_into_files_also_after_a_resharding,
     adoption::a_shard_comes_and_goes_and_redis_fails_over_by_itself_after_a_release,
     changes::alone_switchovers_of_all_shards_a_drill_and_an_evacuation_go_unnoticed,
     changes::a_tail_is_rescued_with_tls_on_the_bus,

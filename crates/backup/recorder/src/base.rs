@@ -42,6 +42,7 @@ pub(crate) async fn take(shared: &Shared, standby: &Standby) -> Result<Base> {
     let dropped_after = Duration::from_secs(session.setting("repl-timeout").await?.unwrap_or(60).into());
     let offset_bytes = request(&mut session, &source.replid).await?;
     let time = wall();
+    info.slots = shared.state.lock().slots.clone();
     shared.state.lock().flush_through = Some(offset_bytes);
     let mut writer = BaseWriter::new(source.epoch, Position { replid: source.replid, offset_bytes }, time);
     shared.state.lock().base_folder = Some(writer.folder());

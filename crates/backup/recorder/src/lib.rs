@@ -22,12 +22,16 @@ pub use shared::{Status, Trouble};
 pub use source::{Connection, Dial, Source, Standby};
 
 use futures::future::BoxFuture;
-use primacy_backup_store::Backup;
+use primacy_backup_store::{Backup, ShardSlots};
+use primacy_base::WallTime;
 use primacy_runtime::{Task, spawn};
 use shared::{Job, Shared};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
+
+/// What a probe says of the slots may be so much older than the probe.
+const SLOTS_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// How a group is recorded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,6 +103,16 @@ impl Recorder {
     /// Says how far this clock is ahead of those of the other nodes. The next objects keep that.
     pub fn note_clock(&self, ahead_ms: Option<i64>) {
         self.shared.state.lock().clock_ahead_ms = ahead_ms;
+    }
+
+    /// Says which slots a probe of a shard has shown at that time. A change is stored at once, also without a write.
+    pub fn note_slots(&self, time: WallTime, slots: ShardSlots) {
+        let mut state = self.shared.state.lock();
+        if time <= state.slots_seen_at {
+            return;
+        }
+        let same_at = std::mem::replace(&mut state.slots_seen_at, time).before(SLOTS_AGE_MAX);
+        state.has_new_slots |= state.slots.note(same_at, time, slots);
     }
 
     /// Stores what was read. That takes as long as the store refuses.

@@ -2,7 +2,7 @@
 
 use crate::{Source, Standby};
 use parking_lot::Mutex;
-use primacy_backup_store::{Backup, Branch, Catalogue, Segment, Window};
+use primacy_backup_store::{Backup, Branch, Catalogue, Segment, SlotLog, Window};
 use primacy_base::{MemberName, Moment, Position, WallTime};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::sync::Notify;
@@ -96,6 +96,11 @@ pub(crate) struct State {
     pub(crate) unfinished_bytes: u64,
     pub(crate) leftovers: Vec<String>,
     pub(crate) clock_ahead_ms: Option<i64>,
+    pub(crate) slots: SlotLog,
+    /// When the slots were last seen.
+    pub(crate) slots_seen_at: WallTime,
+    /// A segment is to be stored for a change of the slots, even if it has no write.
+    pub(crate) has_new_slots: bool,
     pub(crate) has_rival: bool,
     /// The stream is to be stored up to a new base, even if it has only pings.
     pub(crate) flush_through: Option<u64>,

@@ -4,7 +4,9 @@ use crate::cutter::Cutter;
 use crate::session::Session;
 use crate::shared::{Job, Shared};
 use crate::{Standby, Trouble};
-use primacy_backup_store::{ChainWriter, Cut, Error, Mark, Segment, ServerVersion, Timing};
+use primacy_backup_store::{
+    ChainWriter, Cut, Error, Mark, SLOTS_KNOWN_AFTER, Segment, ServerVersion, Timing,
+};
 use primacy_runtime::{Task, now, sleep, spawn, timeout};
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,6 +80,7 @@ async fn run(shared: Arc<Shared>, mut uploads: mpsc::UnboundedReceiver<Upload>) 
                     take_version(writer, &mut version).await;
                 }
                 writer.clock_ahead_ms = shared.state.lock().clock_ahead_ms;
+                writer.slots = shared.state.lock().slots.clone();
                 let live = cut.marks.iter().rfind(|mark| mark.timing == Timing::Live).copied();
                 let segment = store(&shared, writer, cut).await;
                 note(&shared, segment, live);
@@ -128,6 +131,7 @@ async fn store(shared: &Shared, writer: &mut ChainWriter, cut: Cut) -> Segment {
 fn note(shared: &Shared, segment: Segment, live: Option<Mark>) {
     let mut state = shared.state.lock();
     let end = segment.end_point();
+    state.slots.forget_before(end.time.before(SLOTS_KNOWN_AFTER));
     let reached = state.current_with.take_if(|(position, _)| {
         position.replid == end.position.replid && position.offset_bytes <= end.position.offset_bytes
     });

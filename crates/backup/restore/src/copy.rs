@@ -5,7 +5,8 @@ use crate::connection::{Connection, bytes, cmd, items, number};
 use crate::error::{Check, Error, Result};
 use crate::in_place::Guard;
 use crate::{Existing, Progress, marks};
-use primacy_resp::Value;
+use primacy_base::Slots;
+use primacy_resp::{Value, slot};
 
 /// Which keys a restore brings back.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,6 +17,8 @@ pub struct Selection {
     pub prunes: bool,
     /// Only the keys of this database. The others and the functions stay as they are.
     pub database: Option<u32>,
+    /// Only the keys of these slots of a Redis Cluster.
+    pub slots: Option<Slots>,
 }
 
 /// The keys of a moment.
@@ -50,12 +53,13 @@ pub(crate) struct Copier<'a> {
 /// A `SCAN` of the selected database.
 pub(crate) struct Scan<'a> {
     pattern: &'a str,
+    slots: Option<&'a Slots>,
     cursor: Option<Vec<u8>>,
 }
 
 impl Selection {
     /// All keys and functions.
-    pub const ALL: Selection = Selection { pattern: None, prunes: false, database: None };
+    pub const ALL: Selection = Selection { pattern: None, prunes: false, database: None, slots: None };
 
     /// Whether a newer key is deleted, if it is among the chosen ones.
     pub(crate) fn deletes_newer(&self) -> bool {
@@ -67,19 +71,22 @@ impl Selection {
     }
 
     pub(crate) fn scan(&self) -> Scan<'_> {
-        Scan::new(self.pattern.as_deref().unwrap_or("*"))
+        Scan { slots: self.slots.as_ref(), ..Scan::new(self.pattern.as_deref().unwrap_or("*")) }
     }
 }
 
 impl<'a> Scan<'a> {
     pub(crate) fn new(pattern: &'a str) -> Scan<'a> {
-        Scan { pattern, cursor: Some(b"0".to_vec()) }
+        Scan { pattern, slots: None, cursor: Some(b"0".to_vec()) }
     }
 
     pub(crate) async fn next(&mut self, server: &mut Connection) -> Result<Option<Vec<Vec<u8>>>> {
         let page = self.next_with_marks(server).await?;
-        Ok(page
-            .map(|keys| keys.into_iter().filter(|key| !key.starts_with(marks::PREFIX.as_bytes())).collect()))
+        let is_chosen = |key: &Vec<u8>| {
+            !key.starts_with(marks::PREFIX.as_bytes())
+                && self.slots.is_none_or(|slots| slots.contains(slot(key)))
+        };
+        Ok(page.map(|keys| keys.into_iter().filter(is_chosen).collect()))
     }
 
     pub(crate) async fn next_with_marks(&mut self, server: &mut Connection) -> Result<Option<Vec<Vec<u8>>>> {
@@ -162,8 +169,8 @@ impl Copier<'_> {
         Ok(count)
     }
 
-    /// Copies each database into the one of its number, and deletes the keys that must not stay.
-    pub(crate) async fn copy_over(&mut self, census: &Census) -> Result<u64> {
+    /// Copies each database into the one of its number, and deletes the keys of `pruned` that must not stay.
+    pub(crate) async fn copy_over(&mut self, census: &Census, pruned: &Selection) -> Result<u64> {
         let mut count = 0;
         for database in &census.databases {
             count += self.copy(*database, *database).await?;
@@ -171,7 +178,7 @@ impl Copier<'_> {
         if *self.selection != Selection::ALL && self.selection.deletes_newer() {
             for database in self.databases_of_target().await? {
                 self.enter(database).await?;
-                let mut scan = self.selection.scan();
+                let mut scan = pruned.scan();
                 while let Some(keys) = self.next_of_target(&mut scan, census, database).await? {
                     let mut batch = Batch::default();
                     for (key, _) in keys.iter().filter(|(_, existed)| !existed) {

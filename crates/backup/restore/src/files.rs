@@ -13,6 +13,7 @@ use crate::keyspace::Keyspace;
 use crate::{Existing, IntoOptions, Phase, Progress, Recipe, Selection, marks};
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
+use primacy_base::Slots;
 use std::io;
 use std::path::Path;
 use tokio::fs::{self, DirBuilder, File};
@@ -23,6 +24,7 @@ const COMPLETE: &str = "appendonlydir";
 const PARTIAL: &str = "appendonlydir.partial";
 const BASE: &str = "appendonly.aof.1.base.rdb";
 const STREAM: &str = "appendonly.aof.1.incr.aof";
+const NODES: &str = "nodes.conf";
 /// The last opcode of an RDB file, and its checksum.
 const END_BYTES: i64 = 9;
 
@@ -42,6 +44,25 @@ pub fn into_files<'a>(
             recipe = recipe.after(error).await?;
         }
         publish(directory).await.map_err(failed(directory))
+    })
+}
+
+/// Writes the nodes.conf of a new server that has these slots. Returns false, and keeps the file, if it is that of a
+/// server that knows others.
+pub fn write_slots<'a>(directory: &'a Path, slots: &'a Slots) -> BoxFuture<'a, Result<bool>> {
+    Box::pin(async move {
+        let path = directory.join(NODES);
+        if fs::read_to_string(&path).await.is_ok_and(|present| present.matches("connected").count() > 1) {
+            return Ok(false);
+        }
+        let (id, ranges) = (crate::random_id(), slots.to_string().replace(',', " "));
+        let text = format!(
+            "{id} :0@0 myself,master - 0 0 0 connected {ranges}\nvars currentEpoch 0 lastVoteEpoch 0\n"
+        );
+        finish(File::create(&path).await.map_err(failed(&path))?, text.as_bytes())
+            .await
+            .map_err(failed(&path))?;
+        Ok(true)
     })
 }
 

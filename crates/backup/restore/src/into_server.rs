@@ -127,7 +127,7 @@ impl IntoOptions {
             let commands: Vec<_> = copier.functions().await?.into_iter().chain(flush).collect();
             copier.target.pipeline(&commands).await?;
         }
-        let keys = copier.copy_over(&census).await?;
+        let keys = copier.copy_over(&census, &self.selection).await?;
         copy::check_no_eviction(target, evicted).await?;
         source.erase().await.map(|()| keys)
     }

@@ -78,11 +78,19 @@ impl Keyspace {
         }
     }
 
-    /// Refuses to prune keys that the backup could not have had.
-    pub(crate) async fn check_pruning(&self, recipe: &Recipe, selection: &Selection) -> Result<()> {
+    /// The part of a selection in which the backup has every key of its moment, so that the others are newer.
+    pub(crate) async fn prunable(&self, recipe: &Recipe, selection: &Selection) -> Result<Selection> {
         match self {
-            Keyspace::Whole => Ok(()),
-            Keyspace::Slots(_) => shard::check_pruning(recipe, selection).await,
+            Keyspace::Slots(_) if selection.prunes => shard::prunable(recipe, selection).await,
+            Keyspace::Whole | Keyspace::Slots(_) => Ok(selection.clone()),
+        }
+    }
+
+    /// Fails if newer keys may have left the primary before they were pruned.
+    pub(crate) async fn check_pruned(&self, primary: &mut Connection, selection: &Selection) -> Result<()> {
+        match self {
+            Keyspace::Slots(slots) if selection.prunes => slots.check_unchanged(primary).await,
+            Keyspace::Whole | Keyspace::Slots(_) => Ok(()),
         }
     }
 }

@@ -31,7 +31,7 @@ mod shard;
 pub use connection::Endpoint;
 pub use copy::{KeyCount, Selection};
 pub use error::{Check, Error};
-pub use files::{check_directory, into_files};
+pub use files::{check_directory, into_files, write_slots};
 pub use in_place::{Cluster, InPlace, Members, RestoreId, RestoreOutcome, Undo, abandon, forget};
 pub use into_server::{IntoOptions, into_server, rehearse_into};
 pub use later::{LaterWrites, later_writes, set_aside, shared_database};

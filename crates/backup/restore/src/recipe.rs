@@ -6,7 +6,7 @@ use crate::error::{Error, Result};
 use crate::fit::Version;
 use crate::moment::Located;
 use futures::future::BoxFuture;
-use primacy_backup_store::{Backup, BaseInfo, Catalogue, Plan, Point, ServerVersion};
+use primacy_backup_store::{Backup, BaseInfo, Catalogue, Plan, Point, ServerVersion, ShardSlots};
 use primacy_base::WallTime;
 
 /// A moment of a backup, with the base and the stream that give its data.
@@ -23,7 +23,7 @@ pub struct Recipe {
     /// Set if the search for a command has not read the stream up to this time.
     pub searched_from: Option<WallTime>,
     pub(crate) backup: Backup,
-    /// The backup of the group, if the moment is in another history.
+    /// The backup of the group, if the moment is in another history or in the backup of another shard.
     own: Option<Backup>,
     /// The catalogue as it was when the moment was found.
     catalogue: Catalogue,
@@ -57,6 +57,21 @@ impl Recipe {
                 own: other.map(|_| own.clone()),
                 ..recipe
             })
+        })
+    }
+
+    /// The same moment for a restore into the group that writes into `own`.
+    #[must_use]
+    pub fn for_group(self, own: &Backup) -> Recipe {
+        if own.group() == self.backup.group() { self } else { Recipe { own: Some(own.clone()), ..self } }
+    }
+
+    /// The slots that a shard had at the moment. None for a plain group, and for a backup of version 0.5.0.
+    pub fn slots(&self) -> BoxFuture<'_, Result<Option<ShardSlots>>> {
+        Box::pin(async move {
+            let mut catalogue = self.catalogue.clone();
+            self.backup.refresh(&mut catalogue).await?;
+            Ok(self.backup.slots_at(&catalogue, &self.plan, self.time).await?)
         })
     }
 

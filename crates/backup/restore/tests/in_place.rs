@@ -194,7 +194,7 @@ async fn long_nothing_is_replaced_without_memory_a_spare_database_or_a_way_back(
     let (scratch, progress) = (&group.scratch(), &Progress::default());
     let by_keys = InPlace {
         recipe: &recipe,
-        selection: &Selection { pattern: Some("*".to_owned()), prunes: true, database: None },
+        selection: &Selection { pattern: Some("*".to_owned()), prunes: true, ..Selection::ALL },
         scratch,
         progress,
     };
@@ -278,7 +278,7 @@ async fn long_large_keys_come_in_pieces_and_only_writes_to_chosen_keys_are_a_los
         group.primary.run("DEL k:zset; INCR other; SET k:hash wrong EX 1000; SET k:new 1").await;
         let (recipe, node, id) = (&group.before("DEL k:zset").await, Node::of(&group), new_id());
         let (selection, progress) = (
-            &Selection { pattern: Some("k:*".to_owned()), prunes: true, database: None },
+            &Selection { pattern: Some("k:*".to_owned()), prunes: true, ..Selection::ALL },
             &Progress::default(),
         );
         let chosen = InPlace { recipe, selection, scratch: &group.scratch(), progress };
@@ -310,7 +310,7 @@ async fn long_a_swap_heeds_indexes_disabled_commands_and_the_databases_of_a_stan
         if let Some(check) = check {
             assert!(refusal(result, check).contains("--keys '*' --prune"));
             let (selection, progress) = (
-                &Selection { pattern: Some("*".to_owned()), prunes: true, database: None },
+                &Selection { pattern: Some("*".to_owned()), prunes: true, ..Selection::ALL },
                 &Progress::default(),
             );
             let by_keys = InPlace { recipe, selection, scratch: &group.scratch(), progress };

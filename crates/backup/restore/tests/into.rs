@@ -32,7 +32,7 @@ async fn long_only_a_free_server_is_changed_and_only_its_chosen_keys() {
     some.existing = Existing::Overwrite;
     assert_eq!(server.restore(&recipe, &some).await.unwrap(), 2);
     server.expect(all, "old old new new").await;
-    some.selection = Selection { pattern: Some("user:*".to_owned()), prunes: true, database: None };
+    some.selection = Selection { pattern: Some("user:*".to_owned()), prunes: true, ..Selection::ALL };
     server.restore(&recipe, &some).await.unwrap();
     server.expect(all, "old old nil new").await;
     let directory = primacy_testbed::Workdir::create().unwrap();

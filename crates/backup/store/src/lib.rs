@@ -34,13 +34,13 @@ pub use error::{Error, Fault, Result};
 pub use family::{FamilyKey, OtherHistory};
 pub use find::{EMPTY_DUMP_BYTES, Found, Matches, Search, Subject};
 pub use format::{
-    Base, BaseInfo, Mark, OBJECT_BYTES_MAX, PAYLOAD_BYTES_MAX, Segment, ServerVersion, Timing,
-    buffer_capacity,
+    Base, BaseInfo, Mark, OBJECT_BYTES_MAX, PAYLOAD_BYTES_MAX, Segment, ServerVersion, ShardSlots, SlotLog,
+    Timing, buffer_capacity,
 };
 pub use keys::{KeyId, Keys};
 pub use moment::Point;
 pub use prune::Pruned;
-pub use read::{Pieces, Provenance};
+pub use read::{Pieces, Provenance, SLOTS_KNOWN_AFTER};
 pub use routes::Plan;
 pub use store::{
     Entry, Location, Medium, MediumResult, Memory, PATIENCE, Passing, SHARING_HINT, Store, Versions,

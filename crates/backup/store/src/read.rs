@@ -5,6 +5,7 @@ use crate::catalogue::Span;
 use crate::format::content::Content;
 use crate::{
     Backup, Base, BaseInfo, Catalogue, Commands, Fault, Plan, Point, Result, Segment, ServerVersion,
+    ShardSlots,
 };
 use bytes::Bytes;
 use futures::future::{BoxFuture, ready};
@@ -14,11 +15,14 @@ use primacy_base::WallTime;
 use primacy_runtime::{Task, spawn};
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::time::Duration;
 
 /// Most segments are small, and each takes a round trip. So many are read ahead, within a limit for their size.
 const SEGMENTS_AHEAD_MAX: usize = 64;
 const BYTES_AHEAD_MAX: u64 = 20 << 20;
 pub(crate) const PARTS_AHEAD_MAX: usize = 5;
+/// A recorder learns of a change of the slots within this time. Each segment tells the slots of so long before it.
+pub const SLOTS_KNOWN_AFTER: Duration = Duration::from_secs(5);
 
 /// Bytes in pieces that may end anywhere. The first error is the last item.
 pub type Pieces = BoxStream<'static, Result<Bytes>>;
@@ -57,6 +61,38 @@ impl Backup {
                 }
             }
             Ok(found)
+        })
+    }
+
+    /// The slots of a shard at the point of a plan, whose data lasted until `time`. None if no recorder has noted them.
+    pub fn slots_at<'a>(
+        &'a self,
+        catalogue: &'a Catalogue,
+        plan: &'a Plan,
+        time: WallTime,
+    ) -> BoxFuture<'a, Result<Option<ShardSlots>>> {
+        Box::pin(async move {
+            let from = plan.point.untimed_from.unwrap_or(time);
+            for wanted in [time.after(SLOTS_KNOWN_AFTER), time] {
+                let spans = catalogue.spans.iter();
+                let spans =
+                    spans.filter(|span| span.first().from <= wanted && span.last.until >= plan.point.time);
+                let Some(span) = spans.max_by_key(|span| span.last.until) else { continue };
+                let reached = wanted.min(span.last.until);
+                let Some(segment) =
+                    self.walk(span, move |segment| segment.until >= reached).try_next().await?
+                else {
+                    continue;
+                };
+                match self.segment(&segment).await.map(|content| content.header.slots.between(from, time)) {
+                    Err(error) if error.object().is_some() => {}
+                    Ok(None) => {}
+                    found => return found,
+                }
+            }
+            // A base does not know of later changes.
+            let is_base = plan.stream_bytes() == 0;
+            Ok(self.base_info(&plan.base).await?.slots.between(from, time).filter(|_| is_base))
         })
     }
 

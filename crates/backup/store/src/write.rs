@@ -4,7 +4,7 @@ use crate::backup::{LISTINGS_MAX, compute, unfinished};
 use crate::format::content::{self, Header};
 use crate::format::envelope;
 use crate::format::names::{Claim, WriterId};
-use crate::{Backup, Base, BaseInfo, Chain, Mark, Result, Segment, ServerVersion};
+use crate::{Backup, Base, BaseInfo, Chain, Mark, Result, Segment, ServerVersion, SlotLog};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
@@ -37,6 +37,8 @@ pub struct ChainWriter {
     pub primary: Option<ServerVersion>,
     /// How far this clock is ahead of those of the other nodes. The next segments say so.
     pub clock_ahead_ms: Option<i64>,
+    /// The slots of a shard. The next segments have them.
+    pub slots: SlotLog,
     chain: Arc<Chain>,
     number: u64,
     offset_bytes: u64,
@@ -64,6 +66,7 @@ impl ChainWriter {
         ChainWriter {
             primary: None,
             clock_ahead_ms: None,
+            slots: SlotLog::default(),
             chain,
             number: 0,
             offset_bytes: start.offset_bytes,
@@ -86,8 +89,9 @@ impl ChainWriter {
                 stored_bytes: 0,
             };
             let marks = std::iter::once(self.last).chain(cut.marks).collect();
-            let (parent, primary) = (self.parent.clone(), self.primary.clone());
-            let header = Header { parent, marks, base: None, primary, clock_ahead_ms: self.clock_ahead_ms };
+            let (parent, primary, slots) = (self.parent.clone(), self.primary.clone(), self.slots.clone());
+            let header =
+                Header { parent, marks, base: None, primary, clock_ahead_ms: self.clock_ahead_ms, slots };
             let (hash, mut sealed) = backup.seal(&segment.name(), header, cut.bytes).await?;
             let owner = backup.family_key().and_then(|key| key.owner).filter(|_| self.number == 0);
             sealed.claim =

@@ -10,7 +10,8 @@ use crate::args::Global;
 use crate::exit::Failure;
 use crate::screen::Screen;
 use clap::{ArgGroup, Args};
-use primacy_core::{Address, GroupName, WallTime};
+use primacy_core::{Address, GroupName, RestoreSource, WallTime};
+use std::io::Write;
 use std::path::PathBuf;
 
 const ONLY_HERE: [&str; 6] =
@@ -90,6 +91,10 @@ pub(crate) struct RestoreArgs {
     #[arg(skip)]
     precedes_restore: bool,
 
+    /// Set in each part of a restore across a resharding.
+    #[arg(skip)]
+    source: Option<RestoreSource>,
+
     /// Replace the data that the server or the directory has
     #[arg(long)]
     overwrite: bool,
@@ -127,11 +132,14 @@ pub(crate) async fn run(args: RestoreArgs, global: &Global, screen: Screen) -> R
             Failure::usage("--at latest goes with neither --before nor --branch").remedy("name a time")
         );
     }
+    if let Some(result) = Box::pin(redis_cluster::run_across_shards(&args, global, screen)).await {
+        return result;
+    }
     match Box::pin(run_one(args.clone(), global, screen)).await {
         Err(failure) if failure.may_name_no_group => {
             let ask = Ask::new(global, screen)?;
             let shards = shards::instead_of(failure, args.group.as_str(), &ask).await?.groups;
-            redis_cluster::run(&args, shards, global, &ask).await
+            Box::pin(redis_cluster::run(&args, &shards, global, &ask)).await
         }
         result => result,
     }
@@ -146,6 +154,11 @@ async fn run_one(args: RestoreArgs, global: &Global, screen: Screen) -> Result<(
 }
 
 impl RestoreArgs {
+    /// The group whose backup has the moment.
+    fn source_group(&self) -> &GroupName {
+        self.source.as_ref().map_or(&self.group, |source| &source.group)
+    }
+
     fn is_by_time(&self) -> bool {
         self.time().is_some() && self.before.is_none()
     }
@@ -178,4 +191,8 @@ fn not_blank(text: &str) -> Result<String, &'static str> {
 
 fn say(screen: Screen, text: &str) -> Result<(), Failure> {
     if screen.json() { Ok(()) } else { Ok(screen.line(text)?) }
+}
+
+fn warn(text: &str) -> Result<(), Failure> {
+    Ok(writeln!(std::io::stderr(), "warning: {text}")?)
 }

@@ -36,26 +36,33 @@ pub(super) async fn in_turn(
     ask: &Ask,
     work: impl AsyncFn(String, Option<&GroupStatusReport>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
+    let groups: Vec<_> = shards.iter().map(|shard| shard.group.group.clone()).collect();
+    let whole = format!("shards of {name}");
+    in_steps(&whole, &groups, ask, async |index| work(groups[index].clone(), Some(&shards[index])).await)
+        .await?;
+    check_whole(name, shards)
+}
+
+/// Does the work for the index of each title, also after a failure. `whole` says what the steps are.
+pub(super) async fn in_steps(
+    whole: &str,
+    titles: &[String],
+    ask: &Ask,
+    work: impl AsyncFn(usize) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let mut failed = Vec::new();
-    for (index, shard) in shards.iter().enumerate() {
-        let group = shard.group.group.as_str();
-        say(ask, &format!("{}{group}:", if index == 0 { "" } else { "\n" }))?;
-        if let Err(failure) = work(group.to_owned(), Some(shard)).await {
+    for (index, title) in titles.iter().enumerate() {
+        say(ask, &format!("{}{title}:", if index == 0 { "" } else { "\n" }))?;
+        if let Err(failure) = work(index).await {
             write!(std::io::stderr(), "{failure}")?;
-            failed.push((group, failure.exit));
+            failed.push((title.as_str(), failure.exit));
         }
     }
-    let (groups, exits): (Vec<_>, Vec<_>) = failed.into_iter().unzip();
-    exit_of(&exits, shards.len()).map_or_else(
-        || check_whole(name, shards),
-        |exit| {
-            let (count, groups) = (shards.len(), groups.join(", "));
-            Err(Failure::new(
-                exit,
-                format!("{} of the {count} shards of {name}, as above: {groups}", exits.len()),
-            ))
-        },
-    )
+    let (failed, exits): (Vec<_>, Vec<_>) = failed.into_iter().unzip();
+    exit_of(&exits, titles.len()).map_or(Ok(()), |exit| {
+        let (count, failed) = (titles.len(), failed.join(", "));
+        Err(Failure::new(exit, format!("{} of the {count} {whole}, as above: {failed}", exits.len())))
+    })
 }
 
 pub(super) fn name(group: String) -> Result<GroupName, Failure> {
@@ -76,7 +83,7 @@ pub(super) fn member(shard: Option<&GroupStatusReport>, name: Option<&str>) -> O
 }
 
 /// A status has only the shards that the caller may see.
-fn check_whole(name: &str, shards: &[GroupStatusReport]) -> Result<(), Failure> {
+pub(super) fn check_whole(name: &str, shards: &[GroupStatusReport]) -> Result<(), Failure> {
     let slots: Option<u64> = shards.iter().map(GroupStatusReport::slot_count).sum();
     let mut findings = shards.iter().flat_map(|status| &status.assessment.findings);
     let is_explained = findings

@@ -124,6 +124,7 @@ mod tests {
                 anchor,
                 keys: None,
                 database: None,
+                source: None,
                 prune: false,
                 allow_data_loss: false,
                 hidden_versions: false,

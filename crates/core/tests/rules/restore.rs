@@ -53,6 +53,7 @@ impl World {
             anchor: Anchor::Time(None),
             keys: None,
             database: None,
+            source: None,
             prune: false,
             allow_data_loss: false,
             hidden_versions: false,

@@ -153,7 +153,7 @@ impl BackupsService {
     async fn open(&self, requester: &Requester, group: &str) -> Result<Backup, Status> {
         let name: GroupName = refuse::name(group, "group")?;
         self.api.guard.permit(&requester.caller, AccessRole::Admin, Scope::Group(&name), ACTION)?;
-        let spec = self.api.consensus.read(|state| Some(state.groups.get(&name)?.spec.clone()));
+        let spec = self.api.spec_to_read(&name);
         let (config, spec) = (self.api.services.latest(), spec.ok_or_else(|| refuse::unknown_group(&name))?);
         if spec.backup().is_none() {
             let message =

@@ -29,7 +29,7 @@ const WITHOUT_SHARDS: [&str; 5] = WITHOUT_USER_COPIES;
 const WITHOUT_BACKUPS: [&str; 5] = WITHOUT_USER_COPIES;
 const WITHOUT_SHORT_LEASES: [&str; 5] = WITHOUT_USER_COPIES;
 const WITHOUT_BOUNDARY: [&str; 6] = ["", "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
-const WITHOUT_DATABASE_RESTORES: [&str; 6] = WITHOUT_BOUNDARY;
+const WITHOUT_PARTIAL_RESTORES: [&str; 6] = WITHOUT_BOUNDARY;
 const WITHOUT_FAILBACK: [&str; 4] = WITHOUT_TIME_BUDGETS;
 
 /// Each node that runs reports to a new leader within this time.
@@ -75,11 +75,11 @@ impl Versions {
     }
 
     /// Refuses while an older node reports. A node that is down must not hold a restore up: it would change nothing.
-    pub(crate) fn check_restore_of_database(&self) -> Result<(), Refusal> {
-        self.old_node(&WITHOUT_DATABASE_RESTORES, Unreported::IsNew).map_or(Ok(()), |node| {
+    pub(crate) fn check_partial_restore(&self) -> Result<(), Refusal> {
+        self.old_node(&WITHOUT_PARTIAL_RESTORES, Unreported::IsNew).map_or(Ok(()), |node| {
             Err(Refusal::rule(
                 "old_node",
-                format!("n{node} cannot restore one database; upgrade it to 0.6.0 first"),
+                format!("n{node} cannot restore one database or some slots; upgrade it to 0.6.0 first"),
             ))
         })
     }

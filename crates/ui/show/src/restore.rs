@@ -59,6 +59,10 @@ pub struct RestoreReport {
     pub pattern: Option<String>,
     /// The database of `--db`.
     pub database: Option<u32>,
+    /// After a resharding: the shard whose backup has the keys.
+    pub source: Option<String>,
+    /// After a resharding: the only slots that it changes.
+    pub slots: Option<String>,
     /// The operator.
     pub requested_by: String,
     /// The operator's reason.
@@ -166,6 +170,8 @@ impl From<&Restore> for RestoreReport {
             undoes,
             pattern: request.keys.clone(),
             database: request.database,
+            source: request.source.as_ref().map(|source| source.group.to_string()),
+            slots: request.source.as_ref().map(|source| source.slots.to_string()),
             requested_by: restore.requested_by.clone(),
             reason: restore.reason.clone(),
             node_id: restore.node.0,

@@ -3,7 +3,7 @@
 use super::{chosen, mirror, parsed, required};
 use crate::{WireError, v1};
 use primacy_core::{
-    Anchor, LaterWrites, NodeId, Restore, RestoreRequest, RestoreStage, RestoredData, WallTime,
+    Anchor, LaterWrites, NodeId, Restore, RestoreRequest, RestoreSource, RestoreStage, RestoredData, WallTime,
 };
 
 /// The texts of a request are stored in the log.
@@ -13,8 +13,17 @@ mirror!(RestoreStage { Running, Cancelling, Tidying, Ended });
 
 impl From<&RestoreRequest> for v1::RestoreRequest {
     fn from(request: &RestoreRequest) -> Self {
-        let RestoreRequest { group, at, anchor, keys, database, prune, allow_data_loss, hidden_versions } =
-            request.clone();
+        let RestoreRequest {
+            group,
+            at,
+            anchor,
+            keys,
+            database,
+            source,
+            prune,
+            allow_data_loss,
+            hidden_versions,
+        } = request.clone();
         let (branch, before, undoes) = match anchor {
             Anchor::Time(branch) => (branch, None, None),
             Anchor::Command(command) => (None, Some(command), None),
@@ -29,28 +38,31 @@ impl From<&RestoreRequest> for v1::RestoreRequest {
             prune,
             allow_data_loss,
             hidden_versions,
-            ..Self::choosing(keys, database)
+            ..Self::choosing(keys, database, source.as_ref())
         }
     }
 }
 
 impl v1::RestoreRequest {
-    /// The pattern beside a database. It matches no key, so a node of 0.5.0 does not restore all databases.
+    /// The pattern beside a database or a source. It matches no key, so a node of 0.5.0, which drops both, restores nothing.
     const NO_KEYS: &str = "primacy:restore:none";
 
     /// A request that has only its choice of keys.
-    pub fn choosing(keys: Option<String>, database: Option<u32>) -> Self {
-        let Some(number) = database else { return Self { keys, ..Self::default() } };
-        Self {
-            keys: Some(Self::NO_KEYS.to_owned()),
-            database: Some(v1::RestoredDatabase { number, keys }),
-            ..Self::default()
-        }
+    pub fn choosing(mut keys: Option<String>, database: Option<u32>, source: Option<&RestoreSource>) -> Self {
+        let mut take_keys = || keys.replace(Self::NO_KEYS.to_owned());
+        let database = database.map(|number| v1::RestoredDatabase { number, keys: take_keys() });
+        let source = source.map(|RestoreSource { group, slots }| v1::RestoreSource {
+            group: group.to_string(),
+            slots: Some(slots.into()),
+            keys: take_keys(),
+        });
+        Self { keys, database, source, ..Self::default() }
     }
 
-    /// The pattern that the keys must match, with or without a database.
+    /// The pattern that the keys must match, with or without a database or a source.
     pub fn pattern(&self) -> Option<&str> {
-        self.database.as_ref().map_or(&self.keys, |database| &database.keys).as_deref()
+        let keys = self.source.as_ref().map_or(&self.keys, |source| &source.keys);
+        self.database.as_ref().map_or(keys, |database| &database.keys).as_deref()
     }
 }
 
@@ -69,13 +81,21 @@ impl TryFrom<v1::RestoreRequest> for RestoreRequest {
             allow_data_loss,
             hidden_versions,
             database,
+            source,
         } = request;
-        if database.is_some() && keys.as_deref() != Some(v1::RestoreRequest::NO_KEYS) {
+        if (database.is_some() || source.is_some()) && keys.as_deref() != Some(v1::RestoreRequest::NO_KEYS) {
             return Err(WireError::new(
                 "keys",
-                format!("beside a database it must be {}", v1::RestoreRequest::NO_KEYS),
+                format!("beside a database or a source it must be {}", v1::RestoreRequest::NO_KEYS),
             ));
         }
+        let (keys, source) = match source {
+            Some(v1::RestoreSource { group, slots, keys }) => {
+                let slots = slots.ok_or_else(|| WireError::missing("slots"))?.into();
+                (keys, Some(RestoreSource { group: parsed(&group, "source")?, slots }))
+            }
+            None => (keys, None),
+        };
         let (keys, database) = database.map_or((keys, None), |chosen| (chosen.keys, Some(chosen.number)));
         for (field, text) in [("branch", &branch), ("before", &before), ("keys", &keys)] {
             if text.as_ref().is_some_and(|text| text.trim().is_empty() || text.len() > TEXT_BYTES_MAX) {
@@ -98,6 +118,7 @@ impl TryFrom<v1::RestoreRequest> for RestoreRequest {
             anchor,
             keys,
             database,
+            source,
             prune,
             allow_data_loss,
             hidden_versions,

@@ -140,6 +140,10 @@ fn restore(
             anchor,
             keys: Some("a*".to_owned()),
             database: at.map(|_| 1),
+            source: id.is_multiple_of(2).then(|| primacy_core::RestoreSource {
+                group: group.clone(),
+                slots: primacy_core::Slots::all(),
+            }),
             prune: at.is_some(),
             allow_data_loss: at.is_none(),
             hidden_versions: words.is_empty(),

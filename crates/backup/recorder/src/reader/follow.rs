@@ -104,8 +104,12 @@ impl Link {
     ) -> Result<Infallible> {
         loop {
             self.acknowledge(cutter.last().offset_bytes).await?;
-            let wants_flush =
-                shared.state.lock().flush_through.take_if(|at| *at <= cutter.last().offset_bytes).is_some();
+            let wants_flush = {
+                let mut state = shared.state.lock();
+                let is_reached =
+                    state.flush_through.take_if(|at| *at <= cutter.last().offset_bytes).is_some();
+                std::mem::take(&mut state.has_new_slots) || is_reached
+            };
             let arrival = self.receive(cutter).await?;
             if wants_flush {
                 cutter.push(&[], now(), arrival)?;

@@ -211,7 +211,7 @@ impl<'a> InPlace<'a> {
     async fn check(&self, source: &mut ScratchServer, census: &Census, members: &Members) -> Result<u32> {
         let keyspace = Keyspace::read(&mut members.primary.connect().await?).await?;
         keyspace.check_keys(&mut source.connection, census, self.selection).await?;
-        keyspace.check_pruning(self.recipe, self.selection).await?;
+        keyspace.prunable(self.recipe, self.selection).await?;
         let mut fewest = u32::MAX;
         for member in members.standbys.iter().chain([&members.primary]) {
             let member = &mut member.connect().await?;
@@ -298,10 +298,11 @@ impl<'a> InPlace<'a> {
             self.wait_for_backup(&mut copier, id, undo).await?;
             // Only now the backup is known to have a move that has just ended.
             let keyspace = copier.target.keyspace.clone();
-            copier.target.keep_during(keyspace.check_pruning(self.recipe, self.selection)).await?;
+            let pruned = copier.target.keep_during(keyspace.prunable(self.recipe, self.selection)).await?;
             self.progress.begin(Phase::Copying, census.count.restored);
             copier.target.transaction(&id.mark(Mark::Begin, copier.target)).await?;
-            let keys = copier.copy_over(census).await?;
+            let keys = copier.copy_over(census, &pruned).await?;
+            keyspace.check_pruned(&mut members.primary.connect().await?, self.selection).await?;
             copy::check_no_eviction(copier.target, evicted).await?;
             copier
                 .target

@@ -1,6 +1,6 @@
 //! What is inside the encryption: one zstd frame with a line of JSON, and then the payload.
 
-use super::{OBJECT_BYTES_MAX, buffer_capacity, envelope, hex};
+use super::{OBJECT_BYTES_MAX, SlotLog, buffer_capacity, envelope, hex};
 use crate::Fault;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -74,6 +74,9 @@ pub struct BaseInfo {
     /// How far the recorder's clock was ahead of those of the other nodes. None if it was not compared.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock_ahead_ms: Option<i64>,
+    /// The slots, if the group is a shard.
+    #[serde(default, skip_serializing_if = "SlotLog::is_empty")]
+    pub slots: SlotLog,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -90,6 +93,8 @@ pub(crate) struct Header {
     pub(crate) primary: Option<ServerVersion>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) clock_ahead_ms: Option<i64>,
+    #[serde(skip_serializing_if = "SlotLog::is_empty")]
+    pub(crate) slots: SlotLog,
 }
 
 pub(crate) struct Content {

@@ -55,11 +55,15 @@
 //! | `marks` | a segment | the last mark before the segment, and then its own |
 //! | `primary` | a segment | `server` and `version` of the primary that wrote the stream; since version 0.6.0 |
 //! | `clock_ahead_ms` | a segment, `base` | how far the recorder's clock was ahead of the other nodes, if that was known; since version 0.6.0 |
+//! | `slots` | a segment, `base` | the slots of a shard, and their last changes; since version 0.6.0 |
 //! | `base` | `base/` | `server`, `version`, `rdb_version`, `rdb_bytes`, `databases`, `used_databases`, `keys`, `memory_bytes`, `modules`, and the `database` in which the stream continues |
 //!
 //! A mark is a place between two transactions: `[offset, time, timing, database]`. The time is that of its arrival.
 //! The timing is `"live"`, or `"late"` if the writes are older. The database is null while it is still that of the
 //! base. A segment ends at its last mark. One that lies inside a large transaction has no mark of its own.
+//!
+//! An entry of `slots` is `[time, settled, incoming, outgoing]`, with three lists such as `"0-5460,6000"`. It holds until the
+//! next entry. A recorder learns of a change late, so a segment of a few seconds after a moment knows that moment best.
 //!
 //! # Reading
 //!
@@ -75,9 +79,11 @@
 pub(crate) mod content;
 pub(crate) mod envelope;
 pub(crate) mod names;
+mod slots;
 
 pub use content::{BaseInfo, Mark, ServerVersion, Timing};
 pub use names::{Base, Segment};
+pub use slots::{ShardSlots, SlotLog};
 
 use crate::{Error, Result};
 use ring::rand::{SecureRandom, SystemRandom};

@@ -84,11 +84,11 @@ impl StoreArgs {
         // A node reads the store also without a leader.
         let caught_up =
             super::catch_up(&Ask::new(global, Screen::stdout(global.output))?, group, wanted).await;
-        let Ok(reach) = caught_up else {
+        // Nothing is written into the backup of a removed shard.
+        if caught_up.as_ref().is_err_and(|failure| !failure.may_name_no_group) {
             tracing::warn!("no leader tells whether the backup has the newest commands");
-            return Ok(wanted);
-        };
-        Ok(reach.time(wanted))
+        }
+        Ok(caught_up.map_or(wanted, |reach| reach.time(wanted)))
     }
 
     pub(super) async fn open_for(

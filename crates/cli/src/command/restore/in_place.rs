@@ -12,7 +12,7 @@ use crate::show::restore::{RestorePlanReport, RestoreReport, set_aside_words};
 use futures::TryStreamExt;
 use primacy_backup_restore::Check;
 use primacy_client::ClientError;
-use primacy_core::{Restore, WallTime};
+use primacy_core::{GroupName, Restore, RestoreSource, WallTime};
 use primacy_wire::v1;
 use tokio::time::{sleep, timeout};
 
@@ -26,28 +26,29 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
         }
         let ended =
             follow(admin.cancel_restore(request).await.map_err(|error| failure_of(&error))?, ask).await?;
+        let ended = RestoreReport::from(&ended);
         return match ended.restored_at {
             None => say(screen, &ended.summary),
             Some(_) => Err(Failure::failed("the restore had happened already")),
         };
     }
-    let mut reach = catch_up(ask, &args.group, args.time()).await?;
+    let mut reach = reach_of(&args, ask, args.time()).await?;
     let untimed_command = args.before.as_ref().filter(|_| args.at.is_none());
     // The lag after a failover is no reason to refuse.
     if reach == Reach::Behind && untimed_command.is_some() {
-        reach = catch_up(ask, &args.group, None).await?;
+        reach = reach_of(&args, ask, None).await?;
     }
     let request = request(&args, reach, ask).await?;
     let mut planned = plan(request.clone(), &args, ask).await?;
     // The plan may have waited for the store, which then lets the backup catch up too.
     if reach == Reach::Behind && untimed_command.is_some() {
-        reach = catch_up(ask, &args.group, None).await?;
+        reach = reach_of(&args, ask, None).await?;
         if reach != Reach::Behind {
             planned = plan(request.clone(), &args, ask).await?;
         }
     }
     let plan = planned;
-    check_database(&request, database_of(plan.request.as_ref()))?;
+    check_choice(&request, plan.request.as_ref())?;
     if let (Reach::Behind, Some(command)) = (reach, untimed_command) {
         let message = format!("the backup is behind, so it may lack the {command} that you mean");
         let remedy = format!(
@@ -93,7 +94,7 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
         return if screen.json() { Ok(screen.object(&report)?) } else { say(screen, &report.dry_run_text()) };
     }
     let started = admin.start_restore(start).await.map_err(|error| failure_of(&error))?;
-    check_database(&request, database_of(started.request.as_ref()))?;
+    check_choice(&request, started.request.as_ref())?;
     let (id, node, group) = (started.id, started.node_id, args.group);
     say(
         screen,
@@ -102,7 +103,8 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
         ),
     )?;
     let ended = follow(started, ask).await?;
-    check_database(&request, ended.database)?;
+    check_choice(&request, Some(&(&ended.request).into()))?;
+    let ended = RestoreReport::from(&ended);
     if ended.failure.is_some() { Err(Failure::failed(ended.summary)) } else { Ok(()) }
 }
 
@@ -116,31 +118,47 @@ async fn request(args: &RestoreArgs, reach: Reach, ask: &Ask) -> Result<v1::Rest
         prune: args.prune,
         allow_data_loss: args.allow_data_loss,
         hidden_versions: args.store.hidden_versions,
-        ..v1::RestoreRequest::choosing(args.keys.clone(), args.db)
+        ..v1::RestoreRequest::choosing(args.keys.clone(), args.db, args.source.as_ref())
     };
     let Some(id) = args.undo else {
         return Ok(request);
     };
+    let Restore { request: undone, started_at, .. } = undone(id, args.source_group(), ask).await?;
+    let prune = undone.keys.is_some();
+    let same_slots = undone.source.map(|source| RestoreSource { group: undone.group, ..source });
+    let v1::RestoreRequest { keys, database, source, .. } = v1::RestoreRequest::choosing(
+        undone.keys,
+        undone.database,
+        args.source.as_ref().or(same_slots.as_ref()),
+    );
+    Ok(v1::RestoreRequest { at_us: Some(started_at.0), prune, keys, database, source, ..request })
+}
+
+/// The restore of that group which `--undo` names.
+pub(super) async fn undone(id: u64, group: &GroupName, ask: &Ask) -> Result<Restore, Failure> {
     let undone = ask.client.admin().get_restore(v1::GetRestoreRequest { id }).await;
     let undone = understood(Restore::try_from(undone.map_err(|error| failure_of(&error))?))?;
-    if undone.request.group != args.group {
+    if undone.request.group != *group {
         return Err(Failure::usage(format!("restore {id} is one of {}", undone.request.group)));
     }
-    let prune = undone.request.keys.is_some();
-    let v1::RestoreRequest { keys, database, .. } = (&undone.request).into();
-    Ok(v1::RestoreRequest { at_us: Some(undone.started_at.0), prune, keys, database, ..request })
+    Ok(undone)
 }
 
-fn database_of(request: Option<&v1::RestoreRequest>) -> Option<u32> {
-    Some(request?.database.as_ref()?.number)
+/// Nothing is written into the backup of a removed shard.
+async fn reach_of(args: &RestoreArgs, ask: &Ask, wanted: Option<WallTime>) -> Result<Reach, Failure> {
+    match catch_up(ask, args.source_group(), wanted).await {
+        Err(failure) if failure.may_name_no_group && args.source.is_some() => Ok(Reach::Complete),
+        reach => reach,
+    }
 }
 
-/// A node of 0.5.0 drops the database, and then restores no key.
-fn check_database(asked: &v1::RestoreRequest, answered: Option<u32>) -> Result<(), Failure> {
-    if answered == database_of(Some(asked)) {
+/// A node of 0.5.0 drops the database and the source, and then restores no key.
+fn check_choice(asked: &v1::RestoreRequest, answered: Option<&v1::RestoreRequest>) -> Result<(), Failure> {
+    let choice = |request: &v1::RestoreRequest| (request.database.clone(), request.source.clone());
+    if answered.map(choice).unwrap_or_default() == choice(asked) {
         return Ok(());
     }
-    Err(Failure::refused("old_node", "a node cannot restore one database; no key is changed")
+    Err(Failure::refused("old_node", "a node cannot restore one database or some slots; no key is changed")
         .remedy("upgrade all nodes to 0.6.0"))
 }
 
@@ -157,7 +175,7 @@ async fn plan(
             Ok(Ok(Some(v1::RestoreNews { plan: Some(plan), .. }))) => return Ok(plan),
             Ok(Ok(Some(v1::RestoreNews { step, others, .. }))) => {
                 if args.branch.is_none() && args.undo.is_none() {
-                    others::warn(&args.group, &others, Use::Restore)?;
+                    others::warn(args.source_group(), &others, Use::Restore)?;
                 }
                 show(&bar, step);
             }
@@ -171,7 +189,7 @@ async fn plan(
 }
 
 /// Waits for the end, and prints what has come back.
-async fn follow(mut restore: v1::Restore, ask: &Ask) -> Result<RestoreReport, Failure> {
+async fn follow(mut restore: v1::Restore, ask: &Ask) -> Result<Restore, Failure> {
     let (id, bar, group) = (restore.id, Bar, restore.request.clone().unwrap_or_default().group);
     while restore.stage() != v1::RestoreStage::Ended {
         show(&bar, restore.step);
@@ -193,7 +211,7 @@ async fn follow(mut restore: v1::Restore, ask: &Ask) -> Result<RestoreReport, Fa
             None => format!("to see whether it can be undone: primacy restore {group} --undo {id} --dry-run"),
         })?;
     }
-    Ok(report)
+    Ok(restore)
 }
 
 fn show(bar: &Bar, step: Option<v1::RestoreStep>) {

@@ -1,6 +1,6 @@
 //! Restores into a server or into files.
 
-use super::{RestoreArgs, say};
+use super::{RestoreArgs, say, warn};
 use crate::args::Global;
 use crate::command::backup::others::Use;
 use crate::command::backup::report_damage;
@@ -14,13 +14,13 @@ use crate::show::restore::RestorePlanReport;
 use clap::Args;
 use futures::future::BoxFuture;
 use primacy_backup_restore::{
-    Check, Endpoint, Error, Existing, IntoOptions, KeyCount, Moment, Phase, Progress, Recipe, Scratch,
-    Selection, check_directory, into_files, into_server, rehearse, rehearse_into,
+    Check, Endpoint, Error, Existing, IntoOptions, KeyCount, Moment, Phase, Progress, Recipe, RestoreId,
+    Scratch, Selection, check_directory, into_files, into_server, rehearse, rehearse_into, write_slots,
 };
-use primacy_backup_store::Backup;
+use primacy_backup_store::{Backup, ShardSlots};
 use primacy_config::{Secret, TlsFiles};
 use primacy_core::Address;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The server of `--into`, and the scratch server on this host.
 #[derive(Clone, Debug, Args)]
@@ -104,7 +104,11 @@ async fn restore(
         report.keys = Some(keys);
         say(screen, &format!("restored {} into {}", plural(keys, "key"), endpoint.address))?;
     } else if let Some(directory) = &args.files {
+        let slots = recipe.slots().await.map_err(failure)?;
         shown(into_files(recipe, directory, options, progress), progress).await.map_err(failure)?;
+        if let Some(slots) = slots {
+            give_slots(directory, &slots, screen).await?;
+        }
         let (base, directory) = (&recipe.base, directory.display());
         let server = format!("{}-server {} or later, with `appendonly yes`", base.server, base.version);
         say(
@@ -117,8 +121,34 @@ async fn restore(
     if screen.json() { Ok(screen.object(&report)?) } else { Ok(()) }
 }
 
-pub(super) async fn recipe(args: &RestoreArgs, global: &Global, screen: Screen) -> Result<Recipe, Failure> {
+/// A server also takes each slot of which it has a key, so the file leaves out those that were moving.
+async fn give_slots(directory: &Path, slots: &ShardSlots, screen: Screen) -> Result<(), Failure> {
+    let (file, moving) = (directory.join("nodes.conf"), slots.incoming.union(&slots.outgoing));
+    let (file, words) = (file.display(), slots.settled.words());
+    if !write_slots(directory, &slots.settled).await.map_err(failure)? {
+        return warn(&format!(
+            "{file} stays, because its server is part of a Redis Cluster; the shard had {words} then"
+        ));
+    }
+    if !moving.is_empty() {
+        warn(&format!(
+            "{file} lacks {}, which moved at that moment. If two servers have keys of one slot, one of them deletes its keys \
+             when they meet. So after `redis-cli --cluster fix` and the adoption, restore this moment with --in-place --keys '*'",
+            moving.words()
+        ))?;
+    }
+    say(screen, &format!("wrote {file} with {words}, for a server with `cluster-enabled yes`"))
+}
+
+/// `undone` is the restore that `--undo` names.
+pub(super) async fn recipe(
+    args: &RestoreArgs,
+    undone: Option<RestoreId>,
+    global: &Global,
+    screen: Screen,
+) -> Result<Recipe, Failure> {
     let (backup, moment) = open(args, global, screen).await?;
+    let moment = undone.map_or(moment, Moment::BeforeRestore);
     shown(Recipe::find(&backup, &moment), &Progress::default()).await.map_err(failure)
 }
 
@@ -155,7 +185,12 @@ fn options(args: &RestoreArgs) -> IntoOptions {
     // The scratch server has another working directory.
     let modules = args.server.scratch_module.iter().flat_map(std::path::absolute);
     IntoOptions {
-        selection: Selection { pattern: args.keys.clone(), prunes: args.prune, database: args.db },
+        selection: Selection {
+            pattern: args.keys.clone(),
+            prunes: args.prune,
+            database: args.db,
+            slots: None,
+        },
         existing: if args.overwrite { Existing::Overwrite } else { Existing::Keep },
         always_copies: args.server.copy,
         scratch: Scratch::Program {
@@ -220,7 +255,7 @@ async fn shown<T>(mut work: BoxFuture<'_, T>, progress: &Progress) -> T {
     }
 }
 
-fn failure(error: Error) -> Failure {
+pub(super) fn failure(error: Error) -> Failure {
     match error {
         Error::Refused { check, message } => Failure::refused(check.word(), message),
         Error::Backup(_) | Error::Interrupted(_) | Error::Failed(_) | Error::WrongData(_) => {

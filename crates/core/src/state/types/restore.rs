@@ -18,12 +18,23 @@ pub struct RestoreRequest {
     pub keys: Option<String>,
     /// Only the keys of this database.
     pub database: Option<u32>,
+    /// Only the keys of some slots of a shard.
+    pub source: Option<RestoreSource>,
     /// Whether newer keys that match are deleted.
     pub prune: bool,
     /// Whether the restore goes on although the backup lacks the data that it replaces.
     pub allow_data_loss: bool,
     /// Whether the restore also reads the objects that were deleted or overwritten.
     pub hidden_versions: bool,
+}
+
+/// The slots that a restore brings back into a shard, and the backup that has their keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestoreSource {
+    /// The shard that had the slots at the moment. The moment is one of its backup.
+    pub group: GroupName,
+    /// The restored shard must serve them all.
+    pub slots: super::Slots,
 }
 
 /// How a request names its moment.
@@ -157,8 +168,17 @@ impl Restore {
 /// All that a second person approves.
 impl fmt::Display for RestoreRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let RestoreRequest { group, at, anchor, keys, database, prune, allow_data_loss, hidden_versions } =
-            self;
+        let RestoreRequest {
+            group,
+            at,
+            anchor,
+            keys,
+            database,
+            source,
+            prune,
+            allow_data_loss,
+            hidden_versions,
+        } = self;
         keys.iter().try_for_each(|keys| write!(f, "the keys {keys:?} of "))?;
         database.iter().try_for_each(|number| write!(f, "database {number} of "))?;
         match anchor {
@@ -167,12 +187,19 @@ impl fmt::Display for RestoreRequest {
             Anchor::Command(command) => write!(f, "{group} to before the {} at {at}", command.escape_debug()),
             Anchor::Restore(id) => write!(f, "{group} to before restore {id} of {at}"),
         }?;
+        source.iter().try_for_each(|source| write!(f, " ({source})"))?;
         let flags = [
             (prune, "--prune"),
             (allow_data_loss, "--allow-data-loss"),
             (hidden_versions, "--hidden-versions"),
         ];
         flags.iter().filter(|(is_set, _)| **is_set).try_for_each(|(_, flag)| write!(f, " with {flag}"))
+    }
+}
+
+impl fmt::Display for RestoreSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} from the backup of {}", self.slots.words(), self.group)
     }
 }
 

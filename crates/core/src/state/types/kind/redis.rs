@@ -47,6 +47,12 @@ pub struct Shard {
 impl Shard {
     /// The numbers that a shard may have.
     pub const NUMBERS: RangeInclusive<u16> = 1..=1_024;
+
+    /// The Redis Cluster of which a group with this name would be a shard.
+    pub fn cluster_in(group: &GroupName) -> Option<GroupName> {
+        let (cluster, number) = group.as_str().rsplit_once('-')?;
+        number.parse().ok().filter(|number| Self::NUMBERS.contains(number)).and(cluster.parse().ok())
+    }
 }
 
 /// The defaults of groups.toml.

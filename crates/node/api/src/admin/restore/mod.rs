@@ -13,11 +13,13 @@ use crate::router::{UNARY_WITHIN, at_leader};
 use crate::trail::{Operation, Requester};
 use crate::{Api, refuse};
 use parking_lot::Mutex;
+use primacy_backup_restore::Check;
 use primacy_core::decide::approval::Effect;
 use primacy_core::decide::check::Rule;
 use primacy_core::upkeep::restore::{self, Repetition};
 use primacy_core::{
-    AccessRole, ActOutcome, GroupName, GroupSpec, Moment, NodeId, Restore, RestoreRequest, RestoreStage,
+    AccessRole, ActOutcome, GroupName, GroupSpec, Moment, NodeId, Restore, RestoreRequest, RestoreSource,
+    RestoreStage, Shard,
 };
 use primacy_runtime::now;
 use primacy_wire::v1::restores_client::RestoresClient;
@@ -113,9 +115,10 @@ impl Api {
         let detail = format!("takes {request}, and sets later writes aside{because}");
         let mut operation = Operation::new(ACTION, vec![request.group.clone()], detail);
         self.guard.permit_all(&requester.caller, AccessRole::Admin, &operation.groups, ACTION)?;
+        self.permit_source(&requester.caller, &request)?;
         self.versions.require_audit(requester.within).await?;
-        if request.database.is_some() {
-            self.versions.check_restore_of_database()?;
+        if request.database.is_some() || request.source.is_some() {
+            self.versions.check_partial_restore()?;
         }
         let turn = self.turn(self.read_as_leader(requester).await?, requester).await?;
         let spec = self.backed_up(&request.group)?;
@@ -234,6 +237,27 @@ impl Api {
                 self.restores.lock().remove(&silent.id);
             }
         }
+    }
+
+    /// A restore reads the backup of another group only within a Redis Cluster, and only for an admin of both.
+    fn permit_source(&self, caller: &Caller, request: &RestoreRequest) -> Result<(), Refusal> {
+        let Some(RestoreSource { group: source, .. }) = &request.source else { return Ok(()) };
+        self.guard.permit_all(caller, AccessRole::Admin, std::slice::from_ref(source), ACTION)?;
+        let cluster = |name| Some(self.spec_to_read(name)?.shard()?.cluster.clone());
+        if cluster(source).is_some() && cluster(source) == cluster(&request.group) {
+            return Ok(());
+        }
+        let message = format!("{source} and {} are no shards of one Redis Cluster", request.group);
+        Err(Refusal::rule(Check::Slots.word(), message))
+    }
+
+    /// What opens the backup of a group. A removed shard has the store and the key of those that remain.
+    pub(crate) fn spec_to_read(&self, name: &GroupName) -> Option<GroupSpec> {
+        self.consensus.read(|state| {
+            let group =
+                state.groups.get(name).or_else(|| state.shards_of(&Shard::cluster_in(name)?).next())?;
+            Some(GroupSpec { name: name.clone(), ..group.spec.clone() })
+        })
     }
 
     /// No group has a backup before every node knows restores.

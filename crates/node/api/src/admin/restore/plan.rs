@@ -12,7 +12,9 @@ use primacy_backup_restore::{
 };
 use primacy_backup_store::{Backup, Error as StoreError, Fault, OtherHistory, Versions};
 use primacy_core::decide::check::Rule;
-use primacy_core::{AccessRole, Anchor, GroupName, LaterWrites, MemberSpec, NodeId, RestoreRequest};
+use primacy_core::{
+    AccessRole, Anchor, GroupName, GroupSpec, LaterWrites, MemberSpec, NodeId, RestoreRequest, RestoreSource,
+};
 use primacy_node::credentials::access_for;
 use primacy_runtime::{spawn, timeout};
 use primacy_wire::v1::restores_client::RestoresClient;
@@ -35,9 +37,11 @@ pub(super) async fn on_any_node(
     caller: &Caller,
     message: v1::PlanRestoreRequest,
 ) -> Result<News, Status> {
-    let RestoreRequest { group, keys, .. } = request_of(&message)?.0;
-    api.guard.permit_all(caller, AccessRole::Admin, std::slice::from_ref(&group), ACTION)?;
+    let request = request_of(&message)?.0;
+    api.guard.permit_all(caller, AccessRole::Admin, std::slice::from_ref(&request.group), ACTION)?;
     api.belongs()?;
+    api.permit_source(caller, &request)?;
+    let RestoreRequest { group, keys, .. } = request;
     if api.backed_up(&group)?.shard().is_some() && keys.is_none() {
         let message = format!(
             "{group} is a shard, and cluster mode cannot swap databases; add --keys '*' --prune, which replaces the keys one by one"
@@ -98,7 +102,8 @@ impl Turns {
 /// The work ends when its caller leaves.
 pub(super) async fn here(api: &Arc<Api>, message: &v1::PlanRestoreRequest) -> Result<News, Status> {
     let (request, moment) = request_of(message)?;
-    let (backup, scratch) = api.means_to_restore(&request).map_err(refusal)?;
+    let (own, scratch) = api.means_to_restore(&request).map_err(refusal)?;
+    let backup = api.source_backup(&request).map_err(refusal)?.unwrap_or_else(|| own.clone());
     scratch.check().await.map_err(|why| refusal(Error::Failed(why)))?;
     let no_primary =
         || Refusal::rule(Rule::NoPrimary.word(), format!("{} has no primary to check", request.group));
@@ -111,7 +116,7 @@ pub(super) async fn here(api: &Arc<Api>, message: &v1::PlanRestoreRequest) -> Re
         let members = rehearsal.transpose()?;
         let planned = async {
             *found.lock() = backup.other_histories().await?.into_iter().map(other_to_wire).collect();
-            let recipe = &Recipe::find(&backup, &moment).await?;
+            let recipe = &Recipe::find(&backup, &moment).await?.for_group(&own);
             let work =
                 InPlace { recipe, selection: &selection(&request), scratch: &scratch, progress: &progress };
             plan(&work, request, members, node_id).await
@@ -187,10 +192,21 @@ fn other_to_wire(OtherHistory { began, end }: OtherHistory) -> v1::OtherHistory 
 impl Api {
     pub(super) fn means_to_restore(&self, request: &RestoreRequest) -> Result<(Backup, Scratch), Error> {
         let spec = self.backed_up(&request.group).map_err(|refusal| Error::Failed(refusal.to_string()))?;
-        let config = self.services.latest();
+        Ok((self.open_backup(&spec, request)?, self.services.latest().backup.scratch.clone()))
+    }
+
+    /// The backup that has the moment, if the request names one.
+    pub(super) fn source_backup(&self, request: &RestoreRequest) -> Result<Option<Backup>, Error> {
+        let Some(RestoreSource { group, .. }) = &request.source else { return Ok(None) };
+        let spec =
+            self.spec_to_read(group).ok_or_else(|| Error::Failed(format!("there is no shard {group}")))?;
+        self.open_backup(&spec, request).map(Some)
+    }
+
+    fn open_backup(&self, spec: &GroupSpec, request: &RestoreRequest) -> Result<Backup, Error> {
         let versions = if request.hidden_versions { Versions::Hidden } else { Versions::Current };
-        let backup = config.backup.open(&spec, versions).map_err(Error::Failed)?;
-        Ok((backup.for_family(self.services.backup_family(&request.group)), config.backup.scratch.clone()))
+        let backup = self.services.latest().backup.open(spec, versions).map_err(Error::Failed)?;
+        Ok(backup.for_family(self.services.backup_family(&spec.name)))
     }
 
     /// None while no primary accepts writes.
@@ -228,7 +244,8 @@ pub(super) fn moment(request: &RestoreRequest) -> Moment {
 }
 
 pub(super) fn selection(request: &RestoreRequest) -> Selection {
-    Selection { pattern: request.keys.clone(), prunes: request.prune, database: request.database }
+    let slots = request.source.as_ref().map(|source| source.slots.clone());
+    Selection { pattern: request.keys.clone(), prunes: request.prune, database: request.database, slots }
 }
 
 pub(super) fn step(progress: &Progress) -> v1::RestoreStep {

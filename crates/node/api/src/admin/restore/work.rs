@@ -106,9 +106,11 @@ impl Work {
 
     async fn restore_keys(&self) -> Result<u64, Error> {
         let request = &self.restore.request;
-        let (backup, scratch) = self.api.means_to_restore(request)?;
+        let (own, scratch) = self.api.means_to_restore(request)?;
+        let backup = self.api.source_backup(request)?.unwrap_or_else(|| own.clone());
         let restored = async {
-            let (recipe, selection) = (&self.recipe(&backup).await?, &plan::selection(request));
+            let (recipe, selection) =
+                (&self.recipe(&backup).await?.for_group(&own), &plan::selection(request));
             let work = InPlace { recipe, selection, scratch: &scratch, progress: &self.progress };
             work.run(self.id(), if request.allow_data_loss { Undo::Optional } else { Undo::Required }, self)
                 .await
@@ -141,7 +143,9 @@ impl Work {
         let mut data =
             RestoredData { moment: self.restore.request.at, at: wall(), keys, set_aside: None, flaw };
         let counted = async {
-            let recipe = self.recipe(&self.api.means_to_restore(&self.restore.request)?.0).await?;
+            let own = self.api.means_to_restore(&self.restore.request)?.0;
+            let source = self.api.source_backup(&self.restore.request)?;
+            let recipe = self.recipe(source.as_ref().unwrap_or(&own)).await?.for_group(&own);
             data.moment = recipe.untimed_from.unwrap_or(recipe.time);
             set_aside(&recipe, &plan::selection(&self.restore.request), self.id(), &self.progress).await
         };

@@ -6,11 +6,13 @@ use super::store::{self, StoreCheck};
 use crate::site::SiteServices;
 use futures::FutureExt;
 use primacy_backup_recorder::{self as recorder, Connection, Options, Recorder, Source, Standby, Status};
-use primacy_backup_store::{Branch, FamilyKey, KeyId};
+use primacy_backup_store::{Branch, FamilyKey, KeyId, ShardSlots};
 use primacy_config::NodeConfig;
 use primacy_core::upkeep::backup::{self, Order};
-use primacy_core::view::{AbandonedBranch, BackupReport, Recording, StoreAccess, StoreView, Trouble};
-use primacy_core::{BackupSpec, Group, MemberName, MemberSpec, Moment};
+use primacy_core::view::{
+    AbandonedBranch, BackupReport, MoveDirection, Recording, StoreAccess, StoreView, Trouble,
+};
+use primacy_core::{BackupSpec, Group, MemberName, MemberSpec, Moment, Slots};
 use primacy_runtime::{now, spawn, timeout, wall};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +23,8 @@ const DIAL_WITHIN: Duration = Duration::from_secs(2);
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// A comparison of this node's clock holds for so long.
 const COMPARED_WITHIN: Duration = Duration::from_mins(1);
+/// A standby tells the slots of a shard whose primary has not answered this node for so long.
+const PRIMARY_HEARD_WITHIN: Duration = Duration::from_secs(3);
 /// A report names only so many abandoned branches, the newest.
 const ABANDONED_MAX: usize = 4;
 
@@ -113,6 +117,7 @@ impl GroupWork {
         let config = self.services.latest();
         self.follow_store(&config);
         self.pass_clock_on();
+        self.pass_slots_on();
         if self
             .running
             .as_ref()
@@ -180,11 +185,42 @@ impl GroupWork {
         self.services.recorders.lock().insert(self.group.spec.name.clone(), recorder.clone());
         self.running =
             Some(RunningRecorder { recorder, since: now(), view, key_ids: backup.key_ids(), standbys });
+        self.pass_slots_on();
     }
 
     fn pass_clock_on(&self) {
         let clock = self.clock.filter(|(at, _)| now().since(*at) < COMPARED_WITHIN);
         self.running.iter().for_each(|running| running.recorder.note_clock(clock.map(|(_, ms)| ms)));
+    }
+
+    fn pass_slots_on(&self) {
+        let Some(running) = self.running.as_ref().filter(|_| self.group.spec.shard().is_some()) else {
+            return;
+        };
+        let (services, reading) = (&self.services, running.recorder.status().reading);
+        let answer = services.cluster_view.with_own_answers(
+            &services.consensus,
+            &self.group.spec.name,
+            |group, answers| {
+                let of_primary = answers(&group.primary.as_ref()?.member);
+                of_primary
+                    .filter(|(at, _)| now().since(*at) <= PRIMARY_HEARD_WITHIN)
+                    .or_else(|| answers(reading.as_ref()?))
+            },
+        );
+        let Some((at, status)) = answer.flatten() else { return };
+        // A server that has lost its nodes.conf knows only itself, and has no slots or those of its keys.
+        let Some(shard) = status.condition.shard.as_ref().filter(|shard| shard.known_nodes > 1) else {
+            return;
+        };
+        let [incoming, outgoing] = [MoveDirection::In, MoveDirection::Out].map(|direction| {
+            let moves = shard.moves.iter().filter(|moving| moving.direction == direction);
+            moves.flat_map(|moving| moving.slots.ranges()).collect::<Slots>()
+        });
+        let settled = shard.slots.without(&incoming).without(&outgoing);
+        running
+            .recorder
+            .note_slots(wall().before(now().since(at)), ShardSlots { settled, incoming, outgoing });
     }
 
     fn family(&self) -> FamilyKey {

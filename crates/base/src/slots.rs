@@ -1,7 +1,9 @@
 //! A set of the hash slots of a Redis Cluster.
 
 use std::fmt;
+use std::num::ParseIntError;
 use std::ops::RangeInclusive;
+use std::str::FromStr;
 
 /// Hash slots, as ordered ranges that do not touch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -33,7 +35,7 @@ impl Slots {
 
     /// Whether the set has that slot.
     pub fn contains(&self, slot: u16) -> bool {
-        self.ranges().any(|range| range.contains(&slot))
+        self.0.get(self.0.partition_point(|(_, last)| *last < slot)).is_some_and(|(first, _)| *first <= slot)
     }
 
     /// The slots that either set has.
@@ -94,6 +96,19 @@ impl FromIterator<RangeInclusive<u16>> for Slots {
     }
 }
 
+/// Reads what `Display` writes: `0-5460,6000`.
+impl FromStr for Slots {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Slots, ParseIntError> {
+        let range = |word: &str| {
+            let (first, last) = word.split_once('-').unwrap_or((word, word));
+            Ok(first.parse()?..=last.parse()?)
+        };
+        text.split_terminator(',').map(range).collect()
+    }
+}
+
 impl fmt::Display for Slots {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = |(first, last): &(u16, u16)| {
@@ -120,6 +135,11 @@ mod tests {
                 [a | b, a & b, a & !b].map(of)
             );
             assert_eq!(u32::from(one.count()), a.count_ones());
+            assert_eq!(
+                [one.contains(16_383), one.contains(2), one.contains(3)],
+                [a & 1 > 0, a & 4 > 0, false]
+            );
+            assert_eq!(one.to_string().parse(), Ok(one));
         }
         assert_eq!(of(63).to_string(), "0-2,4,16382-16383");
         assert_eq!(Slots::from_iter([9..=u16::MAX, 0..=20, 3..=4]), Slots::all());
