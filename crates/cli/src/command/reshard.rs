@@ -1,6 +1,7 @@
 //! `primacy reshard`: asks the nodes for the primaries, plans from their tables, and performs the plan until none is left.
 
 mod perform;
+mod receiver;
 mod route;
 mod survey;
 
@@ -10,6 +11,7 @@ use super::{Ask, invalid_file, shards};
 use crate::exit::{Exit, Failure};
 use crate::show::access::ChangedReport;
 use clap::{ArgGroup, Args};
+use perform::Purpose;
 use primacy_config::NodeConfig;
 use primacy_core::{Execution, GroupName, Slots};
 use primacy_redis::reshard::{Goal, Plan, ReshardError, Step};
@@ -24,8 +26,8 @@ const PLANS_MAX: usize = 8;
 ///
 /// This command speaks only to the primaries that the nodes name, so lost servers do not matter. It first finishes
 /// each open move, sends stranded keys to their owner, and gives each slot without an owner to the shard with its
-/// keys. Keys travel through a gate, so that a shard deletes them only when their new copy is durable. You may
-/// interrupt it at any time: the same command goes on.
+/// keys. Keys travel through a gate where they can, so that a shard deletes them only when their new copy is durable.
+/// You may interrupt it at any time: the same command goes on.
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("goal").args(["slots", "balance", "drain"]))]
 #[command(after_long_help = "Examples:
@@ -59,6 +61,14 @@ pub(crate) struct ReshardArgs {
     /// Where two shards have different values for a key, keep the one that clients read now
     #[arg(long)]
     replace: bool,
+
+    /// Give slots also to a shard that lacks users, functions or modules of the others
+    #[arg(long)]
+    allow_differences: bool,
+
+    /// Give slots also to a shard that uses over 90 % of its maxmemory
+    #[arg(long)]
+    allow_eviction: bool,
 
     /// Send keys straight to the receiving server; a failover of that server can then lose them
     #[arg(long)]
@@ -132,10 +142,11 @@ impl Resharding<'_> {
                 return self.check_complete(&survey, &plan);
             }
             let lines: Result<Vec<_>, _> = steps.iter().map(|step| self.announce(&survey, step)).collect();
+            let purpose = if plan.repairs.is_empty() { Purpose::Goal } else { Purpose::Repair };
             for (step, line) in steps.iter().zip(lines?) {
                 shards::say(self.ask, &line)?;
                 changes.push(line);
-                self.perform(&survey, step).await?;
+                self.perform(&survey, step, purpose).await?;
             }
         }
         Err(Failure::failed(format!("slots of {} are opened again and again", self.args.cluster))
@@ -149,6 +160,12 @@ impl Resharding<'_> {
         let plan = Plan::new(&slots, &survey.unowned, &goal);
         if self.args.slots.as_ref().is_some_and(|slots| !slots.common(&plan.stuck).is_empty()) {
             self.check_complete(&survey, &plan)?;
+        }
+        // Repairs make keys readable, so nothing holds them up.
+        for step in plan.moves.iter().filter(|_| plan.repairs.is_empty()) {
+            if let Some((_, receiver)) = perform::ends(&survey, step) {
+                self.check_receiver(&survey, receiver).await?;
+            }
         }
         Ok((survey, plan))
     }

@@ -79,11 +79,13 @@ fn is_redirect(error: &[u8]) -> bool {
     address.is_some_and(|(host, port)| !host.contains(' ') && port.parse::<u16>().is_ok())
 }
 
-/// Whether a server sends this error of its own instead of running a request.
+/// Whether a server sends this error of its own instead of running a request, and the error shows no data.
+///
+/// `ASK` shows that a key has left. If that is lost in a failover, the old value hides what the client writes at the receiver.
 pub(crate) fn is_early_error(reply: &[u8]) -> bool {
     ["-BUSY ", "-NOAUTH ", "-NOPERM ", "-EXECABORT ", "-ERR wrong number of arguments"]
         .iter()
-        .chain(&["-MOVED ", "-ASK ", "-CROSSSLOT ", "-TRYAGAIN ", "-CLUSTERDOWN "])
+        .chain(&["-MOVED ", "-CROSSSLOT ", "-TRYAGAIN ", "-CLUSTERDOWN "])
         .any(|error| reply.starts_with(error.as_bytes()))
 }
 

@@ -12,6 +12,13 @@ use tokio::time::{Instant, sleep};
 
 const REPORT_EVERY: Duration = Duration::from_secs(2);
 
+/// Why a step is performed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Repair,
+    Goal,
+}
+
 /// How far a step has come.
 struct Progress {
     slots_total: u16,
@@ -41,10 +48,15 @@ pub(super) fn words(survey: &Survey, step: &Step) -> String {
 }
 
 impl Resharding<'_> {
-    pub(super) async fn perform(&self, survey: &Survey, Step { work, slots }: &Step) -> Result<(), Failure> {
+    pub(super) async fn perform(
+        &self,
+        survey: &Survey,
+        Step { work, slots }: &Step,
+        purpose: Purpose,
+    ) -> Result<(), Failure> {
         let (shard, failure) = (|index: usize| &survey.shards[index], |error| self.failure(error));
         match *work {
-            Work::Move(from, to) => self.move_slots(survey, [shard(from), shard(to)], slots).await,
+            Work::Move(from, to) => self.move_slots(survey, [shard(from), shard(to)], slots, purpose).await,
             Work::Return(from, to) => self.return_keys(survey, [shard(from), shard(to)], slots).await,
             Work::Claim(to) => {
                 self.moving_at_all(&survey.shards).await?;
@@ -57,11 +69,20 @@ impl Resharding<'_> {
         }
     }
 
-    async fn move_slots(&self, survey: &Survey, ends: [&Shard; 2], slots: &Slots) -> Result<(), Failure> {
+    async fn move_slots(
+        &self,
+        survey: &Survey,
+        ends: [&Shard; 2],
+        slots: &Slots,
+        purpose: Purpose,
+    ) -> Result<(), Failure> {
         let (transfer, mut progress) = (self.transfer(survey, ends)?, Progress::new(slots));
         let (giver, receiver, failure) = (transfer.from, transfer.to, |error| self.failure(error));
         self.moving_at_all(ends).await?;
         while !progress.slots_left.is_empty() {
+            if purpose == Purpose::Goal {
+                self.check_room(ends[1]).await?;
+            }
             let batch = giver.next_batch(&progress.slots_left).await.map_err(failure)?;
             giver.open_move(receiver, &batch).await.map_err(failure)?;
             self.wait_until_shown(ends, &batch).await?;

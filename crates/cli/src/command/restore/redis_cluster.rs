@@ -277,7 +277,8 @@ fn sort(sources: &mut [Source]) {
 fn parts(sources: &[Source], owners: &[(GroupName, Slots)]) -> Vec<Part> {
     let part = |source: &Source, (owner, served): &(GroupName, Slots)| {
         let (group, slots) = (source.group.clone(), source.slots.all().common(served));
-        let has_stayed = *owner == group && slots == source.slots.all();
+        // The undo of a part without a source covers all slots of its shard.
+        let has_stayed = *owner == group && source.slots.all() == *served;
         (!slots.is_empty()).then(|| (owner.clone(), (!has_stayed).then_some(RestoreSource { group, slots })))
     };
     sources.iter().flat_map(|source| owners.iter().filter_map(move |owner| part(source, owner))).collect()
@@ -336,7 +337,10 @@ mod tests {
     fn each_slot_goes_to_its_present_owner() {
         let sources = [(1, 9, ["0-4", "", ""]), (2, 8, ["5-9", "", ""])];
         assert_eq!(steps(&sources, &["0-4", "5-9", ""]), ["shop-1", "shop-2"]);
-        assert_eq!(steps(&sources, &["0-9"]), ["shop-1", "shop-1: slots 5-9 from the backup of shop-2"]);
+        assert_eq!(
+            steps(&sources, &["0-9"]),
+            ["shop-1: slots 0-4 from the backup of shop-1", "shop-1: slots 5-9 from the backup of shop-2"]
+        );
         assert_eq!(
             steps(&sources, &["1-4", "5-9", "0"]),
             [

@@ -10,9 +10,9 @@ use primacy_backup_store::{Branch, FamilyKey, KeyId, ShardSlots};
 use primacy_config::NodeConfig;
 use primacy_core::upkeep::backup::{self, Order};
 use primacy_core::view::{
-    AbandonedBranch, BackupReport, MoveDirection, Recording, StoreAccess, StoreView, Trouble,
+    AbandonedBranch, BackupReport, Recording, ShardStatus, StoreAccess, StoreView, Trouble,
 };
-use primacy_core::{BackupSpec, Group, MemberName, MemberSpec, Moment, Slots};
+use primacy_core::{BackupSpec, Group, MemberName, MemberSpec, Moment, MoveDirection, Slots};
 use primacy_runtime::{now, spawn, timeout, wall};
 use std::sync::Arc;
 use std::time::Duration;
@@ -202,17 +202,31 @@ impl GroupWork {
             &services.consensus,
             &self.group.spec.name,
             |group, answers| {
-                let of_primary = answers(&group.primary.as_ref()?.member);
-                of_primary
+                let table = |member: &MemberName| {
+                    let (at, status) = answers(member)?;
+                    // A server that has lost its nodes.conf knows only itself, and has no slots or those of its keys.
+                    Some((at, status.condition.shard.clone().filter(|shard| shard.known_nodes > 1)?))
+                };
+                let is_member = |id: &String| {
+                    group
+                        .spec
+                        .members
+                        .iter()
+                        .filter_map(|member| table(&member.name))
+                        .any(|(_, of)| of.id == *id)
+                };
+                let is_own = |shard: &ShardStatus| shard.primary_id.as_ref().is_none_or(is_member);
+                match table(&group.primary.as_ref()?.member)
                     .filter(|(at, _)| now().since(*at) <= PRIMARY_HEARD_WITHIN)
-                    .or_else(|| answers(reading.as_ref()?))
+                {
+                    Some((at, shard)) if is_own(&shard) => Some((at, shard)),
+                    // It has given its last slot away, and shows those of the receiver.
+                    Some((at, _)) => Some((at, Arc::default())),
+                    None => table(reading.as_ref()?).filter(|(_, shard)| is_own(shard)),
+                }
             },
         );
-        let Some((at, status)) = answer.flatten() else { return };
-        // A server that has lost its nodes.conf knows only itself, and has no slots or those of its keys.
-        let Some(shard) = status.condition.shard.as_ref().filter(|shard| shard.known_nodes > 1) else {
-            return;
-        };
+        let Some((at, shard)) = answer.flatten() else { return };
         let [incoming, outgoing] = [MoveDirection::In, MoveDirection::Out].map(|direction| {
             let moves = shard.moves.iter().filter(|moving| moving.direction == direction);
             moves.flat_map(|moving| moving.slots.ranges()).collect::<Slots>()

@@ -33,7 +33,7 @@ pub(super) async fn prepare(
     let (myself, owner) = (&topology.myself, topology.slot_owner());
     // A server deletes the keys of a slot that another one wins.
     if let Some(slots) = promotion.slots.as_ref().filter(|slots| **slots != owner.slots) {
-        let what = format!("it would claim the slots [{}] and not [{slots}]", owner.slots);
+        let what = format!("it would claim {} and not {}", owner.slots.words(), slots.words());
         return Err(Fault::passing(what, "nothing: the leader decides anew"));
     }
     let leap = leap_to(attempt, &topology, next_leap(attempt.action.epoch, found));

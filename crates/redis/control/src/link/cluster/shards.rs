@@ -24,8 +24,8 @@ pub(crate) struct ShardMember {
     pub(crate) status: Arc<ShardStatus>,
     /// The operator's users whose rules cover `CLUSTER MIGRATION`, and when this node read them.
     pub(crate) migration_users: Option<(Moment, Vec<String>)>,
-    /// When its slots or its moves last changed.
-    changed_at: Option<Moment>,
+    /// When it was last seen to give slots away.
+    gave_at: Option<Moment>,
     pub(crate) table: Option<TableReading>,
     /// The link over which `status` came.
     link: Weak<Link>,
@@ -44,7 +44,7 @@ impl Shards {
                 spec: spec.clone(),
                 status: Arc::default(),
                 migration_users: None,
-                changed_at: None,
+                gave_at: None,
                 table: None,
                 link: Weak::new(),
                 upstream_at: None,
@@ -86,10 +86,10 @@ impl Shards {
     pub(crate) fn may_give_slots(&self, group: &GroupName, name: &MemberName, since: Moment) -> bool {
         let member = self.members(group).iter().find(|member| member.spec.name == *name);
         member.filter(|member| member.status.primary_id.is_none()).is_some_and(
-            |ShardMember { status, changed_at, .. }| {
+            |ShardMember { status, gave_at, .. }| {
                 let mut of_all =
                     self.0.values().flat_map(|shard| &shard.members).flat_map(|other| &other.status.moves);
-                *changed_at >= Some(since)
+                *gave_at >= Some(since)
                     || status.moves.iter().any(|one| one.direction == MoveDirection::Out)
                     || of_all.any(|one| one.direction == MoveDirection::In && one.peer_id == status.id)
             },
@@ -105,9 +105,10 @@ impl Shards {
         upstream_at: Option<HostPort>,
     ) {
         if let Some(known) = self.member_mut(group, link.member()) {
-            let has_changed = (&known.status.slots, &known.status.moves) != (&status.slots, &status.moves);
-            if has_changed && known.status.id == status.id {
-                known.changed_at = Some(primacy_runtime::now());
+            let has_lost_slots =
+                known.status.slots != status.slots && !known.status.slots.without(&status.slots).is_empty();
+            if has_lost_slots || status.moves.iter().any(|one| one.direction == MoveDirection::Out) {
+                known.gave_at = Some(primacy_runtime::now());
             }
             (known.status, known.link, known.upstream_at) = (status, Arc::downgrade(link), upstream_at);
         }

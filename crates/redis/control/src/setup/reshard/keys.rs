@@ -124,7 +124,12 @@ impl Transfer<'_> {
     fn failure(&self, line: &str) -> ReshardError {
         let (from, to, target) = (&self.from.shard, &self.to.shard, self.target.authority());
         let why = format!("{from} cannot send keys to {to} at {target}: {line}");
-        if line.starts_with("IOERR") { ReshardError::Target(why) } else { ReshardError::Server(why) }
+        if line.starts_with("IOERR") {
+            return ReshardError::Target(format!(
+                "{why}; both may have the last keys now, and one that a client deletes before the move is finished can come back"
+            ));
+        }
+        ReshardError::Server(why)
     }
 
     /// Leaves one copy of each of these keys that both primaries have.

@@ -22,6 +22,8 @@ const VALKEY_CONNECTIONS: usize = 16;
 const STANDBY_DROPPED_WITHIN: Duration = Duration::from_secs(75);
 /// A server counts the keys of this many slots in about 20 ms.
 const COUNTED_AT_ONCE: usize = 1_024;
+/// The share of `maxmemory` above which a server gets no more slots.
+const FULL_PERCENT: u64 = 90;
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// The process that was the primary of a shard when the command connected.
@@ -84,6 +86,15 @@ impl ShardPrimary {
             return Err(self.fault(format!("it accepts no writes: {}", refused.line)));
         }
         self.parse_table(&answers[1])
+    }
+
+    /// Whether more keys would soon make the server evict others, or refuse writes.
+    pub async fn is_nearly_full(&self) -> Result<bool, ReshardError> {
+        let answers = self.ask(redis::pipe().cmd("INFO").arg("memory")).await?;
+        self.check(&answers)?;
+        let bytes = |name| crate::link::info::number(reply::text(&answers[0]).unwrap_or_default(), name);
+        let used_bytes = bytes("used_memory").saturating_sub(bytes("mem_not_counted_for_evict"));
+        Ok(bytes("maxmemory") > 0 && used_bytes > bytes("maxmemory") / 100 * FULL_PERCENT)
     }
 
     /// The number of keys in each of these slots that has some, in all databases.

@@ -2,7 +2,7 @@
 
 use super::primary::RETRY_PAUSE;
 use super::{ReshardError, ShardPrimary, numbers, set_of};
-use crate::Topology;
+use crate::{ClusterNode, Topology};
 use primacy_core::{MoveDirection, Slots};
 use primacy_runtime::{now, sleep};
 use std::time::Duration;
@@ -30,6 +30,15 @@ impl ShardPrimary {
 
     /// Opens the move of its slots at both ends. From then on it accepts no new key in them.
     pub async fn open_move(&self, receiver: &ShardPrimary, slots: &Slots) -> Result<(), ReshardError> {
+        let ClusterNode { slots: owned, moving, .. } = self.present_table().await?.myself;
+        let opened = moving
+            .iter()
+            .filter(|one| one.peer_id != receiver.id() && !self.table.myself.moving.contains(one));
+        let taken =
+            slots.without(&owned).union(&slots.common(&opened.flat_map(|one| one.slots.ranges()).collect()));
+        if !taken.is_empty() {
+            return Err(self.fault(format!("another program moves {}", taken.words())));
+        }
         receiver.learn_owner(self, slots).await?;
         receiver.set_slots(slots, &["IMPORTING", self.id()]).await?;
         self.set_slots(slots, &["MIGRATING", receiver.id()]).await
