@@ -79,6 +79,15 @@ fn a_successor_takes_the_slot_that_only_the_giver_knows_to_have_arrived() {
 }
 
 #[test]
+fn a_new_leader_learns_from_the_table_of_the_giver_that_a_lost_primary_was_receiving() {
+    let mut scene = cluster(ago(900));
+    scene.dead("east", ago(900));
+    scene.view.claims.remove(&scene.others[0].spec.name);
+    scene.other_primary_reports(has_given_to("east-1"));
+    assert!(scene.steps()[0].starts_with("block: failover would lose an unknown amount"));
+}
+
+#[test]
 fn a_primary_takes_an_unclaimed_slot_of_its_predecessor_and_none_of_a_stranger() {
     let repair = |id| {
         let mut scene = cluster(ago(9_000));

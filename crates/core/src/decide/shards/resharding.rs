@@ -2,7 +2,7 @@
 
 use super::{last_answers, slots_left};
 use crate::view::claims::{other_claims, shard_of};
-use crate::view::{ShardClaim, View};
+use crate::view::{ShardClaim, SlotOwner, View};
 use crate::{Group, GroupName, Loss, MoveDirection, SlotMove, SlotRecord, Slots, Transition};
 use std::time::Duration;
 
@@ -100,17 +100,18 @@ pub(super) fn remembered<'a>(group: &'a Group, view: &View) -> Option<&'a SlotRe
 
 /// Whether the shard has got slots after the last answer of its primary, as a standby or the giver shows.
 pub(super) fn has_unseen_slots(group: &Group, view: &View, own: &ShardClaim) -> bool {
-    let released = released_by_others(group, view, own);
-    let is_named = |other: &ShardClaim| {
-        other
-            .status
-            .owners
-            .iter()
-            .any(|owner| owner.id == own.status.id && !owner.slots.common(&released).is_empty())
-    };
-    !released.is_empty()
-        && (last_answers(group, view).any(|member| !member.slots.common(&released).is_empty())
-            || other_claims(group, view).any(|(_, other)| is_named(other)))
+    let others = || other_claims(group, view).map(|(_, other)| other);
+    let claimed = others().chain([own]).flat_map(|claim| claim.status.slots.ranges());
+    let unclaimed = Slots::all().without(&claimed.collect());
+    if unclaimed.is_empty() {
+        return false;
+    }
+    let released = unclaimed.common(&others().flat_map(|other| other.released.ranges()).collect());
+    // A leader that was elected after the primary had failed has seen no shard give a slot away.
+    let suspect = if own.is_serving(&group.spec.name, view) { &released } else { &unclaimed };
+    let is_named = |owner: &SlotOwner| owner.id == own.status.id && !owner.slots.common(suspect).is_empty();
+    last_answers(group, view).any(|member| !member.slots.common(&released).is_empty())
+        || others().flat_map(|other| &other.status.owners).any(is_named)
 }
 
 /// Whether the transition may have interrupted a move of slots. The stream does not show what that has cost.
@@ -122,11 +123,4 @@ pub(crate) fn may_have_stranded_keys(group: &Group, t: &Transition) -> bool {
 /// nothing that clients need, so the leader leaves them alone.
 pub(crate) fn is_dissolved(group: &Group, view: &View) -> bool {
     view.claims.get(&group.spec.name).is_some_and(|own| own.status.primary_id.is_some())
-}
-
-/// The slots that other shards have given away, and that no primary has claimed yet.
-fn released_by_others(group: &Group, view: &View, own: &ShardClaim) -> Slots {
-    let released: Slots = other_claims(group, view).flat_map(|(_, other)| other.released.ranges()).collect();
-    let claimed = other_claims(group, view).flat_map(|(_, other)| other.status.slots.ranges());
-    released.without(&claimed.chain(own.status.slots.ranges()).collect())
 }
