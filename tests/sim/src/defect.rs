@@ -171,6 +171,16 @@ defects! {
     ClaimNotChecked,
     /// Open slots are not reported.
     MovesHidden,
+    /// A promotion leaves out its handover of slots and open moves.
+    HandoverDropped,
+    /// A successor claims a slot that it is to import.
+    ImportClaimsSlot,
+    /// A repair ends a move although the giver still has keys.
+    GiverKeysNotCounted,
+    /// No repair of slots has an effect.
+    RepairSkipped,
+    /// The assessment does not get the claims of the shards.
+    ClaimsNotAssessed,
 }
 
 impl Defect {

@@ -26,6 +26,7 @@ mod redis;
 mod run;
 mod setup;
 mod trace;
+mod two_shards;
 mod world;
 
 pub mod driver;

@@ -37,6 +37,9 @@ impl Simulator for RulesSimulator {
     }
 
     fn run(&self, seed: u64, options: &Options) -> Outcome {
+        if self.family.has_two_shards(seed) {
+            return crate::two_shards::run(seed, self.defect, options);
+        }
         let mut setup = self.family.setup(seed);
         let drawn = setup.faults.into_iter().enumerate();
         let kept: Vec<(usize, Fault)> =

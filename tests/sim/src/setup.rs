@@ -133,7 +133,7 @@ pub(crate) fn node_number(id: NodeId) -> usize {
     (id.0 as usize).saturating_sub(1)
 }
 
-fn name<T, E>(name: Result<T, E>) -> T {
+pub(crate) fn name<T, E>(name: Result<T, E>) -> T {
     match name {
         Ok(name) => name,
         Err(_) => unreachable!("it is one of a few that are written here"),

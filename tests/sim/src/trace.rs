@@ -58,6 +58,14 @@ impl Trace {
         self.mix(kind << 48 | a << 24 | b);
     }
 
+    /// Takes in an event that is known only by its line.
+    pub(crate) fn hash_line(&mut self, at: u64, text: &str) {
+        self.events += 1;
+        self.mix(at);
+        text.bytes().for_each(|byte| self.mix(byte.into()));
+        self.line(at, None, text.to_owned());
+    }
+
     pub(crate) fn sum(&self) -> u64 {
         self.hash
     }

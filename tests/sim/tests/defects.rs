@@ -102,6 +102,24 @@ fn long_staged_incidents_find_their_defects() {
     }
 }
 
+/// The seeds of the family `shard` from 400 on have two shards.
+#[test]
+fn long_moving_slots_find_their_defects() {
+    for (defect, invariant) in [
+        (Defect::GiverKeysNotCounted, "slot_keys_survive"),
+        (Defect::ImportClaimsSlot, "one_slot_owner"),
+        (Defect::HandoverDropped, "moved_keys_are_found"),
+        (Defect::BudgetIgnored, "receiver_needs_consent"),
+        (Defect::ClaimsNotAssessed, "unserved_is_shown"),
+        (Defect::RepairSkipped, "slots_converge"),
+    ] {
+        let simulator = RulesSimulator { defect: Some(defect), family: Family::Shard };
+        let mut found = (400..Family::Shard.seeds())
+            .filter_map(|seed| simulator.run(seed, &Options::default()).violation);
+        assert!(found.any(|violation| violation.invariant == invariant), "{defect:?}");
+    }
+}
+
 #[test]
 fn a_seed_always_gives_the_same_hash() {
     let again = || RulesSimulator::default().run(7, &Options::default()).hash;

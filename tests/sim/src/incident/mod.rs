@@ -29,7 +29,7 @@ pub enum Family {
     Unfenced,
     /// The primary falls silent in a group whose clients all use gates.
     Gates,
-    /// The group is one shard of a Redis Cluster.
+    /// The group is one shard of a Redis Cluster, or slots move between two shards.
     Shard,
 }
 
@@ -45,6 +45,11 @@ impl Family {
             Family::Gates => gates::SEEDS,
             Family::Shard => shard::SEEDS,
         }
+    }
+
+    /// Whether the seed runs in the world of `two_shards`.
+    pub(crate) fn has_two_shards(self, seed: u64) -> bool {
+        self == Family::Shard && seed % 1_000 >= shard::ONE_SHARD_SEEDS
     }
 
     pub(crate) fn setup(self, seed: u64) -> Setup {

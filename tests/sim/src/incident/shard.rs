@@ -7,14 +7,17 @@ use crate::redis::ShardFault;
 use crate::setup::{Setup, shard};
 use primacy_core::{FencePolicy, MaxLoss};
 
-pub(super) const SEEDS: u64 = 400;
+pub(super) const SEEDS: u64 = 460;
+/// The first seeds of each thousand have one shard, and the others two.
+pub(super) const ONE_SHARD_SEEDS: u64 = 400;
 const KILL: Act = Act::KillPrimary { child: false, amid: false };
 
 pub(super) fn wanted() -> Vec<String> {
     let situations =
         "boots_as_primary raises_former_primary demotes_primary meets_again fails_over_with_consent";
     let situations = situations.split(' ').map(|word| format!("gossip {word}"));
-    situations.chain(["action rescue", "proof sealed"].map(str::to_owned)).collect()
+    let of_two = crate::two_shards::WANTED.split(' ').map(|word| format!("slots {word}"));
+    situations.chain(of_two).chain(["action rescue", "proof sealed"].map(str::to_owned)).collect()
 }
 
 pub(super) fn setup(seed: u64) -> Setup {
