@@ -147,8 +147,14 @@ impl View {
         else {
             return;
         };
-        let is_own =
-            answer.run_id == primary.lineage.run_id && answer.is_primary_by_gossip() && !answer.loading;
+        // If the leader has no answer of the promoted process, the nodes.conf of the next one is the best record.
+        let stands_in = |status: &Arc<ShardStatus>| {
+            !self.claims.contains_key(&group.spec.name) && status.known_nodes > 1 && !status.slots.is_empty()
+        };
+        let is_own = (answer.run_id == primary.lineage.run_id
+            || answer.condition.shard.as_ref().is_some_and(stands_in))
+            && answer.is_primary_by_gossip()
+            && !answer.loading;
         let status = match &answer.condition.shard {
             Some(status) if is_own => status.clone(),
             Some(status) if super::claims::shows_dissolved(group, self, status) => Arc::new(ShardStatus {

@@ -88,6 +88,19 @@ fn a_new_leader_learns_from_the_table_of_the_giver_that_a_lost_primary_was_recei
 }
 
 #[test]
+fn a_new_leader_takes_no_slot_from_a_primary_that_has_restarted() {
+    let mut scene = cluster(ago(900));
+    scene.dead("east", ago(900));
+    scene.in_other_shard(|other| {
+        let name = other.name();
+        other.view.claims.remove(&name);
+        other.group.primary.as_mut().unwrap().lineage.run_id = "an earlier process".to_owned();
+        other.reports("east", NOW, |status| status.slots = slots(99..=16_383));
+    });
+    assert!(scene.steps()[0].contains("would take slot 99 from shop-2"), "{:?}", scene.steps());
+}
+
+#[test]
 fn a_primary_takes_an_unclaimed_slot_of_its_predecessor_and_none_of_a_stranger() {
     let repair = |id| {
         let mut scene = cluster(ago(9_000));
