@@ -114,6 +114,21 @@ fn a_primary_takes_an_unclaimed_slot_of_its_predecessor_and_none_of_a_stranger()
 }
 
 #[test]
+fn a_primary_takes_an_unclaimed_slot_before_it_reopens_a_move() {
+    let mut scene = cluster(ago(9_000));
+    scene.reports("east", NOW, |_| {});
+    for at in [ago(2_000), NOW] {
+        scene.in_other_shard(|other| {
+            other.reports("east", at, |status| {
+                has_given_to("north-1")(status);
+                status.moves = moving(101, MoveDirection::Out, "north-1");
+            });
+        });
+    }
+    assert_eq!(scene.action(), Some(ActionKind::RepairSlots(SlotRepair::Take(slots(100..=100)))));
+}
+
+#[test]
 fn a_move_is_opened_at_both_ends_at_once_after_a_failover_and_else_after_two_seconds() {
     // The ids that the giver and the receiver name, for how long, and whether the leader acts.
     for (named, source, ms, is_broken) in [

@@ -12,10 +12,13 @@ use crate::{BrokenMove, Group, MoveDirection, MoveMethod, SlotMove, SlotRepair, 
 
 /// What the primary of the shard must do next.
 pub(crate) fn repair(group: &Group, view: &View) -> Option<SlotRepair> {
+    // A reopened move counts as a change, so slots without an owner would wait for the shards to settle again.
+    let reopen = || broken_moves(group, view).into_iter().next().map(SlotRepair::Reopen);
+    slots_to_take(group, view).map(SlotRepair::Take).or_else(reopen)
+}
+
+fn slots_to_take(group: &Group, view: &View) -> Option<Slots> {
     let own = serving_claim(group, view)?;
-    if let Some(broken) = broken_moves(group, view).into_iter().next() {
-        return Some(SlotRepair::Reopen(broken));
-    }
     // The usual case needs no look at the tables.
     let others = other_claims(group, view).flat_map(|(_, other)| other.status.slots.ranges());
     if others.chain(own.status.slots.ranges()).collect::<Slots>() == Slots::all() {
@@ -25,7 +28,7 @@ pub(crate) fn repair(group: &Group, view: &View) -> Option<SlotRepair> {
     // Another successor may be about to show that it has keys of such a slot.
     let is_settled = other_claims(group, view).all(|(_, other)| other.unchanged_for() >= SETTLES_AFTER);
     let slots = if is_settled { unclaimed } else { unclaimed.common(&own.status.imported()) };
-    (!slots.is_empty() && (is_settled || group.transition.is_some())).then_some(SlotRepair::Take(slots))
+    (!slots.is_empty() && (is_settled || group.transition.is_some())).then_some(slots)
 }
 
 /// The moves to this shard whose two ends do not name each other, while both serve.
