@@ -106,12 +106,13 @@ fn long_staged_incidents_find_their_defects() {
 #[test]
 fn long_moving_slots_find_their_defects() {
     for (defect, invariant) in [
-        (Defect::GiverKeysNotCounted, "slot_keys_survive"),
+        (Defect::GiverKeysNotCounted, "one_slot_owner"),
         (Defect::ImportClaimsSlot, "one_slot_owner"),
         (Defect::HandoverDropped, "moved_keys_are_found"),
         (Defect::BudgetIgnored, "receiver_needs_consent"),
         (Defect::ClaimsNotAssessed, "unserved_is_shown"),
         (Defect::RepairSkipped, "slots_converge"),
+        (Defect::RepairSkipped, "slot_keys_survive"),
     ] {
         let simulator = RulesSimulator { defect: Some(defect), family: Family::Shard };
         let mut found = (400..Family::Shard.seeds())

@@ -7,7 +7,7 @@ use crate::redis::ShardFault;
 use crate::setup::{Setup, shard};
 use primacy_core::{FencePolicy, MaxLoss};
 
-pub(super) const SEEDS: u64 = 460;
+pub(super) const SEEDS: u64 = 510;
 /// The first seeds of each thousand have one shard, and the others two.
 pub(super) const ONE_SHARD_SEEDS: u64 = 400;
 const KILL: Act = Act::KillPrimary { child: false, amid: false };

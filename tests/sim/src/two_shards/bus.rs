@@ -225,7 +225,7 @@ impl World {
             return;
         }
         for (slot, owner) in before.into_iter().enumerate() {
-            let is_claimed = heard.owners[slot] == Some(claimant);
+            let is_claimed = heard.owners[slot] == Some(claimant) && !heard.is_disowned[slot];
             let wins = owner
                 .is_none_or(|owner| table.is_disowned[slot] || table.epochs[owner] < heard.epochs[claimant]);
             if owner == Some(claimant) {

@@ -40,6 +40,8 @@ pub(super) struct Truth {
     has_stopped_unseen: bool,
     /// The last answers of the two processes between which the mover works.
     answers: [Arc<ShardStatus>; 2],
+    /// Whether all nodes have restarted.
+    has_lost_answers: bool,
     /// The slots whose move no answer showed, when an operator replaced the giver while the receiver was down too.
     unknown_moves: Slots,
     /// The primary of the receiver, if it has stopped during a resharding that a probe had seen.
@@ -66,7 +68,7 @@ impl World {
     }
 
     pub(super) fn forget_answers(&mut self) {
-        self.truth.answers = Default::default();
+        self.truth.has_lost_answers = true;
     }
 
     pub(super) fn note_stop(&mut self, m: usize) {
@@ -100,7 +102,8 @@ impl World {
         let moving = real_slots(|slot| MOVED.contains(&slot));
         if to / SITES == self.setup.giver && has_consent && !self.serves(self.setup.receiver) {
             let known = open.union(&self.truth.answers[self.setup.receiver].slots);
-            self.truth.unknown_moves = moving.without(&known);
+            self.truth.unknown_moves =
+                if self.truth.has_lost_answers { moving.clone() } else { moving.without(&known) };
         }
         if to / SITES != self.setup.receiver || from == to {
             return;

@@ -102,7 +102,7 @@ fn faults(setup: &Setup, dice: &mut Dice) -> Vec<Fault> {
             faults.push(Fault { trigger, harm, lasts_ms });
         }
     }
-    if dice.chance(15) {
+    if dice.chance(40) {
         faults.push(Fault { trigger: Trigger::Mover(step), harm: Harm::FailRepairs, lasts_ms: 12_000 });
     }
     faults

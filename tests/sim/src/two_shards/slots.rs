@@ -69,6 +69,7 @@ impl World {
     fn reopen(&mut self, m: usize, slot: usize, broken: &BrokenMove) -> Result<(), &'static str> {
         let giver = server_with(&broken.giver_id).ok_or("the giver is unknown")?;
         self.check_primary(giver)?;
+        self.meet(m, giver);
         let named = self.peer(giver, slot);
         if named != broken.named_id.as_deref().and_then(server_with) || named.or(self.peer(m, slot)).is_none()
         {
