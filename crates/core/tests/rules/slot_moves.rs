@@ -129,6 +129,14 @@ fn a_primary_takes_an_unclaimed_slot_before_it_reopens_a_move() {
 }
 
 #[test]
+fn no_successor_takes_back_a_slot_that_only_its_primary_knew_to_have_left() {
+    let mut scene = cluster(ago(1_000));
+    scene.reports("east", ago(900), |status| status.slots = slots(0..=98));
+    scene.dead("east", ago(900));
+    assert!(scene.steps()[0].contains("north would claim"), "{:?}", scene.steps());
+}
+
+#[test]
 fn a_move_is_opened_at_both_ends_at_once_after_a_failover_and_else_after_two_seconds() {
     // The ids that the giver and the receiver name, for how long, and whether the leader acts.
     for (named, source, ms, is_broken) in [

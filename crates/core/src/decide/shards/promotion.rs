@@ -16,8 +16,10 @@ pub(crate) fn why_unfit(group: &Group, view: &View, status: &MemberStatus) -> Op
             let is_own_table = member.id == own.status.id && member.primary_id.is_none();
             let is_later = member.primary_id.as_ref() == Some(&own.status.id)
                 && member.config_epoch > own.status.config_epoch;
+            // The receiver of a slot may have failed before any probe saw its claim.
+            let takes_back = !is_later && !claimed.common(&own.released).is_empty();
             (is_own_table || is_later || slots_move(group, view))
-                && (left.is_empty() || !claimed.common(&left).is_empty())
+                && (left.is_empty() || !(takes_back || claimed.common(&left).is_empty()))
         };
         (left != *claimed && !is_explained())
             .then(|| format!("would claim {}, and the shard has {}", claimed.words(), left.words()))
