@@ -115,7 +115,10 @@ async fn a_giver_that_waits_names_its_receiver(d: &ShardedDeployment, keys: &[St
         drop(silent);
     };
     assert!(tokio::join!(source.query::<()>(&words), named).0.is_err());
-    d.wait_settled(PATIENCE).await.unwrap();
+    status_when(d, 0, "the giver to serve", |status| {
+        status["assessment"]["writes"] == "pass" && status["standbys_ready"] == 2
+    })
+    .await;
     assert_eq!(site_of(d, 0).await, site);
 }
 

@@ -78,6 +78,8 @@ pub struct ShardClaim {
     /// The primary that has answered, and its site.
     pub(crate) member: MemberName,
     pub(crate) site: SiteName,
+    /// Whether the shard was paused then.
+    pub(crate) is_paused: bool,
     pub(crate) at: Moment,
     pub(crate) status: Arc<ShardStatus>,
     /// The slots that this leader has seen the shard give away.
@@ -168,6 +170,7 @@ impl View {
             cluster: shard.cluster.clone(),
             member: member.name.clone(),
             site: member.site.clone(),
+            is_paused: false,
             at,
             status: status.clone(),
             released: Slots::default(),
@@ -189,7 +192,7 @@ impl View {
             if claim.status.slots != status.slots {
                 claim.released = claim.released.union(&claim.status.slots).without(&status.slots);
             }
-            (claim.at, claim.status) = (at, status);
+            (claim.at, claim.status, claim.is_paused) = (at, status, group.paused.is_some());
         }
     }
 }

@@ -69,7 +69,10 @@ impl World {
     fn reopen(&mut self, m: usize, slot: usize, broken: &BrokenMove) -> Result<(), &'static str> {
         let giver = server_with(&broken.giver_id).ok_or("the giver is unknown")?;
         self.check_primary(giver)?;
-        self.meet(m, giver);
+        if !(self.knows(m, giver) && self.knows(giver, m)) {
+            self.meet(m, giver);
+            return Err("gossip has not brought a promotion");
+        }
         let named = self.peer(giver, slot);
         if named != broken.named_id.as_deref().and_then(server_with) || named.or(self.peer(m, slot)).is_none()
         {
@@ -115,6 +118,12 @@ impl World {
         let source =
             primaries.max_by_key(|other| (table.owners[slot] == Some(*other), self.servers[*other].is_up()));
         source.map_or(Ok(()), |source| self.set_slot(m, slot, SetSlot::Importing(source)))
+    }
+
+    /// Whether the table of `m` has `other` as a primary, with its present config epoch.
+    fn knows(&self, m: usize, other: usize) -> bool {
+        let table = &self.servers[m].table;
+        table.upstreams[other].is_none() && table.epochs[other] >= self.servers[other].table.epochs[other]
     }
 
     pub(super) fn owns(&self, m: usize, slot: usize) -> bool {

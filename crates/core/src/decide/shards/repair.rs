@@ -13,7 +13,11 @@ use crate::{BrokenMove, Group, MoveDirection, MoveMethod, SlotMove, SlotRepair, 
 /// What the primary of the shard must do next.
 pub(crate) fn repair(group: &Group, view: &View) -> Option<SlotRepair> {
     // A reopened move counts as a change, so slots without an owner would wait for the shards to settle again.
-    let reopen = || broken_moves(group, view).into_iter().next().map(SlotRepair::Reopen);
+    let is_paused =
+        |id: &str| other_claims(group, view).any(|(_, other)| other.is_paused && other.status.id == id);
+    let reopen = || {
+        broken_moves(group, view).into_iter().find(|one| !is_paused(&one.giver_id)).map(SlotRepair::Reopen)
+    };
     slots_to_take(group, view).map(SlotRepair::Take).or_else(reopen)
 }
 

@@ -91,11 +91,13 @@ pub(crate) fn awaited_receiver<'a>(group: &'a Group, view: &'a View) -> Option<&
     outgoing.and_then(|one| shard_of(group, view, one.peer_id)).or_else(receiver)
 }
 
-/// What the transition that replaces the primary has recorded. Nodes that have restarted since a rollback know no more.
+/// What the transition that replaces the primary has recorded. After a rollback that holds until the primary answers again.
 pub(super) fn remembered<'a>(group: &'a Group, view: &View) -> Option<&'a SlotRecord> {
-    let primary = group.primary.as_ref()?;
+    let (name, primary) = (&group.spec.name, group.primary.as_ref()?);
     let last = group.newest_first().next().filter(|t| t.epoch > primary.epoch)?;
-    last.slots.as_ref().filter(|_| last.outcome.is_none() || !view.claims.contains_key(&group.spec.name))
+    let ended = view.phase_since.get(name).copied().unwrap_or(view.leading_since);
+    let is_back = view.claims.get(name).is_some_and(|own| own.status.is_promoted && own.at > ended);
+    last.slots.as_ref().filter(|_| last.outcome.is_none() || !is_back)
 }
 
 /// Whether the shard has got slots after the last answer of its primary, as a standby or the giver shows.

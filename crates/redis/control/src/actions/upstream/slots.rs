@@ -8,7 +8,7 @@ use crate::actions::settings::{Answers, Commands};
 use crate::actions::{Attempt, Fault};
 use crate::link::cluster::{ClusterNode, Topology, has_atomic_migration};
 use crate::link::{Link, Session};
-use futures::future::try_join;
+use futures::future::{join, try_join};
 use primacy_core::{BrokenMove, MoveDirection, Outcome, SlotHandover, SlotRepair, Slots};
 use redis::Value;
 use std::sync::Arc;
@@ -101,6 +101,9 @@ async fn reopen(attempt: &Attempt<'_>, broken: &BrokenMove) -> Result<(), Fault>
         link.ok_or_else(|| Fault::passing("the giver has not answered this node yet", DECIDES_ANEW))?;
     let (receiver, giver) =
         try_join(Primary::open(attempt, attempt.link.clone()), Primary::open(attempt, link)).await?;
+    let (heard, told) =
+        join(receiver.check_knows(attempt, &giver), giver.check_knows(attempt, &receiver)).await;
+    heard.and(told)?;
     let (own, of_giver) = (&receiver.table.myself, &giver.table.myself);
     let named =
         |slot: u16| of_giver.moving.iter().find(|one| one.slots.contains(slot)).map(|one| &one.peer_id);
@@ -132,6 +135,7 @@ async fn reopen(attempt: &Attempt<'_>, broken: &BrokenMove) -> Result<(), Fault>
 
 /// A promoted process, over a connection that no probe waits for. Valkey answers `CLUSTER SETSLOT` after its standbys.
 struct Primary {
+    link: Arc<Link>,
     session: Session,
     found: Answers,
     table: Topology,
@@ -149,7 +153,24 @@ impl Primary {
         if !table.myself.is_primary {
             return Err(Fault::passing(format!("gossip has demoted {}", link.member()), DECIDES_ANEW));
         }
-        Ok(Primary { session, found, table })
+        Ok(Primary { link, session, found, table })
+    }
+
+    /// Fails, and has the two meet, if it has missed the other's promotion. Its epoch would not outrank the other's then.
+    async fn check_knows(&self, attempt: &Attempt<'_>, other: &Primary) -> Result<(), Fault> {
+        let ClusterNode { id, config_epoch, port, bus_port, .. } = &other.table.myself;
+        if self.table.node(id).is_some_and(|node| node.is_primary && node.config_epoch >= *config_epoch) {
+            return Ok(());
+        }
+        let (ip, mut meet) =
+            (gossip::ip_of(&self.link.source_for(other.link.address())).await?, Commands::default());
+        self.send(
+            attempt,
+            meet.add(&["CLUSTER", "MEET", &ip.to_string(), &port.to_string(), &bus_port.to_string()]),
+        )
+        .await?;
+        let what = format!("gossip has not brought the promotion of {}", other.link.address());
+        Err(Fault::passing(what, "check that the primaries reach each other's cluster bus"))
     }
 
     async fn send(&self, attempt: &Attempt<'_>, commands: &Commands) -> Result<(), Fault> {
