@@ -149,8 +149,19 @@ impl Session {
         }
     }
 
+    /// Waits for more bytes. A silent server gets empty lines, as from any replica: a host that has restarted resets the
+    /// connection only when something arrives.
     pub(crate) async fn more(&mut self) -> Result<()> {
-        timeout(self.patience, self.read()).await.context("it does not answer")?
+        let read = timeout(self.patience, async {
+            loop {
+                if let Ok(read) = timeout(CONNECT_LIMIT, self.read()).await {
+                    return read;
+                }
+                self.stream.write_all(b"\r\n").await?;
+                self.stream.flush().await?;
+            }
+        });
+        read.await.context("it does not answer")?
     }
 
     /// Adds to the buffer, which must have room. It can be cancelled.
