@@ -297,7 +297,7 @@ impl InitArgs {
             let loses_leader = true;
             let faults = forecast::faults(
                 &group,
-                group.members.len().saturating_sub(1),
+                forecast::KeptOpenBy::intended(&group),
                 forecast::SilentFence::intended(&group),
                 timings,
                 self.rtt,

@@ -184,7 +184,7 @@ fn to_point<'a>(group: &'a Group, view: &'a View, now: Moment) -> impl Iterator<
         Some(t) if t.phase == Phase::Fence => {
             !t.planned
                 && view.phase_since.get(&t.group).is_some_and(|since| now.since(*since) >= DETACHED_WITHIN)
-                && detect::shuts_at(group, t, view, now).is_none()
+                && !detect::has_detached_enough(group, t, view)
                 && detect::to_take_away(group, t, view, now).any(|attached| attached.name == member.name)
         }
         Some(t) if t.phase != Phase::Settle => false,

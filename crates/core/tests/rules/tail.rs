@@ -160,6 +160,25 @@ fn a_tail_is_not_given_up_while_its_node_stalls_for_a_moment() {
 }
 
 #[test]
+fn behind_a_cut_line_a_node_that_reaches_both_serves_the_tail() {
+    let mut scene = behind();
+    scene.in_phase(Phase::Rescue, Cause::Death).rescue = Some(NodeId(1));
+    let served_by = |scene: &Scene| {
+        let Some(StepKind::Perform(action)) = scene.plan().steps.pop().map(|step| step.kind) else {
+            panic!()
+        };
+        let ActionKind::RecoverTail { by, .. } = action.kind else { panic!("{action:?}") };
+        by
+    };
+    assert_eq!(served_by(&scene), Some(NodeId(2)));
+    scene.view.cut_lines.insert((NodeId(2), NodeId(1)));
+    scene.misses(1, "north", 9_000);
+    assert_eq!(served_by(&scene), Some(NodeId(3)));
+    scene.view.arbiters.insert(NodeId(3));
+    assert_eq!(served_by(&scene), None);
+}
+
+#[test]
 fn a_long_tail_gets_more_time() {
     let seconds_for = |mebibytes: u64| {
         let mut scene = behind();

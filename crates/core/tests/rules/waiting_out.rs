@@ -2,7 +2,9 @@
 //! of these: the standbys `north` and `west`, and the witness.
 
 use crate::common::RedisKeys;
-use crate::rules::scene::{EPOCH, NOW, Scene, WALL, WEST, ago, member, reads_to, redis, without, witness};
+use crate::rules::scene::{
+    EPOCH, NOW, Scene, WALL, WEST, ago, member, reads_to, redis, replica_of, without, witness,
+};
 use primacy_core::decide::detect::{
     Until, can_be_waited_out, candidates, expected_loss, expired, expires_at, present_block, to_take_away,
 };
@@ -76,6 +78,9 @@ fn a_leader_that_cannot_detach_a_standby_hands_over_or_names_the_line() {
     assert_eq!(in_its_place(&scene.state(), &scene.view, NOW), None, "west alone does not keep it open");
     scene.primary().fence.min_replicas = 1;
     assert!(in_its_place(&scene.state(), &scene.view, NOW).is_some());
+    scene.answers("west", NOW, |s| s.role = replica_of("10.0.0.1", 6379, false, 5_000));
+    scene.misses(scene.view.me.0, "west", 3_000);
+    assert!(in_its_place(&scene.state(), &scene.view, NOW).is_some(), "without a link it could attach again");
 
     scene.view.phase_since.insert(scene.name(), ago(15_000));
     scene.view.done.insert(scene.key("north", ActionVerb::Detach), ago(14_000));

@@ -2,7 +2,7 @@
 //!
 //! The times are sums of what a failover waits for. deploy/manual/figures.md has measured ones beside them.
 
-use crate::decide::detect::seal;
+use crate::decide::detect::{self, seal};
 use crate::decide::short_leases;
 use crate::state::findings::Remedy;
 use crate::view::{PROBE_EVERY, SafetyTimes, View};
@@ -69,6 +69,26 @@ impl SilentFence {
     }
 }
 
+/// The replicas that keep a silent Redis primary open the longest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeptOpenBy {
+    /// Its standbys, which the leader detaches at once.
+    Standbys,
+    /// Its witness, until the lease ends.
+    Witness,
+}
+
+impl KeptOpenBy {
+    /// Those of a group that does not exist yet, once it is healthy.
+    pub fn intended(spec: &GroupSpec) -> KeptOpenBy {
+        if spec.members.len() > 2 { KeptOpenBy::Standbys } else { KeptOpenBy::Witness }
+    }
+
+    pub(crate) fn present(group: &Group, view: &View, now: Moment) -> KeptOpenBy {
+        if detect::could_detach_enough(group, view, now) { KeptOpenBy::Standbys } else { KeptOpenBy::Witness }
+    }
+}
+
 /// The time without writes of a transition that waits for nothing.
 pub fn switchover(kind: &GroupKind, rtt: Duration) -> Duration {
     let drain = match kind {
@@ -83,11 +103,11 @@ pub fn election(timings: &Timings, loses_leader: bool) -> Duration {
     if loses_leader { 2 * timings.election_max } else { Duration::ZERO }
 }
 
-/// `standbys` is the number of members that follow the primary. `loses_leader` says that the leader is at its site.
+/// `loses_leader` says that the leader is at the site of the primary.
 /// `repairs` bring back what the group lacks for its fastest fence.
 pub fn faults(
     spec: &GroupSpec,
-    standbys: usize,
+    kept_open_by: KeptOpenBy,
     fence: SilentFence,
     timings: &Timings,
     rtt: Duration,
@@ -101,7 +121,7 @@ pub fn faults(
         .map(|m| &m.site)
         .collect_ordered::<BTreeSet<&SiteName>>()
         .len();
-    let [killed, mut frozen, mut lost] = waits(spec, standbys, sites, timings, repairs);
+    let [killed, mut frozen, mut lost] = waits(spec, kept_open_by, sites, timings, repairs);
     match fence {
         SilentFence::Gates => (frozen, lost) = (wait_for_gates(spec), wait_for_gates(spec)),
         SilentFence::GatesIfSiteIsLost => lost = wait_for_gates(spec),
@@ -143,7 +163,7 @@ pub(crate) fn standby_site_lost(spec: &GroupSpec, election: Duration, rtt: Durat
 /// How long a failover waits after a killed process, a frozen one and a lost site, and what would shorten each wait.
 fn waits(
     spec: &GroupSpec,
-    standbys: usize,
+    kept_open_by: KeptOpenBy,
     sites: usize,
     timings: &Timings,
     repairs: &[Remedy],
@@ -162,13 +182,13 @@ fn waits(
             at_once(),
             if spec.may_kill() {
                 detected()
-            } else if standbys > 1 {
+            } else if kept_open_by == KeptOpenBy::Standbys {
                 wait(fenced, may_kill)
             } else {
                 // The witness alone keeps the primary open, and gets leases until the failover begins.
                 (down_after + lease + times.passive_bound, vec![may_kill, second_standby()])
             },
-            if sites > 2 && standbys > 1 {
+            if sites > 2 && kept_open_by == KeptOpenBy::Standbys {
                 wait(
                     fenced,
                     Remedy::edit_groups(

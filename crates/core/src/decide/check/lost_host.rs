@@ -1,8 +1,9 @@
-//! Says beforehand whether a lost host would leave a group waiting for an operator.
+//! Says beforehand whether a fault of the primary would leave a group waiting for an operator.
 
 use crate::decide::check::majority;
+use crate::decide::detect::{self, Fault};
 use crate::decide::writes::absent;
-use crate::decide::{detect, shards};
+use crate::decide::{hindrances, shards};
 use crate::state::findings::{Finding, FindingKind, Remedy};
 use crate::view::{SafetyTimes, View};
 use crate::{
@@ -13,13 +14,24 @@ use std::time::Duration;
 /// None if the group would fail over by itself, or is not meant to. `election` is the time without a leader that the
 /// same fault causes.
 pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) -> Option<Finding> {
+    let (why, remedies) = why_stops(Fault::LostHost { election }, group, view, now)?;
+    Some(stops(&group.primary.as_ref()?.member, &why).remedies(remedies))
+}
+
+/// Why writes would stop after a fault, and the remedies.
+pub(crate) fn why_stops(
+    fault: Fault,
+    group: &Group,
+    view: &View,
+    now: Moment,
+) -> Option<(String, Vec<Remedy>)> {
     let (spec, primary) = (&group.spec, group.open_primary()?);
     let answers = || view.answer(&spec.name, &primary.member, now).is_some();
     if spec.failover == FailoverMode::Manual || group.blocked.is_some() || !answers() {
         return None;
     }
-    let would_block = |why: &str, remedies: Vec<Remedy>| Some(stops(&primary.member, why).remedies(remedies));
-    let Some((to, estimate)) = detect::if_host_is_lost(group, view, election, now) else {
+    let would_block = |why: &str, remedies: Vec<Remedy>| Some((why.to_owned(), remedies));
+    let Some((to, estimate)) = detect::failover_after(fault, group, view, now) else {
         let mut remedies = absent::any_standby(group, view, now, |standby| standby.priority > 0);
         if remedies.is_empty() {
             remedies.push(Remedy::edit_groups("add a standby with a priority above 0"));
@@ -35,8 +47,11 @@ pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) ->
     if shards::is_loss_unknown_with_site(group, view) && !spec.max_loss().allows(crate::Estimate::UNKNOWN) {
         return would_block("its slots are moving", vec![Remedy::repair("finish the resharding")]);
     }
-    let is_fenced = spec.has_fence_quorum();
-    if is_fenced && !detect::can_be_waited_out(group, view, now) {
+    if let Some(obstacle) = hindrances::would_refuse(group, to, view) {
+        let remedy = Remedy::Repair(obstacle.remedy(&spec.name, &spec.locate(to)));
+        return would_block(&format!("{to} would take over, and refuse them"), vec![remedy]);
+    }
+    if fault != Fault::Death && spec.has_fence_quorum() && !detect::can_be_waited_out(group, view, now) {
         let why = format!("nothing could prove that {} refuses writes", primary.member);
         let missing = absent::all_members(group, view, now);
         let strangers = (missing.is_none() || detect::unmanaged_replicas(group, view) > 0)
@@ -58,7 +73,7 @@ pub fn lost_host(group: &Group, view: &View, election: Duration, now: Moment) ->
             super::common::amount(estimate)
         );
         let link = absent::any_standby(group, view, now, |standby| standby.name == *to);
-        stops(&primary.member, &why).remedies(remedies(key, estimate, &spec.locate(to), link))
+        (why, remedies(key, estimate, &spec.locate(to), link))
     })
 }
 

@@ -22,12 +22,28 @@ const TAKING_AWAY: Duration = Duration::from_millis(500);
 /// Whether waiting can prove that the primary refuses writes: enough of its fence quorum answer and can be
 /// detached.
 pub fn can_be_waited_out(group: &Group, view: &View, now: Moment) -> bool {
-    let Some(primary) = guarded(group) else { return false };
-    let answering =
-        in_quorum(group, primary, view).filter(|m| answers(group, &m.name, view, now)).count() as u64;
     let witness = u64::from(witnessed(group, view));
-    all(group, primary, view).saturating_sub(answering + witness) < primary.fence.min_replicas
-        && in_force(group, view)
+    falls_short(group, view, witness, |m| answers(group, m, view, now)) && in_force(group, view)
+}
+
+/// Whether the proof will come with time alone, because enough standbys are detached.
+pub(crate) fn has_detached_enough(group: &Group, t: &Transition, view: &View) -> bool {
+    falls_short(group, view, u64::from(witnessed(group, view)), |m| taken_away(t, m, view).is_some())
+}
+
+/// Whether the proof would need no end of the witness's lease, because this leader could detach enough standbys.
+pub(crate) fn could_detach_enough(group: &Group, view: &View, now: Moment) -> bool {
+    let is_reached =
+        |m: &MemberName| answers(group, m, view, now) && !view.misses(view.me, &group.spec.name, m, now);
+    falls_short(group, view, 0, is_reached)
+}
+
+/// Whether fewer than `min_replicas` replicas are left without these members, and without so many witnesses.
+fn falls_short(group: &Group, view: &View, witnesses: u64, is_gone: impl Fn(&MemberName) -> bool) -> bool {
+    guarded(group).is_some_and(|primary| {
+        let members = in_quorum(group, primary, view).filter(|m| is_gone(&m.name)).count() as u64;
+        all(group, primary, view).saturating_sub(members + witnesses) < primary.fence.min_replicas
+    })
 }
 
 /// When a silent primary refuses writes at the latest if its standbys are detached now: when it has noticed

@@ -29,14 +29,14 @@ pub use candidate::{Candidate, candidates, why_not};
 pub(crate) use candidate::{likely_next, promoted_out_of};
 pub use endpoint::{candidate as endpoint, gates_shut, nothing_leads};
 pub use fence::{can_be_waited_out, expired, expires_at, to_take_away, unmanaged_replicas, window_max};
-pub(crate) use fence::{shut_at, shuts_at, unmanaged_in};
-pub use forecast::if_host_is_lost;
-pub(crate) use forecast::would_see_death;
+pub(crate) use fence::{could_detach_enough, has_detached_enough, shut_at, shuts_at, unmanaged_in};
+pub(crate) use forecast::{Fault, death_shows_after, failover_after};
 pub(crate) use gate_loss::gates_lose_nothing;
 pub(crate) use home::{HomeFault, home_fault};
 pub use loss::residue;
 pub(crate) use loss::{estimate, last_turn_time, was_lost_at_once};
 pub use readiness::why_unready;
+pub(crate) use rescue::can_serve_tail;
 pub use rescue::{
     Tail, Until, copied_to, copy, copy_node_is_missing, expected_loss, present_block, tail,
     witness_is_silent, witness_saw_the_end, witness_stalls,

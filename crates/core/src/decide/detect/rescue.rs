@@ -49,7 +49,7 @@ pub fn tail(group: &Group, view: &View, to: &MemberName, now: Moment) -> Tail {
     further.map_or(by_witness, |(node, _)| Tail::At(node))
 }
 
-fn witness_tail(group: &Group, view: &View, to: &MemberName, now: Moment) -> Tail {
+pub(super) fn witness_tail(group: &Group, view: &View, to: &MemberName, now: Moment) -> Tail {
     let Some(primary) = &group.primary else { return Tail::None };
     let Some((node, report)) = view.witness(group) else { return Tail::None };
     let Some((at, status)) = view.freshest(&group.spec.name, to) else { return Tail::None };
@@ -78,6 +78,20 @@ pub fn copy(group: &Group, view: &View, to: &MemberName, now: Moment) -> Option<
     let joining =
         view.copies(group).filter(|(node, copy)| view.is_heard(*node, now) && copy.contains(&reach_bytes));
     joining.map(|(node, copy)| (node, copy.end)).max_by_key(|(node, end)| (*end, Reverse(*node)))
+}
+
+/// Whether the leader could ask `node` to fetch the tail from `tail_node`, and to let `to` read it.
+pub(crate) fn can_serve_tail(
+    group: &Group,
+    view: &View,
+    [node, tail_node]: [NodeId; 2],
+    to: &MemberName,
+    now: Moment,
+) -> bool {
+    now.since(view.heard_at(node)) <= CURRENT_WITHIN
+        && !view.arbiters.contains(&node)
+        && !view.misses(node, &group.spec.name, to, now)
+        && [(view.me, node), (node, tail_node)].iter().all(|line| !view.cut_lines.contains(line))
 }
 
 /// The offset up to which a node copied the stream; 0 if it has no copy.

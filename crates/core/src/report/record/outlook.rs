@@ -3,8 +3,9 @@
 use super::{PresentOutage, Trend};
 use crate::decide::check::forecast::{self, Forecast};
 use crate::decide::check::{self, majority};
+use crate::decide::detect::{self, Fault};
 use crate::decide::writes::{absent, block_remedies};
-use crate::decide::{detect, plan, shards, short_leases, sync_standby};
+use crate::decide::{plan, shards, short_leases, sync_standby};
 use crate::report::run::schedule::AnnouncedDrill;
 use crate::report::{canary, run};
 use crate::state::findings::{Finding, FindingKind, Remedy};
@@ -202,7 +203,6 @@ fn forecasts(
 ) -> (Vec<Forecast>, Option<Finding>) {
     let Facts { view, now, .. } = *facts;
     let (spec, loses_leader) = (&group.spec, *site == times.site);
-    let following = links.iter().filter(|link| link.processing.is_some());
     let fence = forecast::SilentFence::present(group, view, now);
     let is_unlinked =
         |m: &MemberSpec| links.iter().any(|link| link.member == m.name && link.processing.is_none());
@@ -210,24 +210,26 @@ fn forecasts(
     let repairs = short_leases::obstacle(group, view, now)
         .filter(|_| forecast::SilentFence::intended(spec) == forecast::SilentFence::Gates)
         .map_or_else(|| unlinked.clone(), |obstacle| absent::against_obstacle(group, &obstacle, view, now));
-    // The leader cannot detach a standby that it does not reach.
-    let standbys = following.filter(|link| !view.misses(view.me, &spec.name, &link.member, now)).count();
+    let kept_open_by = forecast::KeptOpenBy::present(group, view, now);
     let mut forecasts =
-        forecast::faults(spec, standbys, fence, &times.timings, times.rtt(), loses_leader, &repairs);
-    let sees_death = spec.is_redis() && detect::would_see_death(group, view, now);
-    if let ([killed, frozen, ..], false) = (&mut forecasts[..], sees_death) {
-        *killed = Forecast { fault: killed.fault, ..frozen.clone() };
+        forecast::faults(spec, kept_open_by, fence, &times.timings, times.rtt(), loses_leader, &repairs);
+    let death_shows_after = detect::death_shows_after(group, view, now);
+    if let [killed, frozen, ..] = &mut forecasts[..] {
+        match death_shows_after {
+            Some(doubt) => killed.ms = killed.ms.map(|ms| ms + doubt.as_millis() as u64),
+            None => *killed = Forecast { fault: killed.fault, ..frozen.clone() },
+        }
     }
     if let Some(block) = &group.blocked {
         need_operator(&mut forecasts, &block_remedies(facts, group, &block.reason));
     }
     let would_block = check::lost_host(group, view, forecast::election(&times.timings, loses_leader), now);
-    // A silent process blocks as its host does, but causes no election. Only Redis is ever certainly dead.
-    if let Some(block) = would_block.as_ref().and_then(|_| check::lost_host(group, view, Duration::ZERO, now))
-    {
-        let has_candidate = !detect::candidates(group, view, now).is_empty();
-        let is_fenced = sees_death || (spec.is_redis() && detect::can_be_waited_out(group, view, now));
-        need_operator(forecasts.iter_mut().skip(usize::from(is_fenced && has_candidate)), &block.remedies);
+    // No fault of the process blocks a group that would survive the loss of its host.
+    let faults = [death_shows_after.map_or(Fault::Silence, |_| Fault::Death), Fault::Silence];
+    for (forecast, fault) in forecasts.iter_mut().zip(faults).filter(|_| would_block.is_some()) {
+        if let Some((_, remedies)) = check::why_stops(fault, group, view, now) {
+            need_operator([forecast], &remedies);
+        }
     }
     let would_block = would_block.or_else(|| check::lost_majority(group, view, now));
     if group.needs_second_site() {

@@ -164,7 +164,7 @@ fn read_from(
     };
     ActionKind::RecoverTail {
         tail_node,
-        by: beside(c, to, tried),
+        by: served_by(c, to, tail_node, tried),
         of: primary.epoch,
         within: time_limit(c, t, tail_node, tried),
         residue: residue.lost,
@@ -186,14 +186,14 @@ fn time_limit(c: &Context<'_>, t: &Transition, tail_node: NodeId, tried: u32) ->
     first.saturating_mul(2_u32.saturating_pow(tried.saturating_sub(RESCUES_MIN - 1))).min(ATTEMPT_MAX)
 }
 
-/// The node that serves the tail to a member: one at its site that reported lately. The leader comes first.
-/// Each attempt asks the next node, because a node that reports may still not reach the candidate.
-fn beside(c: &Context<'_>, m: &MemberSpec, tried: u32) -> Option<NodeId> {
-    let nodes = c.view.nodes.iter().chain(&c.view.learners);
-    let at_site = nodes.filter(|(_, site)| **site == m.site).map(|(id, _)| *id);
-    let heard = at_site.filter(|id| c.now.since(c.view.heard_at(*id)) <= CURRENT_WITHIN);
-    let mut heard: Vec<NodeId> = heard.collect();
+/// The node that serves the tail to a member: one at its site, and there the leader first. Behind a cut line it is any node
+/// that reaches both. Each attempt asks the next node, because a node that reports may still not reach the candidate.
+fn served_by(c: &Context<'_>, m: &MemberSpec, tail_node: NodeId, tried: u32) -> Option<NodeId> {
+    let is_able = |id: NodeId| detect::can_serve_tail(c.group, c.view, [id, tail_node], &m.name, c.now);
+    let nodes = c.view.nodes.iter().chain(&c.view.learners).filter(|(id, _)| is_able(**id));
+    let (beside, elsewhere): (Vec<_>, Vec<_>) = nodes.partition(|(_, site)| **site == m.site);
+    let mut able = if beside.is_empty() && !is_able(c.view.me) { elsewhere } else { beside };
     // Nodes that have not reported to this leader yet come last.
-    heard.sort_by_key(|id| (*id != c.view.me, !c.view.heard.contains_key(id)));
-    heard.get(tried as usize % heard.len().max(1)).copied()
+    able.sort_by_key(|(id, _)| (**id != c.view.me, !c.view.heard.contains_key(id)));
+    able.get(tried as usize % able.len().max(1)).map(|(id, _)| **id)
 }
