@@ -1,13 +1,16 @@
 //! Gates fence a silent primary: the stages of short leases, and each condition of the proof.
 
 use crate::common::RedisKeys;
-use crate::rules::scene::{EPOCH, NEXT, NOW, Scene, WALL, WEST, ago, gate_report, redis, without, witness};
+use crate::rules::scene::{
+    EPOCH, NEXT, NOW, Scene, WALL, WEST, ago, gate_report, member, reads_to, redis, without, witness,
+};
 use primacy_core::LeaseStage::{self, Announced, InForce};
 use primacy_core::decide::lease;
 use primacy_core::decide::plan::StepKind;
 use primacy_core::state::findings::FindingKind;
 use primacy_core::view::{
-    AppliedRevision, Bypass, BypassKind, Failure, GateReport, NodeVersion, RemoteCopyReport,
+    AppliedRevision, Bypass, BypassKind, Failure, GateReport, NodeVersion, Observation, Reach,
+    RemoteCopyReport,
 };
 use primacy_core::{
     ActionVerb, Cause, Command, Durability, Entrance, Epoch, GroupSpec, NodeId, Phase, Proof, Revision,
@@ -279,6 +282,34 @@ fn the_remote_copy_leaves_a_node_that_reports_and_stores_no_entries() {
     scene.copies(3, 0, witness().end_bytes);
     assert_eq!(scene.steps(), [""; 0]);
     scene.view.without_log.insert(NodeId(3));
-    let proposed = scene.proposed();
-    assert!(matches!(proposed, Command::AppointCopyNode { node: Some(NodeId(2)), .. }), "{proposed:?}");
+    assert_eq!(scene.steps(), ["n2 is the copy node"]);
+
+    scene.view.without_log.clear();
+    let mut status = scene.status("west");
+    status.condition.local.disk_free_bytes = Some(0);
+    scene.view.record(
+        &scene.group,
+        &member("west"),
+        NodeId(3),
+        Observation::new(NOW, Reach::Up(status.into())),
+    );
+    assert_eq!(scene.steps(), ["n2 is the copy node"], "its disk is full");
+}
+
+#[test]
+fn a_lead_that_no_gate_has_acknowledged_does_not_promote_a_member_that_none_can_follow() {
+    let promoted = |change: Change| {
+        let mut scene = behind_gates(Some(InForce));
+        scene.silent("east", ago(1_100));
+        scene.view.heard.insert(NodeId(1), ago(1_100));
+        scene.answers("north", NOW, reads_to(5_100));
+        scene.misses(3, "north", 9_000);
+        change(&mut scene);
+        scene.intent().to.to_string()
+    };
+    assert_eq!(promoted(|_| {}), "west");
+    assert_eq!(promoted(|scene| scene.answers("north", NOW, reads_to(5_100))), "north", "west reaches it");
+    assert_eq!(promoted(|scene| scene.group.spec.keys().entrance = Entrance::Direct), "north");
+    assert_eq!(promoted(|scene| scene.primary().degraded = true), "north");
+    assert_eq!(promoted(|scene| scene.copies(3, 5_050, 5_080)), "north", "the copy does not join west");
 }

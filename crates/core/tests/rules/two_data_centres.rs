@@ -85,3 +85,22 @@ fn a_group_that_needs_both_of_its_sites_gets_a_finding_with_two_remedies() {
     assert!(finding.detail.ends_with("west has priority 0, so it does not count"), "{finding:?}");
     assert_eq!(remedies(scene, OnNoSite::Refuse), Some(2), "no failover could go to the third site");
 }
+
+#[test]
+fn the_other_sites_tell_of_a_closed_port_where_the_node_beside_a_standby_is_silent() {
+    let mut scene = redis();
+    scene.view.seen.get_mut(&(scene.name(), member("north"))).unwrap().remove(&NodeId(3));
+    assert_eq!(best(&scene), "north");
+    scene.misses(1, "north", 9_000);
+    assert_eq!(best(&scene), "west");
+}
+
+#[test]
+fn a_node_that_could_keep_no_remote_copy_stands_in_as_the_witness() {
+    let mut scene = redis();
+    scene.view.heard.insert(NodeId(1), ago(2_001));
+    assert_eq!(scene.steps(), ["n2 is the witness"]);
+    scene.misses(3, "north", 9_000);
+    scene.misses(3, "west", 9_000);
+    assert_eq!(scene.steps(), ["n3 is the witness"]);
+}

@@ -1,9 +1,9 @@
 //! Which members can be promoted. Lineage comes first: offsets of different lineages cannot be compared.
 
-use super::{Health, Tail, verdict};
-use crate::decide::{hindrances, shards, standby_confirmation};
+use super::{Health, Tail, Until, verdict};
+use crate::decide::{hindrances, shards, short_leases, standby_confirmation};
 use crate::view::{FENCED_MIN_REPLICAS, MemberRole, MemberStatus, View, compare};
-use crate::{Group, GroupKind, MemberName, MemberSpec, Moment, Primary};
+use crate::{Group, GroupKind, MemberName, MemberSpec, Moment, Primary, SiteName};
 use std::cmp::Reverse;
 use std::time::Duration;
 
@@ -64,10 +64,27 @@ fn order_equals(group: &Group, view: &View, found: &mut [Candidate<'_>], now: Mo
                 Tail::Held | Tail::None => false,
             }
     };
+    // Writes would stop at a member that standbys cannot follow. A lead that no client knows of is not worth that.
+    let keeps_enough =
+        |c: &Candidate<'_>| drawbacks(c).0 < drawbacks(&best).0 && gets_all_replies(group, view, c, now);
     found.sort_by_key(|c| {
-        let is_as_good = c.in_lineage == best.in_lineage && accepts(c) >= accepts(&best) && gets_as_much(c);
+        let is_as_good = c.in_lineage == best.in_lineage
+            && accepts(c) >= accepts(&best)
+            && (gets_as_much(c) || keeps_enough(c));
         (!is_as_good, is_as_good.then(|| drawbacks(c)))
     });
+}
+
+/// Whether all clients use gates, and the remote copy completes the data of `candidate` to all that they have acknowledged.
+fn gets_all_replies(group: &Group, view: &View, candidate: &Candidate<'_>, now: Moment) -> bool {
+    group.spec.has_only_gate_clients()
+        && short_leases::bypasses(group, view, now).next().is_none()
+        && view.copy_node(group).is_some_and(|(node, copy)| {
+            let to = &candidate.member.name;
+            view.is_heard(node, now)
+                && candidate.reach_bytes >= copy.start_bytes
+                && super::gates_lose_nothing(group, view, to, Tail::At(node), Until::Notices, now)
+        })
 }
 
 /// The most preferred candidate at the site of a Redis primary that has failed. An answer from about the time at which
@@ -102,13 +119,19 @@ pub(crate) fn likely_next<'a>(group: &'a Group, view: &View, now: Moment) -> Opt
     candidates(group, view, now).into_iter().min_by_key(rank).map(|next| next.member)
 }
 
-/// How many other Redis standbys run at a site whose nodes have missed `candidate` for a while.
+/// How many other Redis standbys run at a site whose nodes have missed `candidate` for a while. Where no node reports, the
+/// other sites tell whether the port of the candidate is closed.
 fn standbys_cut_off(group: &Group, candidate: &MemberSpec, view: &View, now: Moment) -> usize {
     let name = &group.spec.name;
+    let missed_at = |fits: &dyn Fn(&SiteName) -> bool| {
+        let seen = view.current(name, &candidate.name, now).filter(|(_, site, _)| fits(site));
+        seen.map(|(node, ..)| view.is_cut_off(node, name, &candidate.name, CUT_OFF_AFTER, now))
+            .collect::<Vec<_>>()
+    };
+    let is_closed = || missed_at(&|site| *site != candidate.site).into_iter().min() == Some(true);
     let is_cut_off = |standby: &&MemberSpec| {
-        let mut beside =
-            view.current(name, &candidate.name, now).filter(|(_, site, _)| **site == standby.site);
-        beside.any(|(node, ..)| view.is_cut_off(node, name, &candidate.name, CUT_OFF_AFTER, now))
+        let beside = missed_at(&|site| *site == standby.site).into_iter().max();
+        beside.unwrap_or_else(|| standby.site != candidate.site && is_closed())
             && view.answer(name, &standby.name, now).is_some()
     };
     let others = group.spec.members.iter().filter(|m| *m != candidate && Some(*m) != group.primary_member());

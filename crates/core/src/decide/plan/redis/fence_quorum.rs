@@ -129,9 +129,11 @@ pub(super) fn witness_for(
     };
 
     let stays = present.filter(|id| is_beside(*id) && !is_away(*id));
+    // A promotion closes the connections of the nodes. A spare witness stays meanwhile, or its successor would leave no copy node.
     let stands_in = || {
         present.filter(|id| {
-            c.view.nodes.contains_key(id) && !is_away(*id) && !matches!(reach(*id), Some(Reach::Down { .. }))
+            let is_down = matches!(reach(*id), Some(Reach::Down { .. }));
+            c.view.nodes.contains_key(id) && !is_away(*id) && (!is_down || is_spare(c, member, *id))
         })
     };
     // The witness may only be the first to see the primary die. Its copy is needed then.
@@ -143,12 +145,24 @@ pub(super) fn witness_for(
         let reached = heard().filter_map(|id| {
             let (at, status) = seen?.get(&id).and_then(|seen| Some((seen.at, seen.status()?)))?;
             let asked_at = at.before(Duration::from_micros(status.rtt_us));
-            (asked_at >= lost_at).then_some((copy_node == Some(id), status.rtt_us, id))
+            (asked_at >= lost_at).then_some((
+                copy_node == Some(id),
+                !is_spare(c, member, id),
+                status.rtt_us,
+                id,
+            ))
         });
         reached.min().map(|(.., id)| id)
     };
     let beside = stays.or_else(|| heard().find(|id| is_beside(*id)));
     beside.or_else(stands_in).or_else(nearest).or(present.filter(|id| c.view.nodes.contains_key(id)))
+}
+
+/// Whether a node could pass the stream on to every other node, but keep no remote copy: it misses all standbys of `primary`.
+fn is_spare(c: &Context<'_>, primary: &MemberSpec, node: NodeId) -> bool {
+    let standbys = c.group.spec.members.iter().filter(|m| *m != primary && answers(c, m));
+    standbys.map(|m| c.view.misses(node, &c.group.spec.name, &m.name, c.now)).min() == Some(true)
+        && c.view.cut_lines.iter().all(|(_, to)| *to != node)
 }
 
 /// Commits the witness when it changes.

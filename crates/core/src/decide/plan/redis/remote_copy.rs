@@ -134,9 +134,12 @@ fn another(c: &Context<'_>, primary: &Primary, site: &SiteName) -> Option<NodeId
 }
 
 /// Whether a node misses the witness, or lacks the log and so does not learn that it was chosen. A node with a full disk
-/// ends at each new entry, and reports in each of its short lives.
+/// ends at each new entry, such as the one that begins a failover, and reports in each of its short lives.
 fn gets_nothing(c: &Context<'_>, primary: &Primary, node: NodeId) -> bool {
+    let seen = c.group.spec.members.iter().flat_map(|member| c.view.of(&c.group.spec.name, &member.name));
+    let mut own = seen.filter(|(by, ..)| *by == node).filter_map(|(_, _, seen)| seen.status());
     c.view.without_log.contains(&node)
+        || own.any(|status| status.condition.local.disk_free_bytes == Some(0))
         || primary.witness.is_some_and(|witness| c.view.cut_lines.contains(&(node, witness)))
 }
 
