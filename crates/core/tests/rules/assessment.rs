@@ -342,3 +342,21 @@ fn a_new_member_does_not_replace_the_last_standby_that_counts() {
     scene.primary().new_members.insert(member("west"), primacy_core::Revision(20));
     assert!(would_stop(&scene));
 }
+
+#[test]
+fn the_only_node_that_reaches_the_standbys_cannot_leave() {
+    let mut scene = with_gates();
+    let GroupKind::Redis(spec) = &mut scene.group.spec.kind else { panic!("it is a Redis group") };
+    (spec.durability, spec.on_no_site) = (Durability::Site, OnNoSite::Refuse);
+    let would_stop = |scene: &Scene| {
+        let mut state = scene.state();
+        Arc::make_mut(&mut state.admin.journal.progress).gate_nodes.insert(scene.name(), [NodeId(1)].into());
+        let facts = Facts { state: &state, view: &scene.view, now: NOW, wall: WALL };
+        check::would_stop(&facts, &scene.group, &scene.group.spec, Some(NodeId(2))).is_some()
+    };
+    assert!(!would_stop(&scene));
+    for (node, name) in [(1, "north"), (1, "west"), (3, "north"), (3, "west")] {
+        scene.misses(node, name, 5_000);
+    }
+    assert!(would_stop(&scene));
+}

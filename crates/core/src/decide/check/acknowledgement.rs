@@ -105,7 +105,10 @@ fn has_second_site(
     let stays = |node: NodeId| Some(node) != leaving && view.is_heard(node, now);
     let has_nodes = |standby| can_keep_copy(group, view, now, [home, standby], &stays);
     let standbys = || spec.members.iter().filter(|member| member.name != home.name);
-    let all_confirm = standbys().all(follows);
+    let is_reached = |member: &MemberSpec| {
+        view.nodes.keys().any(|node| stays(*node) && !view.misses(*node, &spec.name, &member.name, now))
+    };
+    let all_confirm = standbys().all(|member| follows(member) && is_reached(member));
     let remote = standbys().filter(|member| member.site != home.site && member.priority > 0);
     // No remote copy relies on a member that is no candidate yet.
     let is_established = |member: &MemberSpec| !primary.new_members.contains_key(&member.name);
