@@ -4,7 +4,7 @@ use crate::common::{self, RedisKeys};
 use crate::rules::scene::{self, EPOCH, NOW, Scene, WALL, ago, reads_to};
 use primacy_core::report::record::{ClusterTimes, Contact, PresentOutage, Recorder, Trends};
 use primacy_core::state::findings::FindingKind;
-use primacy_core::view::{Facts, GateReport, MemberRole, NodeVersion, WitnessReport};
+use primacy_core::view::{Facts, GateReport, MemberRole, NodeVersion, View, WitnessReport};
 use primacy_core::{
     Cause, Command, Draft, Durability, Entrance, GroupKind, Moment, NodeId, Pause, Period, PeriodKind, Phase,
     Profile, Record, State, Timings, WallTime, WriteObstacle,
@@ -97,8 +97,8 @@ fn a_leader_records_the_time_in_which_all_gates_were_shut_once() {
     let progress = Arc::make_mut(&mut state.admin.journal.progress);
     progress.watched_until = WALL;
     progress.gate_nodes.insert(scene.name(), [NodeId(1), NodeId(3)].into());
-    let outages = |state: &State, decode| {
-        let facts = Facts { state, view: &scene.view, now: NOW, wall: WALL };
+    let outages_in = |view: &View, state: &State, decode: fn(&[u8]) -> Option<Record>| {
+        let facts = Facts { state, view, now: NOW, wall: WALL };
         let site = "north".parse().unwrap();
         let times = ClusterTimes { timings: Timings::of(Profile::Lan), site, delays: vec![] };
         let (mut draft, mut found) = (Draft::new(&state.admin.journal, WALL), Vec::new());
@@ -110,6 +110,12 @@ fn a_leader_records_the_time_in_which_all_gates_were_shut_once() {
         });
         (found, change)
     };
+    let mut elected = View { leading_since: ago(5_000), ..scene.view.clone() };
+    elected.heard.remove(&NodeId(3));
+    let before_election = (PeriodKind::Outage, ago(7_000).0, Some(ago(4_000).0));
+    assert_eq!(outages_in(&elected, &state, |_| None).0, [before_election], "n3 has never reported");
+
+    let outages = |state: &State, decode| outages_in(&scene.view, state, decode);
     let (found, change) = outages(&state, |_| None);
     assert_eq!(found, [(PeriodKind::Outage, ago(8_000).0, Some(ago(4_000).0))]);
 
@@ -274,19 +280,20 @@ fn a_gate_beside_a_primary_that_the_other_sites_miss_still_serves() {
 
 #[test]
 fn the_outage_of_a_failover_lasts_while_no_gate_has_passed_a_reply() {
-    let outage_lasts = |stalled_ms: u64, version| {
+    let outage_lasts = |opened_ms, stalled_ms: u64, version| {
         let mut scene = scene::redis();
         scene.group.spec.keys().entrance = Entrance::Gate;
         scene.view.versions.insert(NodeId(3), version);
         scene.taken_over(Phase::Settle);
-        scene.transition().opened_at = Some(WALL);
+        scene.transition().opened_at = Some(WallTime(ago(opened_ms).0));
         scene.answers("west", ago(501), |_| {});
         scene.gate_of(2, Some(ago(stalled_ms)));
         scene.in_it_for(5_000);
         scene.commit_at(40, &scene.proposed());
         scene.group.history[0].outage_ms().is_none()
     };
-    assert!(outage_lasts(4_900, NodeVersion::Since0_6));
-    assert!(!outage_lasts(1_600, NodeVersion::Since0_6), "replies have passed in between");
-    assert!(!outage_lasts(4_900, NodeVersion::Is0_5));
+    assert!(outage_lasts(5_000, 4_900, NodeVersion::Since0_6));
+    assert!(!outage_lasts(5_000, 1_600, NodeVersion::Since0_6), "replies have passed in between");
+    assert!(!outage_lasts(12_000, 4_900, NodeVersion::Since0_6), "they have passed under the last leader");
+    assert!(!outage_lasts(5_000, 4_900, NodeVersion::Is0_5));
 }

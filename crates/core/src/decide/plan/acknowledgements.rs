@@ -44,7 +44,9 @@ pub(super) fn none_has_passed(c: &Context<'_>, t: &Transition) -> bool {
     let reports = group_entries(&c.view.gates, &t.group);
     let mut gates =
         reports.filter(|((_, node), report)| c.view.is_heard(*node, c.now) && report.has_gates()).peekable();
-    let first_trial = opened_at(c).after(FIRST_TRIAL_WITHIN);
+    // An earlier leader may have opened the primary, and replies may have passed until its end.
+    let open_for = c.wall.since(t.opened_at.unwrap_or(c.wall));
+    let first_trial = opened_at(c).min(c.now.before(open_for)).after(FIRST_TRIAL_WITHIN);
     !t.planned
         && t.from.is_some()
         && c.group.spec.has_only_gate_clients()

@@ -62,9 +62,14 @@ pub(super) fn all_shut_since(facts: &Facts<'_>, group: &Group) -> Option<WallTim
     shut_since(facts, group, facts.view.leading_since)
 }
 
-/// The same, once writes are known to fail. A node that this leader has never heard fell silent before its election.
+/// The same, once writes are known to fail.
 pub(crate) fn failing_since(facts: &Facts<'_>, group: &Group) -> Option<WallTime> {
-    shut_since(facts, group, facts.view.leading_since.before(UNWATCHED_AFTER))
+    shut_since(facts, group, before_election(facts.view))
+}
+
+/// When a node fell silent that this leader has never heard.
+fn before_election(view: &View) -> Moment {
+    view.leading_since.before(UNWATCHED_AFTER)
 }
 
 fn shut_since(
@@ -96,7 +101,7 @@ pub(crate) fn last_shut(
             Some(report) if view.is_heard(*node, now) => {
                 report.shut_since.map(|since| since..now).or_else(|| report.last_shut.clone())?
             }
-            Some(_) | None => view.heard_at(*node)..now,
+            Some(_) | None => view.heard.get(node).copied().unwrap_or(before_election(view))..now,
         };
         all = all.start.max(shut.start)..all.end.min(shut.end);
     }

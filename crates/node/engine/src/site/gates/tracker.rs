@@ -155,7 +155,7 @@ impl Gates {
 
     /// Since when no reply has passed the gates of a group, if that is long.
     pub(in crate::site) fn stalled_since(&self, name: &GroupName) -> Option<Moment> {
-        Some(self.stall(name)?.since)
+        self.trackers.followed.lock().get(name)?.trials.failing_since()
     }
 
     /// Like `until`, for a gate that reads commands. Its new requests also wait during a long command, and under short

@@ -26,11 +26,13 @@ pub(super) struct Stall {
     awaits_primary: bool,
     /// Whether the primary's port accepts connections.
     is_reachable: bool,
+    /// When the wait for the primary's answer began, if that was long and has ended.
+    earlier_since: Option<Moment>,
 }
 
 impl Stall {
     fn begin(awaits_primary: bool) -> Stall {
-        Stall { since: now(), ticks: 0, awaits_primary, is_reachable: true }
+        Stall { since: now(), ticks: 0, awaits_primary, is_reachable: true, earlier_since: None }
     }
 
     /// Whether the primary may work on a long command.
@@ -58,6 +60,12 @@ impl Trials {
         self.0.lock().filter(|stall| stall.ticks >= REPORTED_AFTER)
     }
 
+    /// Since when no reply has passed, if that is long. An answer of the primary does not end that time.
+    pub(super) fn failing_since(&self) -> Option<Moment> {
+        let earlier_since = self.0.lock().and_then(|stall| stall.earlier_since);
+        earlier_since.or_else(|| Some(self.stall()?.since))
+    }
+
     /// Waits for the primary's `answer`, and then until its reply has passed. Calls `tell` while either takes long, and when
     /// that ends.
     pub(super) async fn run<Passed: Future<Output = ()>>(
@@ -71,7 +79,10 @@ impl Trials {
             let passed = answer.await;
             // The reply to a long command gets its own time to pass.
             if self.0.lock().is_some_and(|stall| stall.awaits_primary) {
-                self.replace(Some(Stall::begin(false)), tell);
+                self.replace(
+                    Some(Stall { earlier_since: self.failing_since(), ..Stall::begin(false) }),
+                    tell,
+                );
             }
             passed.await;
         };
@@ -99,7 +110,7 @@ impl Trials {
     }
 
     fn replace(&self, next: Option<Stall>, tell: &impl Fn()) {
-        let was_long = self.stall().is_some();
+        let was_long = self.failing_since().is_some();
         *self.0.lock() = next;
         if was_long {
             tell();
