@@ -29,9 +29,7 @@ pub(crate) async fn run(scene: Scene, plan: Plan) {
         restorable_is_true::under_one_fault(&scene, report);
     }
     let has_changed = match (plan.trial, report) {
-        (Trial::Forecast(target, kind), Some(report)) => {
-            forecast_holds::check(&scene, &report, target, kind).await
-        }
+        (Trial::Forecast(target, kind), Some(_)) => forecast_holds::check(&scene, target, kind).await,
         (Trial::Routine(target, routine, fault), _) => {
             routine_is_harmless::check(&scene, target, routine, fault).await
         }

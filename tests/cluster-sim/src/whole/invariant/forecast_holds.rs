@@ -23,8 +23,9 @@ enum Said {
     GoesOn(Option<u64>),
 }
 
-/// Returns whether it has caused the fault.
-pub(in crate::whole) async fn check(scene: &Scene, report: &Report, target: Target, kind: Kind) -> bool {
+/// Returns whether it has caused the fault. A forecast speaks of a fault now, so no time passes between the two.
+pub(in crate::whole) async fn check(scene: &Scene, target: Target, kind: Kind) -> bool {
+    let Some(report) = &scene.best_status().await else { return false };
     let site = target.site(scene);
     let Some(said) = read(scene, report, site, kind).filter(|_| serves(scene)) else { return false };
     let (at_us, losses) = (scene.now_us(), scene.cluster.checker().truth.history.losses_us.len());
