@@ -74,8 +74,10 @@ pub async fn alone_a_move_outlasts_the_primaries_at_both_ends(options: ShardedOp
         let slot = key_slot(&keys[0]);
         set_slot(target, &format!("CLUSTER SETSLOT {slot} IMPORTING {source_id}")).await;
         migrate(source, target, &keys[..moved]).await;
-        set_slot(target, &format!("CLUSTER SETSLOT {slot} STABLE")).await;
-        set_slot(source, &format!("CLUSTER SETSLOT {slot} STABLE")).await;
+        // A standby of Valkey always hears of an import, by the stream.
+        if target.info_field("valkey_version").await.is_err() {
+            set_slot(target, &format!("CLUSTER SETSLOT {slot} STABLE")).await;
+        }
     }
     let receiver = site_of(&d, 1).await;
     target.kill().unwrap();

@@ -74,7 +74,8 @@ fn a_successor_takes_the_slot_that_only_the_giver_knows_to_have_arrived() {
     assert!(scene.steps()[0].starts_with("block: failover would lose an unknown amount"));
     scene.in_phase(Phase::Promote, Cause::Death);
     scene.view.phase_since.insert(scene.name(), ago(100));
-    let handover = SlotHandover { received: slots(100..=100), moves: vec![], searches_keys: true };
+    let handover =
+        SlotHandover { received: slots(100..=100), searches_keys: true, ..SlotHandover::default() };
     assert_eq!(scene.handover(), Some(handover));
 }
 

@@ -55,7 +55,7 @@ fn slot_move() -> impl Strategy<Value = SlotMove> {
     })
 }
 
-pub fn slot_record() -> impl Strategy<Value = Option<SlotRecord>> {
+pub(super) fn slot_record() -> impl Strategy<Value = Option<SlotRecord>> {
     option::of((slots(), slot_move()).prop_map(|(slots, one)| SlotRecord { slots, moves: vec![one] })).boxed()
 }
 

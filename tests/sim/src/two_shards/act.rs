@@ -124,6 +124,9 @@ impl World {
         server.refused = refuse.iter().map(member_number).collect();
         let previous = server.previous.as_ref().map(|end| end.replid.clone());
         let lineage = Lineage { run_id, start: server.data.end(), previous };
+        if let Some(handover) = handover {
+            self.give_up_emptied(m, handover);
+        }
         if !was_primary {
             self.broadcast(m);
         }

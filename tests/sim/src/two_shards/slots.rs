@@ -39,6 +39,21 @@ impl World {
         Ok(())
     }
 
+    /// This precedes the first packet with the claim of `m`.
+    pub(super) fn give_up_emptied(&mut self, m: usize, handover: &SlotHandover) {
+        for one in handover.moves.iter().filter(|one| one.direction == MoveDirection::Out) {
+            for slot in model_slots(&one.slots.common(&handover.doubtful)) {
+                if let Some(peer) =
+                    server_with(&one.peer_id).filter(|_| self.owns(m, slot) && !self.has_keys(m, slot))
+                {
+                    let table = &mut self.servers[m].table;
+                    table.migrating[slot] = None;
+                    table.bind(slot, Some(table.claimant(peer)));
+                }
+            }
+        }
+    }
+
     pub(super) fn repair(&mut self, m: usize, repair: &SlotRepair) -> Result<(), &'static str> {
         if self.suffers(Harm::FailRepairs) || self.has(Defect::RepairSkipped) {
             return Err("its connection is refused");

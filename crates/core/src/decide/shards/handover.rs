@@ -40,14 +40,21 @@ pub(crate) fn handover(group: &Group, view: &View, t: &Transition) -> Option<Slo
     let SlotRecord { slots, mut moves } =
         record(group, view).or_else(|| is_unknown.then(SlotRecord::default))?;
     moves.retain(|one| one.method == MoveMethod::Keys);
+    let mut doubtful = Slots::default();
     for one in &mut moves {
-        if let Some(peer) = shard_of(group, view, &one.peer_id).and_then(|name| view.claims.get(name)) {
+        let peer = shard_of(group, view, &one.peer_id).and_then(|name| view.claims.get_key_value(name));
+        if let Some((_, peer)) = peer {
             one.peer_id.clone_from(&peer.status.id);
+        }
+        if one.direction == MoveDirection::Out && peer.is_none_or(|(name, peer)| !peer.is_serving(name, view))
+        {
+            doubtful = doubtful.union(&one.slots);
         }
     }
     Some(SlotHandover {
         received: unclaimed_slots(group, view, &slots).without(claimed),
         moves,
+        doubtful,
         // What a giver has of foreign slots are copies whose deletion it has missed.
         searches_keys: !only_gives(group, view),
     })

@@ -49,6 +49,9 @@ pub struct SlotHandover {
     pub received: Slots,
     /// The moves to open. It leaves out those that its table shows as ended.
     pub moves: Vec<SlotMove>,
+    /// The slots on their way to a shard that is down. It claims only those of which it has keys: the receiver may have
+    /// taken the others, and would delete their keys when it returns.
+    pub doubtful: Slots,
     /// Whether it imports each foreign slot of which it has keys. Probes do not see every move.
     pub searches_keys: bool,
 }

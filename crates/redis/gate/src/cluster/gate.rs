@@ -66,7 +66,7 @@ impl ClusterGate {
 
     /// Whether the ports suffice for a replica of each shard, and for the clients of each node.
     pub fn has_room(&self) -> bool {
-        self.directory.with_layout(|layout| layout.has_room())
+        self.directory.with_layout(|layout| layout.lacks_port().is_none())
     }
 
     /// Like [`RedisGate::spawn`], for one of those shards.

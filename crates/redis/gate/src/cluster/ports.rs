@@ -61,9 +61,9 @@ impl Layout<'_> {
         self.roles().find(|role| self.port(self.ports, *role) == Some(port))
     }
 
-    /// Whether each replica and each node has a port.
-    pub(super) fn has_room(self) -> bool {
-        self.roles().all(|role| self.port(self.ports, role).is_some())
+    /// The first replica or node that has no port.
+    pub(super) fn lacks_port(self) -> Option<Role> {
+        self.roles().find(|role| self.port(self.ports, *role).is_none())
     }
 
     /// The gate that a client at `via` is to use, with the index of its node.

@@ -16,23 +16,38 @@ use std::sync::Arc;
 const DECIDES_ANEW: &str = "nothing: the leader decides anew";
 const COUNT: &str = "COUNTKEYSINSLOT";
 
-/// Adds the commands that follow the takeover in the same write. A giver that served a single client without its open
+/// Adds `claim`, with the commands of the handover in the same write. A giver that served a single client without its open
 /// moves would answer that the moved keys do not exist.
-pub(super) fn hand_over(handover: &SlotHandover, table: &Topology, commands: &mut Commands) {
-    take(&handover.received, table, commands);
+pub(super) async fn hand_over(
+    attempt: &Attempt<'_>,
+    handover: &SlotHandover,
+    table: &Topology,
+    claim: &[&str],
+    commands: &mut Commands,
+) -> Result<(), Fault> {
     let owned = table.slot_owner().slots.union(&handover.received);
-    for one in &handover.moves {
-        match one.direction {
-            MoveDirection::In => import(&one.slots.without(&owned), table, commands),
-            MoveDirection::Out => {
-                // Gossip may not have told yet that the receiver has a new primary too.
-                let peer = table.node(&one.peer_id).map(|peer| peer.primary.as_ref().unwrap_or(&peer.id));
-                if let Some(peer_id) = peer {
-                    set_slots(&one.slots.common(&owned), &["MIGRATING", peer_id], commands);
-                }
-            }
+    let doubtful = handover.doubtful.common(&table.slot_owner().slots);
+    let emptied = without_keys(attempt, &*attempt.session().await?, &doubtful).await?;
+    let mut after = Vec::new();
+    for one in handover.moves.iter().filter(|one| one.direction == MoveDirection::Out) {
+        // Gossip may not have told yet that the receiver has a new primary too.
+        let Some(peer) = table.node(&one.peer_id) else { continue };
+        let (peer_id, given) = (peer.primary.as_ref().unwrap_or(&peer.id), one.slots.common(&emptied));
+        for slot in given.ranges().flatten() {
+            commands.add(&["CLUSTER", "DELSLOTS", &slot.to_string()]);
         }
+        after.push((one.slots.common(&owned).without(&given), ["MIGRATING", peer_id]));
+        after.push((given, ["NODE", peer_id]));
     }
+    commands.add(claim);
+    take(&handover.received, table, commands);
+    for (slots, state) in after {
+        set_slots(&slots, &state, commands);
+    }
+    for one in handover.moves.iter().filter(|one| one.direction == MoveDirection::In) {
+        import(&one.slots.without(&owned), table, commands);
+    }
+    Ok(())
 }
 
 /// Has the new primary import each foreign slot of which it has keys.
@@ -119,7 +134,7 @@ async fn reopen(attempt: &Attempt<'_>, broken: &BrokenMove) -> Result<(), Fault>
     set_slots(&slots.without(&of_giver.slots), &["STABLE"], &mut at_giver);
     // The former receiver may have taken a slot that has no keys left, and would win it when it returns.
     if named_id.as_ref().is_some_and(|id| *id != own.id) {
-        let emptied = giver.without_keys(attempt, &open).await?;
+        let emptied = without_keys(attempt, &giver.session, &open).await?;
         receiver.take(attempt, &emptied).await?;
         set_slots(&emptied, &["NODE", &own.id], &mut at_giver);
         open = open.without(&emptied);
@@ -190,16 +205,16 @@ impl Primary {
         take(slots, &self.table, &mut commands);
         self.send(attempt, &commands).await
     }
+}
 
-    async fn without_keys(&self, attempt: &Attempt<'_>, slots: &Slots) -> Result<Slots, Fault> {
-        let mut count = Commands::default();
-        for slot in slots.ranges().flatten() {
-            count.add(&["CLUSTER", COUNT, &slot.to_string()]);
-        }
-        let counts = attempt.act(&self.session, count.pipeline()).await?;
-        let empty = slots.ranges().flatten().zip(counts).filter(|(_, keys)| *keys == Value::Int(0));
-        Ok(empty.map(|(slot, _)| slot..=slot).collect())
+async fn without_keys(attempt: &Attempt<'_>, session: &Session, slots: &Slots) -> Result<Slots, Fault> {
+    let mut count = Commands::default();
+    for slot in slots.ranges().flatten() {
+        count.add(&["CLUSTER", COUNT, &slot.to_string()]);
     }
+    let counts = attempt.act(session, count.pipeline()).await?;
+    let empty = slots.ranges().flatten().zip(counts).filter(|(_, keys)| *keys == Value::Int(0));
+    Ok(empty.map(|(slot, _)| slot..=slot).collect())
 }
 
 /// Only the end of an import raises the server's epoch, and tells all other servers at once.

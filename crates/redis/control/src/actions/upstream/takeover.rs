@@ -45,10 +45,13 @@ pub(super) async fn prepare(
     login::withdraw(attempt, commands);
     let claim: &[&str] =
         if myself.is_primary { &["CLUSTER", "BUMPEPOCH"] } else { &["CLUSTER", "FAILOVER", "TAKEOVER"] };
-    commands.add(claim).add(&STATE);
-    if let Some(handover) = &promotion.handover {
-        slots::hand_over(handover, &topology, commands);
+    match &promotion.handover {
+        Some(handover) => Box::pin(slots::hand_over(attempt, handover, &topology, claim, commands)).await?,
+        None => {
+            commands.add(claim);
+        }
     }
+    commands.add(&STATE);
     Ok(())
 }
 

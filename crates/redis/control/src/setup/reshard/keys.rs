@@ -114,7 +114,7 @@ impl Transfer<'_> {
             let answers = self.ask_sender(place, vec![command.clone()]).await?;
             match answers.iter().find_map(reply::refusal) {
                 Some(refused) if refused.line.contains("NOREPLICAS") && now() < deadline => {
-                    sleep(RETRY_PAUSE).await
+                    sleep(RETRY_PAUSE).await;
                 }
                 refused => return Ok(refused.map(|refused| refused.line)),
             }

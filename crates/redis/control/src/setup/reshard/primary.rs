@@ -191,7 +191,9 @@ impl ShardPrimary {
             for slots in slots.chunks(COUNTED_AT_ONCE) {
                 let mut questions = redis::pipe();
                 questions.cmd("SELECT").arg(database);
-                slots.iter().for_each(|slot| add_question(&mut questions, *slot));
+                for slot in slots {
+                    add_question(&mut questions, *slot);
+                }
                 let answers = self.ask(&questions).await?;
                 self.check(&answers)?;
                 for (slot, keys) in slots.iter().zip(answers.iter().filter_map(number)) {
