@@ -153,7 +153,7 @@ async fn run_parts(args: &RestoreArgs, parts: &[Part], global: &Global, ask: &As
     let pass = async |args: &RestoreArgs| {
         shards::in_steps(&whole, &titles, ask, async |index| {
             let (group, source) = parts[index].clone();
-            Box::pin(run_one(RestoreArgs { source, ..of_shard(args, group) }, global, ask.screen)).await
+            Box::pin(run_one(RestoreArgs { source, ..args_for_shard(args, group) }, global, ask.screen)).await
         })
         .await
     };
@@ -170,7 +170,7 @@ async fn run_parts(args: &RestoreArgs, parts: &[Part], global: &Global, ask: &As
     pass(args).await
 }
 
-fn of_shard(args: &RestoreArgs, group: GroupName) -> RestoreArgs {
+fn args_for_shard(args: &RestoreArgs, group: GroupName) -> RestoreArgs {
     let files = args.files.as_ref().map(|directory| directory.join(group.as_str()));
     RestoreArgs { group, files, ..args.clone() }
 }
@@ -184,7 +184,7 @@ async fn find_sources(
 ) -> Result<Option<Vec<Source>>, Failure> {
     let find = async |group: &GroupName| {
         let recipe =
-            Box::pin(outside::recipe(&of_shard(args, group.clone()), None, global, ask.screen)).await?;
+            Box::pin(outside::recipe(&args_for_shard(args, group.clone()), None, global, ask.screen)).await?;
         let slots = recipe.slots().await.map_err(outside::failure)?;
         Ok::<_, Failure>((
             slots.map(|slots| Source { group: group.clone(), time: recipe.time, slots }),
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_backups_with_one_slot_that_of_its_receiver_comes_last() {
+    fn the_backup_of_the_receiver_comes_last_where_two_have_one_slot() {
         let wanted = [
             "shop-1: slot 5 from the backup of shop-2",
             "shop-2: slots 6-9 from the backup of shop-2",

@@ -79,7 +79,7 @@ pub enum KeptOpenBy {
 }
 
 impl KeptOpenBy {
-    /// Those of a group that does not exist yet, once it is healthy.
+    /// The replicas that would keep the primary of a new group open, once it is healthy.
     pub fn intended(spec: &GroupSpec) -> KeptOpenBy {
         if spec.members.len() > 2 { KeptOpenBy::Standbys } else { KeptOpenBy::Witness }
     }

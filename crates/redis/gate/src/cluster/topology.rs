@@ -90,7 +90,10 @@ impl Shard {
             let [first, last, members @ ..] = items(range)? else { return None };
             let range = [small(first)?, small(last)?];
             shown.extend(
-                members.iter().find_map(shard_of).map(|number| (number, range, of_shard(servers, number))),
+                members
+                    .iter()
+                    .find_map(shard_of)
+                    .map(|number| (number, range, servers_of_shard(servers, number))),
             );
         }
         shown.retain(|(_, _, members)| !members.is_empty());
@@ -151,7 +154,7 @@ impl Shard {
         };
         let shown = self.by_shard(owners).into_iter().map(|(number, ranges)| {
             let ends = ranges.into_iter().flatten().map(|slot| Value::Number(slot.into()));
-            let nodes = of_shard(servers, number).into_iter().map(node).collect();
+            let nodes = servers_of_shard(servers, number).into_iter().map(node).collect();
             Value::map([("slots", Value::Array(ends.collect())), ("nodes", Value::Array(nodes))])
         });
         Some(Value::Array(shown.collect()))
@@ -222,7 +225,7 @@ impl Shard {
 }
 
 /// The primary of a shard, and then its replica.
-fn of_shard(servers: &[ShownServer], number: u16) -> Vec<&ShownServer> {
+fn servers_of_shard(servers: &[ShownServer], number: u16) -> Vec<&ShownServer> {
     servers
         .iter()
         .filter(|server| [Role::Primary(number), Role::Replica(number)].contains(&server.role))
