@@ -39,7 +39,7 @@ impl Scene {
 
     fn handover(&self) -> Option<SlotHandover> {
         let ActionKind::Promote(promotion) = self.action()? else { return None };
-        promotion.handover
+        promotion.handover.map(|handover| *handover)
     }
 }
 

@@ -135,7 +135,7 @@ pub struct Promotion {
     /// In a shard: the slots that it must claim. The leader has compared them with those of the other shards.
     pub slots: Option<Slots>,
     /// Set in a shard whose slots may have been moving. No rescue carries such a promotion.
-    pub handover: Option<SlotHandover>,
+    pub handover: Option<Box<SlotHandover>>,
 }
 
 /// A member that has become the primary and is still fenced.

@@ -379,7 +379,7 @@ fn promotion(c: &Context<'_>, t: &Transition, to: &MemberSpec) -> Promotion {
         witness: fence_quorum::witness_for(c, to, None, None),
         pause: gates::candidate_pause(c, t),
         slots: shards::slots_to_claim(c.group, c.view, &to.name),
-        handover: shards::handover(c.group, c.view, t),
+        handover: shards::handover(c.group, c.view, t).map(Box::new),
     }
 }
 
