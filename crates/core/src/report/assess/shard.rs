@@ -95,21 +95,16 @@ fn unclaimed(&Facts { state, view, now, .. }: &Facts<'_>, cluster: &GroupName) -
         return (rest.without(&owned), Slots::default());
     }
     let members = state.shards_of(cluster).flat_map(|shard| shards::last_answers(shard, view));
-    let is_former_primary = |id: &str| {
-        let serves = |shard: &Group| {
-            view.serves(shard, now)
-                && view.claims.get(&shard.spec.name).is_some_and(|claim| claim.status.id == id)
-        };
-        state.shards_of(cluster).any(|shard| shards::has_server(shard, view, id) && !serves(shard))
-    };
-    let named = known().flat_map(|status| &status.owners).filter(|owner| is_former_primary(&owner.id));
     let at_members: Slots = members
         .filter(|status| status.primary_id.is_none())
         .flat_map(|status| status.slots.ranges())
-        .chain(named.flat_map(|owner| owner.slots.ranges()))
         .collect();
-    let assigned: Slots = known().flat_map(|status| status.assigned.ranges()).collect();
-    let unmanaged = owned.common(&assigned).without(&at_members);
+    let is_member = |id: &str| state.shards_of(cluster).any(|shard| shards::has_server(shard, view, id));
+    let at_strangers = known().fold(Slots::default(), |all, status| {
+        let members = status.owners.iter().filter(|owner| is_member(&owner.id));
+        all.union(&status.assigned.without(&members.flat_map(|owner| owner.slots.ranges()).collect()))
+    });
+    let unmanaged = owned.common(&at_strangers).without(&at_members);
     (rest.without(&unmanaged), unmanaged)
 }
 

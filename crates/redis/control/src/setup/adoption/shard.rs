@@ -99,7 +99,7 @@ pub(super) async fn deny_migration(
             undo,
         ));
         plan.notes.push(format!(
-            "CLUSTER MIGRATION deletes the keys if its target is fenced, so use `redis-cli --cluster`; add {NO_MIGRATION} to \
+            "CLUSTER MIGRATION deletes the keys if its target is fenced, so use `primacy reshard`; add {NO_MIGRATION} to \
              the user {name} in the files of the servers, or it may run that command again after a restart"
         ));
     }
