@@ -78,7 +78,7 @@ impl TryFrom<command::StartTransition> for StartTransition {
             end: optional(start.end, "end")?,
             rescue: start.rescue.map(NodeId),
             replaced: optional(start.replaced, "replaced")?,
-            slots: start.slots.map(Into::into),
+            slots: optional(start.slots, "slots")?,
             lost: required(start.lost, "lost")?,
             lost_time: start.lost_time.map(Into::into),
             loss_accepted: start.loss_accepted,

@@ -83,13 +83,32 @@ impl From<v1::SlotMove> for SlotMove {
 
 impl From<&SlotRecord> for v1::SlotRecord {
     fn from(SlotRecord { slots, moves }: &SlotRecord) -> Self {
-        Self { slots: Some(slots.into()), moves: moves.iter().map(Into::into).collect() }
+        let moving = |one: &SlotMove| v1::slot_record::Move {
+            slots: one.slots.to_string(),
+            incoming: one.direction == MoveDirection::In,
+            peer_id: one.peer_id.clone(),
+            atomic: one.method == MoveMethod::UnsafeAtomic,
+        };
+        Self { slots: slots.to_string(), moves: moves.iter().map(moving).collect() }
     }
 }
 
-impl From<v1::SlotRecord> for SlotRecord {
-    fn from(v1::SlotRecord { slots, moves }: v1::SlotRecord) -> Self {
-        Self { slots: slots.unwrap_or_default().into(), moves: moves.into_iter().map(Into::into).collect() }
+impl TryFrom<v1::SlotRecord> for SlotRecord {
+    type Error = WireError;
+
+    fn try_from(v1::SlotRecord { slots, moves }: v1::SlotRecord) -> Result<Self, WireError> {
+        let moving = |one: v1::slot_record::Move| {
+            Ok(SlotMove {
+                slots: parsed(&one.slots, "moves")?,
+                direction: if one.incoming { MoveDirection::In } else { MoveDirection::Out },
+                peer_id: one.peer_id,
+                method: if one.atomic { MoveMethod::UnsafeAtomic } else { MoveMethod::Keys },
+            })
+        };
+        Ok(Self {
+            slots: parsed(&slots, "slots")?,
+            moves: moves.into_iter().map(moving).collect::<Result<_, WireError>>()?,
+        })
     }
 }
 

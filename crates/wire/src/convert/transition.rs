@@ -172,7 +172,7 @@ impl TryFrom<v1::Transition> for Transition {
             opened_at: t.opened_at_us.map(WallTime),
             acknowledgements: acknowledgements_of_wire(t.held),
             replaced: optional(t.replaced, "replaced")?,
-            slots: t.slots.map(Into::into),
+            slots: optional(t.slots, "slots")?,
             lost: required(t.lost, "lost")?,
             lost_time: t.lost_time.map(Into::into),
             loss_accepted: t.loss_accepted,
