@@ -88,10 +88,11 @@ pub(super) fn confirm_promoted(attempt: &Attempt<'_>, answers: &Answers) -> Resu
 
 /// Completes the promotion of a shard's member, whose slots may have been moving.
 pub(super) async fn find_moves(attempt: &Attempt<'_>, promotion: &Promotion) -> Result<(), Fault> {
-    match &promotion.handover {
-        Some(handover) if handover.searches_keys => Box::pin(slots::import_found_keys(attempt)).await,
-        Some(_) | None => Ok(()),
+    let Some(handover) = &promotion.handover else { return Ok(()) };
+    if !handover.received.is_empty() {
+        Box::pin(slots::take_received(attempt, &handover.received)).await?;
     }
+    if handover.searches_keys { Box::pin(slots::import_found_keys(attempt)).await } else { Ok(()) }
 }
 
 /// Makes the member replicate from `primary`.

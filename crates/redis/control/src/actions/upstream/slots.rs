@@ -6,7 +6,7 @@
 use super::{gossip, takeover};
 use crate::actions::settings::{Answers, Commands};
 use crate::actions::{Attempt, Fault};
-use crate::link::cluster::{ClusterNode, Topology, has_atomic_migration};
+use crate::link::cluster::{ClusterNode, Topology, bus, has_atomic_migration};
 use crate::link::{Link, Session};
 use futures::future::{join, try_join};
 use primacy_core::{BrokenMove, MoveDirection, Outcome, SlotHandover, SlotRepair, Slots};
@@ -25,8 +25,8 @@ pub(super) async fn hand_over(
     claim: &[&str],
     commands: &mut Commands,
 ) -> Result<(), Fault> {
-    let owned = table.slot_owner().slots.union(&handover.received);
-    let doubtful = handover.doubtful.common(&table.slot_owner().slots);
+    let owned = &table.slot_owner().slots;
+    let doubtful = handover.doubtful.common(owned);
     let emptied = without_keys(attempt, &*attempt.session().await?, &doubtful).await?;
     let mut after = Vec::new();
     for one in handover.moves.iter().filter(|one| one.direction == MoveDirection::Out) {
@@ -36,18 +36,23 @@ pub(super) async fn hand_over(
         for slot in given.ranges().flatten() {
             commands.add(&["CLUSTER", "DELSLOTS", &slot.to_string()]);
         }
-        after.push((one.slots.common(&owned).without(&given), ["MIGRATING", peer_id]));
+        after.push((one.slots.common(owned).without(&given), ["MIGRATING", peer_id]));
         after.push((given, ["NODE", peer_id]));
     }
     commands.add(claim);
-    take(&handover.received, table, commands);
     for (slots, state) in after {
         set_slots(&slots, &state, commands);
     }
     for one in handover.moves.iter().filter(|one| one.direction == MoveDirection::In) {
-        import(&one.slots.without(&owned), table, commands);
+        import(&one.slots.without(owned), table, commands);
     }
     Ok(())
+}
+
+/// Gives the new primary the slots that its predecessor had received.
+pub(super) async fn take_received(attempt: &Attempt<'_>, slots: &Slots) -> Result<(), Fault> {
+    let primary = Primary::open(attempt, attempt.link.clone()).await?;
+    primary.take(attempt, &slots.without(&primary.table.myself.slots)).await
 }
 
 /// Has the new primary import each foreign slot of which it has keys.
@@ -106,6 +111,7 @@ async fn take_unclaimed(attempt: &Attempt<'_>, slots: &Slots) -> Result<(), Faul
             return Err(Fault::passing(format!("another primary claims {}", slots.words()), DECIDES_ANEW));
         }
     }
+    receiver.check_gives_none(&slots)?;
     receiver.take(attempt, &slots).await
 }
 
@@ -135,6 +141,7 @@ async fn reopen(attempt: &Attempt<'_>, broken: &BrokenMove) -> Result<(), Fault>
     // The former receiver may have taken a slot that has no keys left, and would win it when it returns.
     if named_id.as_ref().is_some_and(|id| *id != own.id) {
         let emptied = without_keys(attempt, &giver.session, &open).await?;
+        receiver.check_gives_none(&emptied)?;
         receiver.take(attempt, &emptied).await?;
         set_slots(&emptied, &["NODE", &own.id], &mut at_giver);
         open = open.without(&emptied);
@@ -192,18 +199,43 @@ impl Primary {
         commands.answers(attempt.act(&self.session, commands.pipeline()).await?).all_accepted("")
     }
 
-    async fn take(&self, attempt: &Attempt<'_>, slots: &Slots) -> Result<(), Fault> {
-        // Its epoch rises, so it would win back a slot that another shard has just got from it.
-        if !slots.is_empty() && self.table.myself.moving.iter().any(|one| one.direction == MoveDirection::Out)
-        {
-            return Err(Fault::passing(
-                "it gives other slots away",
-                "finish that move with `primacy reshard`",
-            ));
+    /// Its epoch rises when it takes slots, so it would win back one that another shard has just got from it.
+    fn check_gives_none(&self, taken: &Slots) -> Result<(), Fault> {
+        if taken.is_empty() || self.table.myself.moving.iter().all(|one| one.direction == MoveDirection::In) {
+            return Ok(());
         }
+        Err(Fault::passing("it gives other slots away", "finish that move with `primacy reshard`"))
+    }
+
+    /// Only the end of an import raises the server's epoch, and tells all other servers at once.
+    async fn take(&self, attempt: &Attempt<'_>, slots: &Slots) -> Result<(), Fault> {
+        if slots.is_empty() {
+            return Ok(());
+        }
+        self.clear_disowned(attempt, slots).await?;
         let mut commands = Commands::default();
-        take(slots, &self.table, &mut commands);
+        import(slots, &self.table, &mut commands);
+        set_slots(slots, &["NODE", &self.table.myself.id], &mut commands);
         self.send(attempt, &commands).await
+    }
+
+    /// Redis 7 marks a slot that its owner has stopped claiming, and keeps the mark when it takes that slot
+    /// (redis/redis#12564). Any claim then wins, so a former primary that returns would make it delete the keys.
+    /// Only a claim by the owner in its table clears the mark. A former primary that is away stands in as that owner.
+    async fn clear_disowned(&self, attempt: &Attempt<'_>, slots: &Slots) -> Result<(), Fault> {
+        let primaries = || self.table.others.iter().filter(|node| node.is_primary);
+        let is_away =
+            |node: &&ClusterNode| node.slots.without(slots).is_empty() && !self.link.reaches(&node.id);
+        let has_mark = self.found.server()?.version.starts_with("7.");
+        let Some(away) = primaries().find(is_away).filter(|_| has_mark) else { return Ok(()) };
+        // A server reads a claim only if that differs from its table. This one loses, and concerns none of its keys.
+        let foreign = primaries().find_map(|node| node.slots.without(slots).ranges().next());
+        let foreign: Slots = foreign.map(|range| *range.start()..=*range.start()).into_iter().collect();
+        let mut bind = Commands::default();
+        set_slots(slots, &["NODE", &away.id], &mut bind);
+        self.send(attempt, &bind).await?;
+        let claimant = ClusterNode { slots: slots.union(&foreign), ..away.clone() };
+        gossip::send(attempt, &self.table, bus::claim(&claimant)).await
     }
 }
 
@@ -215,12 +247,6 @@ async fn without_keys(attempt: &Attempt<'_>, session: &Session, slots: &Slots) -
     let counts = attempt.act(session, count.pipeline()).await?;
     let empty = slots.ranges().flatten().zip(counts).filter(|(_, keys)| *keys == Value::Int(0));
     Ok(empty.map(|(slot, _)| slot..=slot).collect())
-}
-
-/// Only the end of an import raises the server's epoch, and tells all other servers at once.
-fn take(slots: &Slots, table: &Topology, commands: &mut Commands) {
-    import(slots, table, commands);
-    set_slots(slots, &["NODE", &table.myself.id], commands);
 }
 
 /// An import names a primary: the owner of the slot, or else any other.

@@ -57,6 +57,12 @@ pub(crate) fn hide(server: &ClusterNode) -> Vec<u8> {
     packet(TYPE_PING, server, 0, server.config_epoch, Location::NOWHERE)
 }
 
+/// Claims the slots of `server` under the lowest epoch, from the address that the receiver has for it.
+pub(crate) fn claim(server: &ClusterNode) -> Vec<u8> {
+    let at = Location { ip: &server.ip, port: server.port, other_port: 0, bus_port: server.bus_port };
+    packet(TYPE_PING, server, 0, 0, at)
+}
+
 /// Has the receiver leave `replica` out of `CLUSTER SLOTS`, until that one speaks to it. Each of these packets has the
 /// offset 0, by which a replica says that it has no data yet.
 pub(crate) fn withdraw(replica: &ClusterNode) -> Vec<u8> {
