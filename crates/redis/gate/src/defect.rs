@@ -30,6 +30,8 @@ pub(crate) enum Defect {
     RepeatsSharedWrites,
     /// Later writes do not wait for the shared write of a client that has left.
     OvertakesSharedWrites,
+    /// The gate resets a shared link at a server that pauses writes, because one of its clients has left.
+    ResetsPausedLink,
     /// `WAIT` counts only the writes on the client's own link.
     WaitMissesSharedWrites,
     /// A `WAIT` inside a script counts only the writes on the client's own link.

@@ -4,7 +4,8 @@
 //! later ones could overtake them. So such a client takes a ticket, which it keeps until the server has answered.
 //!
 //! Later writes wait for 3 s at most, and only at this gate. The requests are dropped instead if the client has
-//! waited for 100 ms, or for 30 ms in a switchover, or if there is no primary.
+//! waited for 100 ms, or for 30 ms in a switchover, or if there is no primary. A shared link cannot drop them, so there
+//! later writes also wait for as long as the server pauses writes.
 
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};

@@ -234,7 +234,11 @@ async fn do_jobs(shared: Arc<Shared>, mut jobs: UnboundedReceiver<Job>) {
         let work = async move {
             match (job, primary) {
                 (Job::LookUp(rights), Some(primary)) => rights.look_up(&primary.server).await,
-                (Job::LookUp(_), None) => {}
+                (Job::TryWrite(has_run), Some(primary)) => {
+                    let ran = primary.server.runs_write(trial_write(&shared)).await;
+                    has_run.get_or_init(|| ran.unwrap_or(false));
+                }
+                (Job::LookUp(_) | Job::TryWrite(_), None) => {}
                 (Job::LoadScript(member, body), _) => scripts::load(&member, &[body]).await,
                 (Job::Multiplex(link), _) => {
                     link.thread.spawn(Box::pin(sockets::multiplex(shared, link.clone())));
@@ -249,7 +253,7 @@ async fn do_jobs(shared: Arc<Shared>, mut jobs: UnboundedReceiver<Job>) {
 /// until its replicas count, and a script may hide that from its client.
 async fn make_ready(shared: Arc<Shared>, primary: Arc<Primary>, scripts: Option<watch::Receiver<bool>>) {
     // The messages of a shard are not in its stream. So this write tells a subscriber that comes late of their beginning.
-    let write = if shared.replicates_messages() { TrialWrite::WithKey } else { TrialWrite::Replicated };
+    let write = trial_write(&shared);
     let mut ready = pin!(async {
         let began = now();
         while primary.server.is_fenced(write).await.unwrap_or(true) {
@@ -278,6 +282,10 @@ async fn make_ready(shared: Arc<Shared>, primary: Arc<Primary>, scripts: Option<
         primary.delays_scripts.store(false, Ordering::SeqCst);
         shared.wake_all();
     }
+}
+
+fn trial_write(shared: &Shared) -> TrialWrite {
+    if shared.replicates_messages() { TrialWrite::WithKey } else { TrialWrite::Replicated }
 }
 
 /// What a gate does for the primary of one epoch. `scripts` is none unless it has just replaced another one.

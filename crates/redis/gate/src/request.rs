@@ -50,7 +50,9 @@ pub(crate) enum Origin {
     LastMessage,
     /// The gate restores the session. An error closes the connection.
     Restore,
-    /// The gate makes `WAIT` count earlier writes at a shard. No request follows before the reply.
+    /// The gate publishes a message, so that `WAIT` counts earlier writes. No `WAIT` follows before the reply.
+    Message,
+    /// The gate makes `WAIT` count earlier writes where no message can. No request follows before the reply.
     EmptyWrite,
     /// The gate needs only the arrival of the reply.
     Silent,

@@ -67,6 +67,8 @@ pub(crate) enum Job {
     LookUp(Arc<Rights>),
     LoadScript(Server, Bytes),
     Multiplex(Arc<SharedLink>),
+    /// The gate sends the primary a write that changes no data, and notes whether the primary has run it.
+    TryWrite(Arc<OnceLock<bool>>),
 }
 
 pub(crate) struct Shared {

@@ -35,6 +35,17 @@ pub enum TrialWrite {
     Replicated,
 }
 
+impl TrialWrite {
+    fn pipeline(self) -> Pipeline {
+        let mut write = redis::pipe();
+        match self {
+            TrialWrite::WithKey => write.cmd("DEL").arg(PROBE_KEY),
+            TrialWrite::Replicated => write.cmd("FUNCTION").arg(&EMPTY_WRITE[1..]),
+        };
+        write
+    }
+}
+
 /// One member. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Server {
@@ -133,14 +144,15 @@ impl Server {
         })
     }
 
+    /// Whether the server runs a write on a new connection. Fails after some seconds if the server pauses writes.
+    pub fn runs_write(&self, trial: TrialWrite) -> BoxFuture<'_, io::Result<bool>> {
+        Box::pin(async move { Ok(all_accepted(&self.ask_apart(&trial.pipeline()).await?).is_ok()) })
+    }
+
     /// Whether the server refuses a write because it is fenced, or lacks replicas.
     pub fn is_fenced(&self, trial: TrialWrite) -> BoxFuture<'_, io::Result<bool>> {
         Box::pin(async move {
-            let (session, mut write) = (self.link.session(WITHIN).await.map_err(failed)?, redis::pipe());
-            match trial {
-                TrialWrite::WithKey => write.cmd("DEL").arg(PROBE_KEY),
-                TrialWrite::Replicated => write.cmd("FUNCTION").arg(&EMPTY_WRITE[1..]),
-            };
+            let (session, write) = (self.link.session(WITHIN).await.map_err(failed)?, trial.pipeline());
             let answers = session.ask_until(&write, now().after(WITHIN)).await.map_err(failed)?;
             Ok(answers
                 .iter()

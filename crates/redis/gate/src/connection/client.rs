@@ -239,6 +239,14 @@ impl Connection {
         }
     }
 
+    /// Whether the next request waits for the write of a client that has left. A server that has paused that write would
+    /// pause this one too, so the gate sets no limit.
+    pub(super) fn awaits_departed(&mut self) -> bool {
+        matches!(self.client.presence, Presence::Behind(_))
+            && self.has_primary()
+            && !self.is_behind_departed()
+    }
+
     pub(super) fn settle_ticket(&mut self) {
         let Presence::Served { ticket, ahead_once, .. } = self.client.presence else { return };
         let is_sent = !self.client.waiting.iter().any(Request::has_effect) && self.links.unsent_bytes() == 0;

@@ -86,8 +86,10 @@ impl Connection {
             self.turn.has_come(now.after(LOOK_EVERY));
         }
         let is_holding = !self.replies.held.is_empty();
-        let is_waiting =
-            self.sent.is_empty() && !self.replies.is_inside_reply() && !self.client.waiting.is_empty();
+        let is_waiting = self.sent.is_empty()
+            && !self.replies.is_inside_reply()
+            && !self.client.waiting.is_empty()
+            && !self.awaits_departed();
         if !is_holding && !is_waiting {
             let is_repeated =
                 |first: &Request| first.sent_at < Some(first.sent_last_at) && !first.class.blocks;

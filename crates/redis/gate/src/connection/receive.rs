@@ -117,7 +117,8 @@ impl Connection {
             }
             Origin::LastEntry => self.take_last_entry(),
             Origin::LastMessage => self.note_last_message(),
-            Origin::EmptyWrite => self.take_empty_write(request),
+            Origin::Message => self.take_count(request, Right::Publish),
+            Origin::EmptyWrite => self.take_count(request, Right::EmptyWrite),
             Origin::Identify => {
                 let present =
                     reply::integer(self.replies.collected()).map(|id| self.translator(from).present_id(id));

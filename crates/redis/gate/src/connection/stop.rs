@@ -41,7 +41,11 @@ impl Connection {
                 || request.class.verb == Some(Verb::ScriptLoad)
                 || matches!(
                     request.origin,
-                    Origin::LastEntry | Origin::Restore | Origin::EmptyWrite | Origin::Silent
+                    Origin::LastEntry
+                        | Origin::Restore
+                        | Origin::Message
+                        | Origin::EmptyWrite
+                        | Origin::Silent
                 )
         };
         // These requests could not be sent again, nor could a read before them.

@@ -14,7 +14,8 @@
 //! - Each set of clients has a link for reads and one for writes on each thread, and a gate has 64 at most. A link
 //!   ends after half a second without a request. `blocked_clients` counts it once.
 //! - `CLIENT KILL` ends a client once the gate sees its own link close. A command that is under way may still run.
-//! - A shared link that is lost, or has no reply for 6 s, closes only the clients with a write under way.
+//! - A shared link that is lost closes only the clients with a write under way. The gate gives a link up if it holds up
+//!   other writes for 6 s, although the server runs writes on another connection.
 //! - A client whose password is withdrawn stays logged in, and `ACL LOG` may show a refused login of its shared link.
 //! - Some reads run twice. The gate drops the replies of a batch above 1 MiB and 64 KiB for each client, and each
 //!   client reads again on its own link.

@@ -7,17 +7,18 @@ use super::link::{Intake, PendingBatch, State};
 use super::{BatchEnd, BatchReplies, SharedCount, SharedLink};
 use crate::buffer::Buffer;
 use crate::connection::{LOOK_EVERY, Next, ROLE};
+use crate::defect::Defect;
 use crate::departures::Progress;
 use crate::link::{CONNECT_WITHIN, Failure, Fit, Link, LinkId};
 use crate::reply::ProbeAnswer;
-use crate::shared::{QUOTA_BYTES, Shared};
+use crate::shared::{Job, QUOTA_BYTES, Shared};
 use primacy_core::Moment;
 use primacy_relay::add;
 use primacy_resp::Scanner;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -30,8 +31,8 @@ const EXCESS_BYTES_MAX: usize = 1 << 20;
 const IDLE_FOR: Duration = Duration::from_millis(500);
 /// No request joins a link whose first batch is so late.
 const LATE_AFTER: Duration = Duration::from_millis(100);
-/// How long the write of a client that has left may hold up all others: before the gate asks whether the server lives, and
-/// again after its answer.
+/// How long the write of a client that has left may hold up all others: before the gate tries a write of its own, and
+/// again after the server has run that.
 const DEPARTED_WITHIN: Duration = Duration::from_secs(3);
 const PAUSE_AFTER_LOSS: Duration = Duration::from_secs(1);
 const PROOF_PAUSE: Duration = Duration::from_millis(2);
@@ -63,12 +64,12 @@ enum Step {
     Failed(Failure),
 }
 
-/// The wait for the first batch, while it holds up later writes. A server that lives and does not answer has paused the
-/// link, or cannot be reached on it. In both cases a reset ends its requests; at a frozen server it would not.
-#[derive(Clone, Copy)]
+/// The wait for the first batch, while it holds up later writes. A reset closes each client with a write on the link. So
+/// it follows only if the server runs a write on another connection: a server that is paused or frozen will still answer.
 enum Patience {
-    AsksAt(Moment),
-    Asked(u64),
+    TriesAt(Moment),
+    /// The gate learns here whether the server has run its write.
+    Tried(Arc<OnceLock<bool>>),
     EndsAt(Moment),
 }
 
@@ -194,13 +195,22 @@ impl Multiplexer {
     }
 
     fn is_patient(&mut self) -> bool {
-        let (target, later) = (&self.of.target, self.now.after(DEPARTED_WITHIN));
-        self.patience = Some(match self.patience.unwrap_or(Patience::AsksAt(later)) {
-            Patience::AsksAt(at) if self.now >= at => Patience::Asked(target.ask()),
-            Patience::Asked(question) if target.has_answered(question) => Patience::EndsAt(later),
-            Patience::EndsAt(at) if self.now >= at => return false,
-            same @ (Patience::AsksAt(_) | Patience::Asked(_) | Patience::EndsAt(_)) => same,
-        });
+        let later = self.now.after(DEPARTED_WITHIN);
+        let patience = self.patience.get_or_insert(Patience::TriesAt(later));
+        match patience {
+            Patience::TriesAt(at) if self.now >= *at => {
+                let has_run = Arc::<OnceLock<bool>>::default();
+                self.shared.start(Job::TryWrite(has_run.clone()));
+                *patience = Patience::Tried(has_run);
+            }
+            Patience::TriesAt(_) => {}
+            Patience::Tried(has_run) => match has_run.get() {
+                Some(false) if !Defect::ResetsPausedLink.is_on() => *patience = Patience::TriesAt(later),
+                Some(_) => *patience = Patience::EndsAt(later),
+                None => {}
+            },
+            Patience::EndsAt(at) => return self.now < *at,
+        }
         true
     }
 

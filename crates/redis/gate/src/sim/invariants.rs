@@ -24,6 +24,8 @@ pub(super) enum Invariant {
     ReadsAreFresh,
     /// A paused write delays no read of another client.
     PauseSparesReads,
+    /// The gate ends no shared link whose writes a healthy primary has only paused.
+    PauseSparesLinks,
     /// `WAIT`, which any script may run, counts the writes of its client that took a shared link.
     WaitCountsWrites,
     /// A subscriber gets each message once and in order, for as long as its connection is open.

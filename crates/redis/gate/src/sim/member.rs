@@ -233,6 +233,8 @@ impl Member {
             let Some(segment) = peer.socket.read() else { return true };
             let mut rest = &segment.bytes[..];
             if rest.is_empty() {
+                let is_paused = peer.state.is_shared && !peer.commands.is_empty() && !self.is_fenced();
+                ensure!(PauseSparesLinks, !is_paused, "the gate ends a shared link with paused writes");
                 return false;
             }
             while !rest.is_empty() {

@@ -101,7 +101,7 @@ fn rare_seeds_hold_the_invariants() {
         Setup::Unshared,
     );
     check([1_568].into_iter(), Setup::Shared);
-    check([725, 866].into_iter(), Setup::Shard);
+    check([725, 866, 890].into_iter(), Setup::Shard);
 }
 
 fn check(seeds: impl Iterator<Item = u64>, setup: Setup) {
@@ -142,6 +142,7 @@ fn each_defect_of_shared_links_is_found() {
             (Defect::WaitMissesSharedWrites, Invariant::WaitCountsWrites),
             (Defect::ScriptMissesSharedWrites, Invariant::WaitCountsWrites),
             (Defect::OvertakesSharedWrites, Invariant::NoLateWrite),
+            (Defect::ResetsPausedLink, Invariant::PauseSparesLinks),
         ],
     );
 }

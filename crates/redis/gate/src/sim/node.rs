@@ -149,6 +149,7 @@ impl Node {
                     ]));
                 }),
                 Job::Multiplex(link) => spawn(driver::multiplex(self.clone(), link)),
+                Job::TryWrite(has_run) => spawn(self.clone().try_write(has_run)),
                 Job::LoadScript(..) => continue,
             };
         }

@@ -14,8 +14,8 @@ use primacy_runtime::watch;
 use std::cell::Cell;
 use std::io;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 const RETRY_PAUSE: Duration = ms(50);
@@ -110,6 +110,14 @@ impl Node {
             sleep(RETRY_PAUSE).await;
         }
         offset
+    }
+
+    pub(super) async fn try_write(self: Rc<Node>, has_run: Arc<OnceLock<bool>>) {
+        let site = self.upstream.borrow().as_ref().unwrap().term.site;
+        let runs =
+            |it: &Member| it.role == Role::Primary && !it.is_fenced() && it.writes.paused_until_us <= now().0;
+        let ran = self.ask(site, runs).await;
+        has_run.get_or_init(|| ran == Some(true));
     }
 
     async fn confirm(&self, term: &Term, offset: u64) -> bool {

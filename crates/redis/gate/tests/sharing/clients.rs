@@ -3,8 +3,9 @@
 use super::{Counters, always};
 use crate::client::{CLOSED, eventually};
 use crate::memory::{MIB, expect_repeated, peak_bytes};
-use crate::scene::{NEAR, Scene, ask, number};
+use crate::scene::{NEAR, Scene, Setup, ask, number};
 use primacy_redis_gate::SharedCount;
+use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_never_reads_stalls_no_other_and_takes_bounded_memory() {
@@ -87,6 +88,30 @@ async fn long_no_write_overtakes_the_shared_write_of_a_client_that_has_left() {
         })
         .await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_a_client_that_leaves_during_a_long_pause_costs_no_other_its_connection() {
+    let scene = Scene::start(Setup { wait_max: Duration::from_secs(4), ..always(NEAR) }).await;
+    eventually("two shared writes in a pause", async || {
+        let [mut later, mut staying, mut leaving] =
+            [scene.sharer("PING").await, scene.sharer("PING").await, scene.sharer("PING").await];
+        // The pause outlasts `wait_max`, and the time after which the gate gives a silent link up.
+        ask(&scene.primary, "CLIENT PAUSE 7000 WRITE").await;
+        let before = scene.shared();
+        staying.send("SET b 1").await;
+        scene.send_unanswered(&mut leaving, "SET a old").await;
+        let were_shared = scene.shared() == before + 2;
+        if !were_shared {
+            scene.lift().await;
+        }
+        drop(leaving);
+        assert!(later.is_silent().await);
+        later.send("SET a new").await;
+        assert_eq!([staying.reply().await, later.reply().await], ["OK", "OK"]);
+        were_shared
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

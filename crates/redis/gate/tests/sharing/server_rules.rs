@@ -10,7 +10,10 @@ use tokio::io::AsyncWriteExt;
 async fn long_wait_counts_shared_writes_and_no_touch_holds_on_the_newest_servers() {
     for program in [Tool::Redis8, Tool::Valkey].map(Tool::require) {
         let scene = Scene::start_with(always(NEAR), Some(program)).await;
-        wait_counts_a_shared_write(&scene).await;
+        wait_counts_a_shared_write(&scene, "+@all", "PING").await;
+        wait_counts_a_shared_write(&scene, "resetchannels", "PING").await;
+        wait_counts_a_shared_write(&scene, "+@all", "AUTH reader secret").await;
+        assert_eq!(ask(&scene.primary, "ACL LOG RESET").await, "OK");
         wait_in_a_transaction_or_script_misses_no_shared_write(&scene).await;
         a_malformed_write_is_not_shared(&scene).await;
         writes_that_wait_could_not_count_are_not_shared(&scene).await;
@@ -18,16 +21,28 @@ async fn long_wait_counts_shared_writes_and_no_touch_holds_on_the_newest_servers
     }
 }
 
-async fn wait_counts_a_shared_write(scene: &Scene) {
+/// Logs in as a new user, so that the gate knows nothing of its rights. Returns the name.
+async fn new_user(scene: &Scene) -> (String, Client) {
+    let user = ask(&scene.primary, "ACL GENPASS 64").await;
+    ask(&scene.primary, &format!("ACL SETUSER {user} on >secret allkeys allchannels +@all")).await;
+    let client = scene.sharer(&format!("AUTH {user} secret")).await;
+    (user, client)
+}
+
+/// Between the write and `WAIT`, the user gets `rule` and the client sends `command`.
+async fn wait_counts_a_shared_write(scene: &Scene, rule: &str, command: &str) {
+    assert_eq!(ask(&scene.primary, "ACL SETUSER reader on >secret +wait").await, "OK");
     eventually("a shared write before WAIT", async || {
-        let mut client = scene.sharer("AUTH app secret").await;
+        let (user, mut client) = new_user(scene).await;
         // The standby has all that the client's own connection wrote.
         assert_eq!(ask(&scene.primary, "SET a 0; WAIT 1 0").await, "OK; 1");
         scene.standby.freeze().unwrap();
         let before = scene.shared();
         assert_eq!(client.ask("SET a 1").await, "OK");
         let was_shared = scene.shared() > before;
-        assert_eq!(client.ask("WAIT 1 20").await, "0");
+        assert_eq!(ask(&scene.primary, &format!("ACL SETUSER {user} {rule}")).await, "OK");
+        assert!(!client.ask(command).await.starts_with('-'), "{command}");
+        assert_eq!(client.ask("WAIT 1 20").await, "0", "{rule}, {command}");
         scene.standby.thaw().unwrap();
         assert_eq!(client.ask("WAIT 1 0").await, "1");
         was_shared
@@ -95,6 +110,33 @@ async fn no_touch_holds(scene: &Scene) {
     assert_eq!(reads().await, before);
     scene.share(&mut plain, "GET cold", "1").await;
     assert_ne!(reads().await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_that_loses_the_rights_of_the_gate_still_runs_scripts_and_transactions() {
+    let scene = Scene::start(always(NEAR)).await;
+    for (rules, wait) in [("resetchannels", "1"), ("resetchannels -function", CLOSED)] {
+        let (user, mut client) = new_user(&scene).await;
+        assert_eq!(ask(&scene.primary, &format!("ACL SETUSER {user} {rules}")).await, "OK");
+        for (command, reply) in [("EVAL return~1 0", "1"), ("MULTI", "OK"), ("GET warm; EXEC", "QUEUED; [1]")]
+        {
+            assert_eq!(client.ask(command).await, reply, "{rules}");
+        }
+        // A count that misses the shared write would be wrong.
+        assert_eq!(client.ask("WAIT 1 0").await, wait, "{rules}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_long_script_of_another_client_closes_no_connection() {
+    let scene = Scene::start(always(NEAR)).await;
+    let (mut client, mut looping) = (scene.sharer("PING").await, scene.client().await);
+    ask(&scene.primary, "CONFIG SET lua-time-limit 1").await;
+    looping.send("EVAL while~true~do~end 0").await;
+    eventually("BUSY", async || ask(&scene.primary, "PING").await == "-BUSY").await;
+    assert_eq!(client.ask("MULTI").await, "OK");
+    assert_eq!(ask(&scene.primary, "SCRIPT KILL").await, "OK");
+    assert_eq!(client.ask("DISCARD; WAIT 1 0").await, "OK; 1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
