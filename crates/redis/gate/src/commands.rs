@@ -28,8 +28,11 @@ pub(crate) enum Kind {
     Read,
     /// The command changes no data, and only the primary can answer it.
     Query,
-    /// The command may write. A replica refuses it, and so does a fenced primary.
+    /// The command may write, and all its effect is in the replication stream. A replica refuses it, and so does a fenced
+    /// primary.
     Write,
+    /// The command may act outside the replication stream, as `MIGRATE` and `CONFIG SET` do.
+    External,
     /// The command publishes a message. A replica accepts it.
     Publish,
     /// The command may do anything, and may report success at a replica.
@@ -131,7 +134,7 @@ impl Class {
             blocks: false,
             is_opaque: matches!(kind, Kind::Script),
             is_plain: false,
-            is_counted: matches!(kind, Kind::Write | Kind::Script | Kind::Raw),
+            is_counted: matches!(kind, Kind::Write | Kind::External | Kind::Script | Kind::Raw),
             handle: None,
         }
     }
@@ -190,7 +193,7 @@ const VERBS: [(&str, Kind, Verb); 34] = [
     ("script|flush", Kind::Query, Verb::ScriptFlush),
 ];
 
-const KINDS: [(Kind, &str); 6] = [
+const KINDS: [(Kind, &str); 7] = [
     // A server that is busy with a script answers the last three, and tells no offset.
     (
         Kind::Session,
@@ -205,6 +208,7 @@ const KINDS: [(Kind, &str); 6] = [
          cluster|myshardid cluster|replicas cluster|keyslot cluster|countkeysinslot cluster|getkeysinslot \
          pubsub|numsub pubsub|shardnumsub pubsub|numpat",
     ),
+    (Kind::External, "migrate"),
     (Kind::Publish, "publish spublish"),
     (Kind::Script, "fcall"),
     (Kind::Raw, "sync psync replconf client|reply script|debug debug|protocol"),
@@ -256,7 +260,8 @@ impl Commands {
                     (_, true) if Defect::TrustsReadOnlyFlag.is_on() => Kind::Read,
                     (true, _) => Kind::Script,
                     (false, true) => Kind::Query,
-                    (false, false) => Kind::Write,
+                    (false, false) if info.is_write => Kind::Write,
+                    (false, false) => Kind::External,
                 };
                 table.insert(&info.name, Class { blocks: info.may_block, ..Class::of(kind) });
             }
@@ -359,12 +364,13 @@ mod tests {
         let info = |name: &str, is_read_only| CommandInfo {
             name: name.to_owned(),
             is_read_only,
-            is_write: !is_read_only,
+            is_write: !is_read_only && name != "client|kill",
             may_block: false,
             is_of_module: name.contains('.'),
         };
         let reads = "get json.get xinfo|stream xinfo|groups object|freq scan xread eval_ro ft.aggregate ft.dictadd my.get";
-        let writes = ["blpop", "client|kill", "json.set", "lpop", "set"].map(|name| info(name, false));
+        let writes =
+            ["blpop", "client|kill", "json.set", "lpop", "migrate", "set"].map(|name| info(name, false));
         let of_server: Vec<_> = reads.split(' ').map(|name| info(name, true)).chain(writes).collect();
         let commands =
             Commands::new(&of_server, &["my.get", "xinfo|groups", "scan", "json.set"].map(str::to_owned));
@@ -391,7 +397,8 @@ mod tests {
             ("BLPOP a 0", Kind::Write, true),
             ("UNKNOWN a", Kind::Script, false),
             ("CLIENT REPLY OFF", Kind::Raw, false),
-            ("CLIENT KILL ID 1", Kind::Write, false),
+            ("CLIENT KILL ID 1", Kind::External, false),
+            ("MIGRATE host 1 a 0 1", Kind::External, false),
         ] {
             let class = commands.classify(&primacy_resp::command(&request.split(' ').collect::<Vec<_>>()));
             assert_eq!((class.kind, class.blocks), (kind, blocks), "{request}");

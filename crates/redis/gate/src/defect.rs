@@ -8,6 +8,8 @@ pub(crate) enum Defect {
     TrustsScriptAtReplica,
     /// A `PUBLISH` with an unknown outcome is sent again.
     RepeatsPublish,
+    /// A failover sends one write too many again: the last one that the next primary has.
+    ResendsLastWrite,
     /// The error of a script counts as a refusal of the server.
     ReadsScriptErrors,
     /// A subscriber moves without a proof that it has missed nothing.

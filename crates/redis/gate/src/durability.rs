@@ -32,6 +32,8 @@ pub(crate) struct Durability {
     /// The last generation whose barrier was answered, and the offset in that answer.
     answered: AtomicU64,
     answered_bytes: AtomicU64,
+    /// The highest offset that the node's probes have found in this primary's stream.
+    probed_bytes: AtomicU64,
     /// The offset of the promotion, and the last generation whose barrier found nothing but pings behind it.
     start_bytes: u64,
     unused: AtomicU64,
@@ -109,6 +111,7 @@ impl Durability {
             work: Notify::new(),
             answered: AtomicU64::new(0),
             answered_bytes: AtomicU64::new(0),
+            probed_bytes: AtomicU64::new(start_bytes),
             start_bytes,
             unused: AtomicU64::new(0),
             released: AtomicU64::new(0),
@@ -154,6 +157,16 @@ impl Durability {
     /// The highest offset that a barrier has found.
     pub(crate) fn answered_bytes(&self) -> u64 {
         self.answered_bytes.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn note_probed(&self, offset: u64) {
+        self.probed_bytes.fetch_max(offset, Ordering::SeqCst);
+    }
+
+    /// The highest offset that a barrier, a probe or the copy of the stream has shown.
+    pub(crate) fn reached_bytes(&self) -> u64 {
+        let covered_bytes = *self.source.read().covered.borrow();
+        covered_bytes.max(self.answered_bytes()).max(self.probed_bytes.load(Ordering::SeqCst))
     }
 
     /// Whether the primary had taken no write and no message when it answered the barrier of this generation.

@@ -1,4 +1,4 @@
-//! A gate that reads the commands of Redis (ADR 0066, ADR 0084, ADR 0106, ADR 0110).
+//! A gate that reads the commands of Redis (ADR 0066, ADR 0084, ADR 0106, ADR 0110, ADR 0122).
 //!
 //! The problem: a relay of bytes cannot tell a read from a write, nor which request a reply belongs to. So it must
 //! send everything to the primary, ask for the offset after the reply, and close each connection in a switch. The idea:

@@ -18,6 +18,7 @@ const REFUSALS_APART: Duration = Duration::from_secs(1);
 pub(crate) struct Primary {
     pub(crate) epoch: Epoch,
     pub(crate) replid: String,
+    pub(crate) run_id: String,
     pub(crate) server: Server,
     pub(crate) is_far: bool,
     pub(crate) durability: Durability,
@@ -44,6 +45,7 @@ impl Primary {
         Primary {
             epoch: route.epoch,
             replid: route.lineage.start.replid.clone(),
+            run_id: route.lineage.run_id.clone(),
             server: route.primary.clone(),
             is_far: route.is_far,
             patience: tracker.patience(),

@@ -85,7 +85,7 @@ impl RequestReader {
             return self.give_up(to);
         }
         // A read in pieces cannot be sent again, and a replica would answer it.
-        let kind = if class.kind == Kind::Write { Kind::Write } else { Kind::Script };
+        let kind = if matches!(class.kind, Kind::Write | Kind::External) { class.kind } else { Kind::Script };
         self.state = State::LongArray(kind);
         to.push_back(piece(std::mem::take(&mut self.begun).into(), kind, Part::Piece));
     }

@@ -22,6 +22,17 @@ pub(crate) struct Request {
     pub(crate) is_probed: bool,
     /// Whether the request was sent under a lease, and so before any write at a later primary.
     pub(crate) is_leased: bool,
+    pub(crate) resend: Resend,
+}
+
+/// Whether a failover may send a write again that has an unknown outcome.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Resend {
+    Never,
+    /// The primary's stream had reached this offset before the write was sent, so the write can only lie behind it.
+    Behind(u64),
+    /// A failover has taken the write back. It may go to the successor of that failover, and to no later primary.
+    Spent,
 }
 
 /// How much of a request its bytes are. A long request passes in pieces, and cannot be sent again.
@@ -72,6 +83,7 @@ impl Request {
             needs_primary: false,
             is_probed: false,
             is_leased: false,
+            resend: Resend::Never,
         }
     }
 
@@ -93,6 +105,11 @@ impl Request {
     pub(crate) fn is_repeatable(&self) -> bool {
         let is_mistaken = Defect::RepeatsPublish.is_on() && self.class.kind == Kind::Publish;
         self.part == Part::Whole && (!self.has_effect() || is_mistaken)
+    }
+
+    /// Whether the request is a write that a successor with the stream up to `fork_bytes` cannot have.
+    pub(crate) fn is_behind(&self, fork_bytes: Option<u64>) -> bool {
+        matches!((self.resend, fork_bytes), (Resend::Behind(known), Some(fork)) if fork <= known)
     }
 
     /// The memory that it takes until its reply has passed.

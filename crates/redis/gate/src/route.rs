@@ -74,6 +74,8 @@ pub struct Route {
     pub lineage: Lineage,
     /// Whether the primary has read the last byte of its predecessor, as after a switchover.
     pub has_all: bool,
+    /// An offset that a member has had in this lineage; 0 if none is known.
+    pub probed_bytes: u64,
     /// The primary.
     pub primary: Server,
     /// Whether the primary is at another site than the gate.

@@ -136,6 +136,7 @@ impl Shared {
             Stage::Open(until) => until.map_or(u64::MAX, |until| until.0),
             Stage::Leaving { .. } | Stage::Closed | Stage::Stalled { .. } | Stage::Opening => 0,
         };
+        primary.durability.note_probed(route.probed_bytes);
         let has_changed = primary.durability.renew(route.tracker.as_ref(), route.holds_replies);
         let was_over = primary.until_us.swap(until_us, Ordering::SeqCst) <= at.0;
         let wanted = route.local_standby.as_ref().zip(self.options.local_reads);

@@ -1,4 +1,4 @@
-//! A failover closes only connections with a write whose outcome is unknown.
+//! A failover closes only connections with a write that the next primary may have.
 
 use crate::client::CLOSED;
 use crate::scene::{ASYNC, FAR, NEAR, Scene, Setup, ask};
@@ -17,7 +17,7 @@ async fn long_readers_subscribers_and_blocked_clients_live_on_and_an_unknown_wri
         let [idle, reader, subscriber, blocked, queueing, writer] = &mut clients[..] else { panic!() };
         blocked.send("BLPOP list 0").await;
         assert!(blocked.is_silent().await);
-        scene.drain().await;
+        scene.write_unseen().await;
         scene.primary.freeze().unwrap();
         reader.send("GET a").await;
         queueing.send("INCR b").await;
@@ -49,7 +49,7 @@ async fn long_a_held_reply_passes_only_if_the_next_primary_has_its_write() {
         saved.send("SET a 1").await;
         assert!(saved.is_silent().await);
         scene.wait_held(5).await;
-        scene.drain().await;
+        scene.write_unseen().await;
         ask(&scene.standby, "REPLICAOF 127.0.0.1 1").await;
         lost.send("SET a 2").await;
         scene.wait_held(10).await;

@@ -9,6 +9,7 @@ mod handles;
 mod held;
 mod memory;
 mod reads;
+mod resend;
 mod same_bytes;
 mod scene;
 mod server_rules;

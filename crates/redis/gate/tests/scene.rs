@@ -107,7 +107,7 @@ pub(crate) struct Scene {
     pub(crate) primary: RedisServer,
     pub(crate) standby: RedisServer,
     pub(crate) tracker: Arc<Tracker>,
-    route: Route,
+    pub(crate) route: Route,
     links: Links,
     _workdir: Workdir,
 }
@@ -193,6 +193,12 @@ impl Scene {
 
     pub(crate) async fn drain(&self) {
         wait_attached(&self.primary, &self.standby).await;
+    }
+
+    /// Gives the standby a write of which the gate knows nothing. A write that follows could be that one.
+    pub(crate) async fn write_unseen(&self) {
+        assert_eq!(ask(&self.primary, "SET unseen 1").await, "OK");
+        self.drain().await;
     }
 
     /// Exchanges the roles. The gate hears of it with the next call of [`Scene::lead`].
@@ -295,6 +301,7 @@ pub(crate) async fn route_to(
         epoch,
         lineage: Lineage { run_id, start, previous: Some(stream.previous_replid) },
         has_all: false,
+        probed_bytes: 0,
         primary: server(links, primary),
         is_far: false,
         standbys: vec![server(links, standby)],

@@ -10,10 +10,14 @@ use primacy_core::report::assess::OrphanFile;
 use primacy_redis::Replay;
 use primacy_runtime::{blocking, spawn};
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, BufWriter};
+use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use tracing::{error, warn};
+
+/// The text of an `ECHO` at the end of a file. No node knows which writes the gates of the others have sent again.
+const RESENT: &str =
+    "Gates may have sent some of these writes again, to the next primary. A replay applies those twice.";
 
 /// Closes the witness of a replaced primary, and saves what only it has.
 pub(super) fn save(group: &Group, session: &WitnessSession, data_dir: &Path) {
@@ -30,8 +34,10 @@ pub(super) fn save(group: &Group, session: &WitnessSession, data_dir: &Path) {
         return;
     }
     let (dir, stem) = (data_dir.join(FOLDER), OrphanFile::stem(&name, &session.member, t.epoch));
+    let note = (group.spec.holds_replies() && group.spec.shard().is_none()).then_some(RESENT);
     let saving = async move {
-        match blocking(move || Replay::of(tail, from_bytes).map(|replay| write(&replay, &dir, &stem))).await {
+        let save = move || Replay::of(tail, from_bytes).map(|replay| write(&replay, note, &dir, &stem));
+        match blocking(save).await {
             Ok(Some(Ok(path))) => warn!(
                 group = %name,
                 file = %path.display(),
@@ -47,7 +53,7 @@ pub(super) fn save(group: &Group, session: &WitnessSession, data_dir: &Path) {
 }
 
 /// Only the owner can read the file. It gets its name when it is whole.
-fn write(replay: &Replay, dir: &Path, stem: &str) -> io::Result<PathBuf> {
+fn write(replay: &Replay, note: Option<&str>, dir: &Path, stem: &str) -> io::Result<PathBuf> {
     let extension = match (replay.lacks_start, replay.has_database()) {
         (true, _) => INCOMPLETE,
         (false, false) => NO_DATABASE,
@@ -58,6 +64,9 @@ fn write(replay: &Replay, dir: &Path, stem: &str) -> io::Result<PathBuf> {
     let file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&unfinished)?;
     let mut out = BufWriter::new(file);
     replay.write_to(&mut out)?;
+    if let Some(note) = note {
+        out.write_all(&primacy_resp::command(&["ECHO", note]))?;
+    }
     out.into_inner()?.sync_all()?;
     fs::rename(unfinished, &path)?;
     File::open(dir)?.sync_all()?;

@@ -20,6 +20,7 @@ mod receive;
 mod recover;
 mod release;
 mod replies;
+mod resend;
 mod send;
 mod shard;
 mod share;

@@ -1,8 +1,8 @@
 //! Takes requests back after a refusal, a lost link or a switch. Closes the connection where that is not safe.
 //!
 //! A request was not sent, was answered, or has an unknown outcome. The gate sends again only a read, or a command that
-//! the server itself refused while no later one has run. An unknown outcome closes the connection. The one exception is a
-//! command that was blocked (ADR 0066).
+//! the server itself refused while no later one has run. An unknown outcome closes the connection. The exceptions are a
+//! command that was blocked (ADR 0066), and a write that the next primary cannot have (`resend.rs`).
 //!
 //! A switch also closes a connection of which the gate could not keep enough:
 //!
@@ -29,6 +29,9 @@ use std::time::Duration;
 const LAST_REPLIES_WITHIN: Duration = Duration::from_secs(3);
 /// The shortest and the longest pause before a refused request is sent again.
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
+
+/// Until the successor is known, its stream may end anywhere.
+const EARLIEST_FORK: Option<u64> = Some(0);
 
 /// What the gate takes a blocking command without a reply for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -59,13 +62,14 @@ impl Connection {
             if self.awaits_only_release() {
                 return;
             }
+            let is_known = self.can_repeat_sent(Blocked::NotRun, None);
             if primary.durability.has_passed(Wait::Answered(generation)) {
                 // The server is well, and has closed this connection: by `CLIENT KILL`, `timeout` or a limit.
-                return self.close(Life::Closing);
+                return if is_known { self.close(Life::Closing) } else { self.cut(Life::Closing) };
             }
             primary.durability.wake_at(Wait::Answered(generation), self.identity.id, &self.turn.waker);
             // The standby may answer the reads meanwhile.
-            if self.replies.held.is_empty() && !self.sent.is_empty() {
+            if is_known && self.replies.held.is_empty() && !self.sent.is_empty() {
                 self.take_back(|_| true);
                 self.leave_link();
             }
@@ -118,13 +122,13 @@ impl Connection {
         self.client.waiting.iter_mut().take(count).for_each(|request| request.needs_primary = true);
     }
 
-    /// Notes that the open link to the primary has ended.
+    /// Notes that the open link to the primary has ended, or a shared one with writes of this client.
     pub(super) fn lose_primary(&mut self) {
         let is_whole = self.is_at_standby() || self.replies.abandon_frame();
         let is_expected = self.awaits_only_release() || self.subscriber.is_drained();
         if (self.client.has_left() && !(is_whole && is_expected)) || self.session.seen.has_quit {
             self.close(Life::Closing);
-        } else if !(is_whole && self.can_move() && self.can_repeat_sent(Blocked::NotRun)) {
+        } else if !(is_whole && self.can_move() && self.can_repeat_sent(Blocked::NotRun, EARLIEST_FORK)) {
             self.cut(Life::Closing);
         } else if let Some(primary) = &self.primary {
             self.links.primary = Upstream::Ended { generation: primary.durability.enlist() };
@@ -145,8 +149,9 @@ impl Connection {
         self.mode == Mode::Paired && !self.links.is_inside_request() && self.session.told.can_move()
     }
 
-    /// Whether the gate may drop all held replies, and send their requests again.
-    fn can_repeat_held(&self) -> bool {
+    /// Whether the gate may drop all held replies, and send their requests again. `fork_bytes` is none unless they go to a
+    /// successor whose copy of the stream ends there.
+    fn can_repeat_held(&self, fork_bytes: Option<u64>) -> bool {
         let held = &self.replies.held;
         let requests = || held.iter().filter_map(|held| held.request.as_ref());
         let is_abandoned = self.client.has_left()
@@ -155,11 +160,13 @@ impl Connection {
         // A push would overtake the reply that announces it.
         let is_reordered =
             requests().count() < held.len() && requests().any(|request| request.class.changes_pushes());
-        held.iter().all(Held::is_repeatable) && !is_abandoned && !is_reordered
+        let is_behind =
+            |held: &Held| held.request.as_ref().is_some_and(|request| request.is_behind(fork_bytes));
+        held.iter().all(|held| held.is_repeatable() || is_behind(held)) && !is_abandoned && !is_reordered
     }
 
-    /// Whether no request without a reply can have had an effect.
-    fn can_repeat_sent(&self, blocked: Blocked) -> bool {
+    /// Whether no request without a reply can have had an effect that lasts.
+    fn can_repeat_sent(&self, blocked: Blocked, fork_bytes: Option<u64>) -> bool {
         let mut is_queued = self.session.seen.is_in_transaction();
         let arrived_before = self.turn.now.before(self.links.answers_within());
         self.sent.iter().filter(|request| request.is_of_client()).enumerate().all(|(at, request)| {
@@ -169,7 +176,9 @@ impl Connection {
                 && request.class.blocks
                 && !request.class.is_opaque
                 && request.sent_last_at <= arrived_before;
-            request.is_repeatable() || (request.part == Part::Whole && (is_queued || was_blocked))
+            request.is_repeatable()
+                || request.is_behind(fork_bytes)
+                || (request.part == Part::Whole && (is_queued || was_blocked))
         })
     }
 
@@ -179,7 +188,7 @@ impl Connection {
         let is_read = self.sent.is_empty() && !self.replies.is_inside_reply();
         let is_switching = refusal != Refusal::Fenced || self.view.closed_since.is_some();
         let is_repeatable =
-            || self.can_repeat_held() && self.mode == Mode::Paired && !self.links.is_inside_request();
+            || self.can_repeat_held(None) && self.mode == Mode::Paired && !self.links.is_inside_request();
         if !(is_read || is_stuck) {
             return;
         }
@@ -194,7 +203,7 @@ impl Connection {
         let can_change_link = self.can_move()
             && !told.is_subscribed
             && !self.replies.is_inside_reply()
-            && self.can_repeat_sent(Blocked::Unknown);
+            && self.can_repeat_sent(Blocked::Unknown, None);
         if is_repeatable() && (!needs_link || can_change_link) {
             let sent_at = self.replies.held.front().and_then(|held| held.request.as_ref()?.sent_at);
             let since = sent_at.into_iter().chain(self.client.stalled_since).min();
@@ -237,13 +246,18 @@ impl Connection {
         };
         let is_whole = self.replies.abandon_frame()
             || self.replies.held.back().is_some_and(|held| held.request.is_some());
+        let fork_bytes = self.fork_bytes(old, handover);
         let can_move = self.life == Life::Open
             && is_whole
             && self.can_move()
-            && self.can_repeat_held()
-            && self.can_repeat_sent(blocked);
+            && !self.has_spent_resend()
+            && self.can_repeat_held(fork_bytes)
+            && self.can_repeat_sent(blocked, fork_bytes);
         if !(can_move && self.move_subscriber(handover)) {
             return self.cut_for_switch();
+        }
+        if fork_bytes.is_some() {
+            self.spend_resends();
         }
         // A message may tell of a write that the next primary lacks.
         self.take_back(|push| push.is_saved(&old.durability, handover));
@@ -288,7 +302,7 @@ impl Connection {
             || (self.replies.is_inside_reply()
                 && self.replies.held.back().is_none_or(|held| held.request.is_none()))
             || self.replies.held.iter().any(|held| held.hold == Hold::Probed && held.needs_proof())
-            || !self.can_repeat_sent(Blocked::Unknown);
+            || !self.can_repeat_sent(Blocked::Unknown, None);
         // Held replies that fill their room keep the gate from reading on.
         let can_read = self.has_reply_room() || !self.released().is_empty();
         is_expected && can_read && !self.turn.has_come(until)

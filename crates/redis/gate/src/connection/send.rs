@@ -1,7 +1,7 @@
 //! Chooses the member for each waiting request, and sends it.
 
 use super::links::LastSent;
-use super::{Connection, Life, Member, Mode};
+use super::{Connection, Life, Member, Mode, resend};
 use crate::blocking;
 use crate::commands::{Class, Kind, Verb};
 use crate::defect::Defect;
@@ -113,7 +113,7 @@ impl Connection {
                 .links
                 .open()
                 .is_some_and(|open| open.restoration.is_empty() && self.turn.has_come(open.resumes_at));
-        let mut reads = [0; ReadReason::ALL.len()];
+        let (mut reads, reached_bytes) = ([0; ReadReason::ALL.len()], self.reached_bytes());
         while let Some(class) =
             self.client.waiting.front().map(|next| next.class).filter(|_| self.life == Life::Open)
         {
@@ -149,7 +149,7 @@ impl Connection {
                 }
                 self.enqueue(Member::Standby, None, request);
             } else {
-                self.send_to_primary(request, probe);
+                self.send_to_primary(request, probe, reached_bytes);
             }
         }
         for (total, count) in self.shared.reads.iter().zip(reads).filter(|(_, count)| *count > 0) {
@@ -275,8 +275,9 @@ impl Connection {
             || self.primary.as_ref().is_some_and(|primary| primary.durability.holds_replies())
     }
 
-    fn send_to_primary(&mut self, mut request: Request, probe: Probe) {
+    fn send_to_primary(&mut self, mut request: Request, probe: Probe, reached_bytes: Option<u64>) {
         let instead = self.adapt(&mut request);
+        resend::note_offset(&mut request, reached_bytes);
         let (class, mut after) = (request.class, self.session.outlook);
         after.note(class);
         let ends_probes = !after.allows_probe() || after.skips_own_changes || request.part == Part::Piece;

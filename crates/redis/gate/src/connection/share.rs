@@ -7,7 +7,7 @@ use super::held::{Cover, Hold, ProbedOffset};
 use super::links::{LastSent, Writes};
 use super::release::judge;
 use super::shard::shared_settings;
-use super::{Connection, Life, Member};
+use super::{Connection, Member};
 use crate::clients::ClientLink;
 use crate::commands::Kind;
 use crate::defect::Defect;
@@ -179,7 +179,7 @@ impl Connection {
                 self.pair_share(&share, replies);
                 self.cover_probed(None);
                 if !self.sent.is_empty() {
-                    self.cut(Life::Closing);
+                    self.lose_primary();
                 }
             }
             BatchEnd::Lost | BatchEnd::Unsent => self.take_back(|_| true),

@@ -53,7 +53,7 @@ pub(super) fn table() -> Commands {
     let info = |(name, is_read_only): (&str, bool)| CommandInfo {
         name: name.to_owned(),
         is_read_only,
-        is_write: !is_read_only,
+        is_write: !is_read_only && name != "client|unblock",
         may_block: matches!(name, "blpop" | "xread"),
         is_of_module: name.contains('.'),
     };

@@ -139,6 +139,7 @@ fn each_defect_of_shared_links_is_found() {
             (Defect::SharesReadsWithWrites, Invariant::PauseSparesReads),
             (Defect::HoldsNoSharedReply, Invariant::AcknowledgedTookEffect),
             (Defect::RepeatsSharedWrites, Invariant::AtMostOnce),
+            (Defect::ResendsLastWrite, Invariant::AtMostOnce),
             (Defect::WaitMissesSharedWrites, Invariant::WaitCountsWrites),
             (Defect::ScriptMissesSharedWrites, Invariant::WaitCountsWrites),
             (Defect::OvertakesSharedWrites, Invariant::NoLateWrite),

@@ -208,14 +208,18 @@ impl Node {
             Phase::Opening => Stage::Opening,
         };
         let start = Position { replid: term.epoch.to_string(), offset_bytes: term.start_bytes };
+        let probed = self.group.member(1 - term.site);
+        let probed_bytes = if probed.epoch == term.epoch { probed.offset() } else { 0 };
+        drop(probed);
         let route = Route {
             epoch: Epoch(term.epoch as u64),
             lineage: Lineage {
-                run_id: term.process.to_string(),
+                run_id: format!("{}/{}", term.site, term.process),
                 start,
                 previous: Some((term.epoch - 1).to_string()),
             },
             has_all: term.has_all,
+            probed_bytes,
             primary: self.servers[term.site].clone(),
             is_far: term.site != self.site,
             local_standby: (1 - term.site == self.site).then(|| standby.clone()),

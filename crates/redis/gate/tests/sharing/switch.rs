@@ -70,14 +70,35 @@ async fn long_each_shared_write_runs_once_through_refusals_and_switchovers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn long_a_failover_repeats_a_shared_read_and_no_shared_write() {
+async fn long_a_shared_write_behind_the_fork_is_sent_again() {
+    for is_killed in [true, false] {
+        eventually("a shared write at a lost primary", async || {
+            let mut scene = Scene::start(always(FAR)).await;
+            let mut writer = scene.sharer("PING").await;
+            scene.drain().await;
+            scene.primary.freeze().unwrap();
+            let was_shared = scene.send_unanswered(&mut writer, "INCR a").await;
+            if is_killed {
+                scene.primary.kill().unwrap();
+                assert!(writer.is_silent().await);
+            }
+            scene.fail_over().await;
+            assert_eq!([writer.reply().await, writer.ask("GET a").await], ["1", "1"]);
+            was_shared
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_a_failover_repeats_a_shared_read_and_no_shared_write_that_the_next_primary_may_have() {
     for is_killed in [true, false] {
         eventually("shared requests at a lost primary", async || {
             let mut scene = Scene::start(always(FAR)).await;
             let mut idle = scene.sharer("PING").await;
             scene.drain().await;
             let (mut reader, mut writer) = (scene.sharer("PING").await, scene.sharer("PING").await);
-            scene.drain().await;
+            scene.write_unseen().await;
             scene.primary.freeze().unwrap();
             let were_shared = [
                 scene.send_unanswered(&mut writer, "INCR a").await,

@@ -98,6 +98,7 @@ impl Gates {
             epoch: primary.epoch,
             lineage: primary.lineage.clone(),
             has_all: has_all(group),
+            probed_bytes: self.probed_bytes(name, primary.epoch),
             primary: server(member),
             is_far: member.site != *site,
             standbys: standbys().map(server).collect(),

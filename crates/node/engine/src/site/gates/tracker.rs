@@ -51,6 +51,8 @@ struct ReplyWait {
     tracker: Arc<ReplyTracker>,
     /// The replication id of the history that the offsets belong to.
     replid: String,
+    /// The highest offset of that history in the answers to this node's probes.
+    probed_bytes: u64,
     /// `None` once the primary is lost. From then on the next primary's history decides which replies are
     /// durable.
     following: Option<Task<()>>,
@@ -188,15 +190,28 @@ impl Gates {
             return None;
         }
         self.note_slots(services, name, at);
-        let (epoch, until) =
+        let (epoch, until, probed_bytes) =
             services.cluster_view.with_own_answers(&services.consensus, name, |group, answers| {
-                let epoch = group.primary.as_ref().filter(|_| group.spec.is_redis())?.epoch;
-                Some((epoch, standby_confirmation::until(group, answers)))
+                let primary = group.primary.as_ref().filter(|_| group.spec.is_redis())?;
+                let statuses = group.spec.members.iter().filter_map(|member| Some(answers(&member.name)?.1));
+                let of_lineage = statuses.filter(|status| status.replid == primary.lineage.start.replid);
+                let probed_bytes = of_lineage.map(|status| status.offset_bytes).max().unwrap_or(0);
+                Some((primary.epoch, standby_confirmation::until(group, answers), probed_bytes))
             })??;
+        if let Some(known) = self.trackers.followed.lock().get_mut(name).filter(|known| known.epoch == epoch)
+        {
+            known.probed_bytes = probed_bytes;
+        }
         let until = until.filter(|_| services.may_rely_on_standbys()).unwrap_or_default();
         self.trackers.confirmed.lock().insert(name.clone(), (epoch, until));
         let lease_ends_soon = services.leases.replies(name, epoch).map(|until| until.before(LOOK_EVERY));
         Some(lease_ends_soon.filter(|soon| *soon > at).unwrap_or(at.after(LOOK_EVERY)))
+    }
+
+    /// An offset that a member has had in the lineage of `epoch`; 0 if this node's probes have found none.
+    pub(super) fn probed_bytes(&self, name: &GroupName, epoch: Epoch) -> u64 {
+        let followed = self.trackers.followed.lock();
+        followed.get(name).filter(|known| known.epoch == epoch).map_or(0, |known| known.probed_bytes)
     }
 
     /// Once another primary has taken over, decides which replies of the old one are durable.
@@ -273,6 +288,7 @@ fn follow(services: &Arc<SiteServices>, group: &Group, trials: Arc<Trials>, at: 
         trials,
         tracker,
         replid: primary.lineage.start.replid.clone(),
+        probed_bytes: 0,
         following: Some(following),
     })
 }
