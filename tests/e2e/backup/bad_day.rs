@@ -24,8 +24,11 @@ async fn verify_cuts_the_window_and_one_database_comes_back_from_the_new_base() 
     assert!(d.cli(["backup", "verify", GROUP]).await.unwrap().success().is_err());
     b.wait("a second window", |backup| windows(backup).len() == 2 && backup["proven"] == false).await;
     assert!(harness::ok(d, &format!("backup list {GROUP}")).await.contains("is damaged"));
+    // Any listing tries the object again, so the finding may end as soon as the file is whole.
+    let try_again = remedy::command(d, "backup_damaged").await;
     fs::write(file, intact).unwrap();
-    remedy::follow(d, "backup_damaged").await;
+    remedy::run_as_printed(d, &try_again).await.success().unwrap();
+    remedy::gone(d, "backup_damaged").await;
     b.wait("one window", |backup| windows(backup).len() == 1 && backup["proven"] == true).await;
     remedy::gone(d, "backup_gap").await;
 
