@@ -7,6 +7,7 @@ use crate::common::{
 };
 use crate::equal::the_way_back;
 use crate::findings::finding;
+use anyhow::Context;
 use futures::future::join_all;
 use primacy_base::Execution;
 use primacy_kafka_mirror::{
@@ -358,7 +359,9 @@ async fn change_refused_setting(pair: &Pair) {
     until(&mirror, "the setting is refused", is_told).await;
     set_on_topic(&pair.a, topic, setting, "50000").await;
     until(&mirror, "the setting is accepted", |s| !is_told(s)).await;
-    assert_eq!(topic_settings(&pair.b, topic).await[setting], "50000");
+    // The controller confirms a setting before the broker has read it from the metadata log.
+    let shown = async || topic_settings(&pair.b, topic).await.remove(setting).context("not shown yet");
+    assert_eq!(wait_for("the setting at the standby", DEADLINE, shown).await.unwrap(), "50000");
 }
 
 /// The standby's topic has more partitions than the source's. The status says so until it is copied anew.
