@@ -311,7 +311,7 @@ fn would_follow_next(
     let is_fit = view.answer(name, &link.member, now).is_some_and(|(_, status)| {
         status.condition.obstacle.is_none() && (is_watched || !status.condition.syncing)
     });
-    reaches
+    (member == next || reaches)
         && is_reached
         && has_nodes
         && (follows
