@@ -12,10 +12,10 @@ pub(crate) const WHOLE: ClusterSimulator = ClusterSimulator { defect: None, whol
 const FEW_SEEDS: u64 = 2;
 pub(crate) const SEEDS_OF_AN_INCIDENT: Range<u64> = 0..2;
 /// The seeds whose faults are no staged incident.
-const SEEDS_THAT_ONCE_FAILED: [u64; 29] = [
+const SEEDS_THAT_ONCE_FAILED: [u64; 30] = [
     80136, 80281, 100_094, 100_633, 100_644, 100_736, 100_814, 101_052, 101_557, 101_836, 101_907, 101_971,
     102_027, 200_113, 200_436, 202_515, 202_897, 300_408, 300_495, 300_585, 301_258, 301_468, 301_767,
-    302_106, 302_934, 303_129, 303_294, 303_778, 400_486,
+    302_106, 302_934, 303_129, 303_294, 303_778, 400_486, 500_016,
 ];
 
 #[test]

@@ -20,6 +20,10 @@ const HELP_EVERY: Duration = Duration::from_secs(6);
 pub(in crate::whole) async fn check(scene: &Scene) {
     scene.faults.end(|_| true);
     sleep(LOOK_EVERY).await;
+    // A fault may have begun in the very moment in which the others ended.
+    if scene.faults.end(|_| true) {
+        sleep(LOOK_EVERY).await;
+    }
     scene.cluster.calm_down();
     scene.servers.start_all(&scene.cluster);
     let healthy = async {
