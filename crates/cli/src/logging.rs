@@ -1,11 +1,11 @@
-//! Logging of the operator's commands: to standard error, and only as much as `-v` asks for.
+//! Logging of the operator's commands: to standard error, their own warnings, and as much more as `-v` asks for.
 
 use tracing_subscriber::EnvFilter;
 
 /// Installs the subscriber of a client command. `serve` installs the node's own telemetry instead.
 pub(crate) fn install(verbose: u8) {
     let level = match verbose {
-        0 => "off,primacy_testbed=warn",
+        0 => "off,primacy_cli=warn,primacy_backup_restore=warn,primacy_testbed=warn",
         1 => "primacy=info,primacy_client=info",
         2 => "primacy=debug,primacy_client=debug,primacy_testbed=debug,info",
         _ => "trace",
