@@ -178,7 +178,8 @@ impl View {
             changed_at: None,
             received_at: None,
         });
-        if (&claim.status.slots, &claim.status.moves) != (&status.slots, &status.moves) {
+        let has_changed = (&claim.status.slots, &claim.status.moves) != (&status.slots, &status.moves);
+        if has_changed {
             claim.changed_at = claim.changed_at.max(Some(at));
         }
         if at >= claim.at {
@@ -192,7 +193,24 @@ impl View {
             if claim.status.slots != status.slots {
                 claim.released = claim.released.union(&claim.status.slots).without(&status.slots);
             }
+            let given = has_changed.then(|| {
+                let outgoing = claim.status.moves.iter().filter(|one| one.direction == MoveDirection::Out);
+                let before = outgoing.fold(claim.status.slots.clone(), |all, one| all.union(&one.slots));
+                (before.without(&status.slots), claim.at)
+            });
             (claim.at, claim.status, claim.is_paused) = (at, status, group.paused.is_some());
+            if let Some((slots, owned_at)) = given {
+                self.date_receipt(&shard.cluster, &slots, owned_at);
+            }
+        }
+    }
+
+    /// A new leader has not seen slots arrive at a receiver that has failed since. They did so after the giver's last claim.
+    fn date_receipt(&mut self, cluster: &GroupName, slots: &Slots, owned_at: Moment) {
+        let has_them = |claim: &ShardClaim| !claim.status.slots.common(slots).is_empty();
+        for receiver in self.claims.values_mut().filter(|it| it.cluster == *cluster && has_them(it)) {
+            receiver.changed_at = receiver.changed_at.max(Some(owned_at));
+            receiver.received_at = receiver.received_at.max(Some(owned_at));
         }
     }
 }

@@ -105,7 +105,11 @@ impl World {
             self.truth.unknown_moves =
                 if self.truth.has_lost_answers { moving.clone() } else { moving.without(&known) };
         }
-        if to / SITES != self.setup.receiver || from == to {
+        if to / SITES != self.setup.receiver {
+            return;
+        }
+        let stopped_receiver = self.truth.stopped_receiver.take();
+        if from == to {
             return;
         }
         let lost = self.truth.moved & !self.servers[to].data.keys & !self.truth.lost;
@@ -115,7 +119,7 @@ impl World {
         } else if self.nodes.view.term.0 > 1 && open.is_empty() && moving.without(&claimed).is_empty() {
             // A new leader gets only the last answers, and they came between two slots.
             self.count("no_answer_shows_the_move, exempt");
-        } else if self.truth.stopped_receiver == Some(from) || (lost != 0 && !self.truth.has_stopped_unseen) {
+        } else if stopped_receiver == Some(from) || (lost != 0 && !self.truth.has_stopped_unseen) {
             self.violate(
                 "receiver_needs_consent",
                 format!("m{to} replaces m{from}, and loses the keys {lost:#b}"),
