@@ -81,7 +81,13 @@ pub async fn alone_a_move_outlasts_the_primaries_at_both_ends(options: ShardedOp
     }
     let receiver = site_of(&d, 1).await;
     target.kill().unwrap();
+    own_at_next_start(target, 2);
     set_slot(source, &format!("CLUSTER SETSLOT 2 NODE {target_id}")).await;
+    // Redis 7 marks a slot that its owner no longer claims, and would give it to the dead server on its return.
+    for standby in d.redis.shards[1].group.servers().filter(|server| server.port() != target.port()) {
+        let (_, bus_port): (String, u16) = standby.query("CONFIG GET cluster-port").await.unwrap();
+        source.query::<()>(&format!("CLUSTER MEET 127.0.0.1 {} {bus_port}", standby.port())).await.unwrap();
+    }
     status_when(&d, 1, "the failover to wait", |status| status["blocked"]["code"] == "loss_over_budget")
         .await;
     when_possible(&d, &format!("failover {CLUSTER}-2 --allow-data-loss")).await;
@@ -102,6 +108,18 @@ pub async fn alone_a_move_outlasts_the_primaries_at_both_ends(options: ShardedOp
     for keys in &keys {
         assert_eq!(found(primary(&d, 1).await, keys).await.unwrap(), KEYS);
     }
+}
+
+/// Changes the file of a dead server, as if it had taken the slot in its last moment.
+fn own_at_next_start(server: &RedisServer, slot: u16) {
+    let file = server.dir().join("nodes.conf");
+    let with_slot = |line: &str| {
+        let words = line.split(' ').filter(|word| !word.starts_with(&format!("[{slot}-")));
+        let line = words.collect::<Vec<_>>().join(" ");
+        if line.contains("myself") { format!("{line} {slot}\n") } else { line + "\n" }
+    };
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap().lines().map(with_slot).collect::<String>())
+        .unwrap();
 }
 
 /// `MIGRATE` goes to a port that accepts the connection and never answers, until the test closes it.

@@ -3,11 +3,12 @@
 use crate::rules::scene::{NOW, Scene, WALL, ago};
 use crate::rules::shards::{RESHARD, cluster, slots};
 use primacy_core::decide::plan::{self, StepKind};
+use primacy_core::report::record::{ClusterTimes, Contact, Recorder, Trends};
 use primacy_core::state::findings::FindingKind;
-use primacy_core::view::{BusyReport, ShardStatus, SlotOwner};
+use primacy_core::view::{BusyReport, Facts, ShardStatus, SlotOwner};
 use primacy_core::{
-    ActionKind, BrokenMove, Cause, MoveDirection, MoveMethod, Phase, SlotHandover, SlotMove, SlotRecord,
-    SlotRepair, Slots,
+    ActionKind, BrokenMove, Cause, Draft, MoveDirection, MoveMethod, Phase, Profile, SlotHandover, SlotMove,
+    SlotRecord, SlotRepair, Slots, Timings,
 };
 
 fn moving(slot: u16, direction: MoveDirection, peer_id: &str) -> Vec<SlotMove> {
@@ -112,6 +113,43 @@ fn a_primary_takes_an_unclaimed_slot_of_its_predecessor_and_none_of_a_stranger()
     };
     assert_eq!(repair("north-1"), (Some(ActionKind::RepairSlots(SlotRepair::Take(slots(100..=100)))), false));
     assert_eq!(repair("stranger"), (None, true));
+}
+
+#[test]
+fn the_first_of_two_shards_takes_a_slot_that_both_import_and_none_owns() {
+    let imports =
+        |peer_id| move |status: &mut ShardStatus| status.moves = moving(100, MoveDirection::In, peer_id);
+    let mut scene = cluster(ago(9_000));
+    for at in [ago(2_000), NOW] {
+        scene.reports("east", at, imports("north-2"));
+        scene.in_other_shard(|other| {
+            other.reports("east", at, |status| {
+                imports("north-1")(status);
+                status.slots = slots(101..=16_383);
+            });
+        });
+    }
+    let take = Some(ActionKind::RepairSlots(SlotRepair::Take(slots(100..=100))));
+    assert_eq!(scene.action(), take);
+    scene.in_other_shard(|other| assert_ne!(other.action(), take));
+}
+
+#[test]
+fn the_record_has_an_outage_while_no_shard_serves_a_slot() {
+    let mut scene = cluster(ago(9_000));
+    scene.reports("east", NOW, |_| {});
+    scene.in_other_shard(|other| other.reports("east", ago(2_000), has_given_to("north-1")));
+    scene.other_primary_reports(has_given_to("north-1"));
+    let (state, mut recorder) = (scene.state(), Recorder::new(|_| None));
+    let times =
+        ClusterTimes { timings: Timings::of(Profile::Lan), site: "north".parse().unwrap(), delays: vec![] };
+    let outages = [ago(1_000), NOW].map(|now| {
+        let facts = Facts { state: &state, view: &scene.view, now, wall: WALL };
+        let mut draft = Draft::new(&state.admin.journal, WALL);
+        recorder.record(&facts, &times, &mut Contact::default(), &mut Trends::new(), &mut draft);
+        draft.progress.outages().iter().map(|(name, it)| format!("{name}: {}", it.detail)).collect::<String>()
+    });
+    assert_eq!(outages, ["", "shop-1: clients cannot reach some keys of slot 100"]);
 }
 
 #[test]

@@ -113,14 +113,28 @@ pub(crate) fn unclaimed_slots(group: &Group, view: &View, known: &Slots) -> Slot
     named.union(&imported).without(&of_others)
 }
 
+/// The slots without an owner that the shard imports. Of several shards that import one, the first gets it.
+pub(super) fn imported_without_owner(group: &Group, view: &View, own: &ShardClaim) -> Slots {
+    let has_strangers = !Tables::read(group, view).foreign.is_empty();
+    other_claims(group, view).fold(own.status.imported(), |left, (name, other)| {
+        if has_strangers || !other.is_serving(name, view) {
+            return Slots::default();
+        }
+        let left = left.without(&other.status.slots);
+        if *name < group.spec.name { left.without(&other.status.imported()) } else { left }
+    })
+}
+
 /// Whether the shard was seen to give slots away, and not to receive any.
 fn only_gives(group: &Group, view: &View) -> bool {
     let is_outgoing = |direction, method, peer_id: &str| {
         (direction, method) == (MoveDirection::Out, MoveMethod::Keys)
             && shard_of(group, view, peer_id).is_some()
     };
+    let mut recorded = remembered(group, view).into_iter().flat_map(|record| &record.moves);
     view.claims.get(&group.spec.name).is_some_and(|own| {
         !own.receives()
+            && recorded.all(|one| one.direction == MoveDirection::Out)
             && moves(group, view)
                 .iter()
                 .all(|one| is_outgoing(one.direction, one.reported.method, one.peer_id))

@@ -4,7 +4,7 @@
 //! a move open at one end, or a slot with a server that is gone. The idea: a move is open at both ends or at neither, and
 //! only its receiver repairs it.
 
-use super::handover::unclaimed_slots;
+use super::handover::{imported_without_owner, unclaimed_slots};
 use super::resharding::SETTLES_AFTER;
 use crate::view::claims::{other_claims, shard_of};
 use crate::view::{ShardClaim, View};
@@ -31,7 +31,11 @@ fn slots_to_take(group: &Group, view: &View) -> Option<Slots> {
     let unclaimed = unclaimed_slots(group, view, &Slots::default()).without(&own.status.slots);
     // Another successor may be about to show that it has keys of such a slot.
     let is_settled = other_claims(group, view).all(|(_, other)| other.unchanged_for() >= SETTLES_AFTER);
-    let slots = if is_settled { unclaimed } else { unclaimed.common(&own.status.imported()) };
+    let slots = if is_settled {
+        unclaimed.union(&imported_without_owner(group, view, own))
+    } else {
+        unclaimed.common(&own.status.imported())
+    };
     (!slots.is_empty() && (is_settled || group.transition.is_some())).then_some(slots)
 }
 

@@ -35,6 +35,7 @@ pub use cluster::{Assessment, assess, cluster_findings, without_forecasts};
 pub use group::GroupAssessment;
 pub use orphans::{OrphanFile, OrphanFileState};
 pub use restarts::boot_fence;
+pub(crate) use shard::unserved_by_shard;
 pub use shard::{MovingSlots, ShardAssessment};
 pub use site_loss::{SiteEffect, SiteLoss};
 pub use surroundings::{AddressProof, GateObstacle, HookFailure, LogFault, NodeFacts, Source, Surroundings};

@@ -4,7 +4,8 @@ use super::differences::member_host;
 use crate::decide::shards::{self, ReportedMove};
 use crate::state::findings::{Finding, FindingKind, Remedy};
 use crate::view::{Facts, ReplicationLogin, ShardClaim, ShardStatus};
-use crate::{Group, GroupName, MemberSpec, MoveDirection, MoveMethod, Slots, Transition};
+use crate::{CollectOrdered, Group, GroupName, MemberSpec, MoveDirection, MoveMethod, Slots, Transition};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A slot that stays open for this long has probably lost the client that moved it.
@@ -48,14 +49,11 @@ pub(super) fn assess(facts: &Facts<'_>, group: &Group) -> (Option<ShardAssessmen
             .map(|peer| peer.spec.name.clone()),
     };
     let (unserved, unmanaged) = unclaimed(facts, cluster);
-    let of_all = |of: fn(&Facts<'_>, &Group) -> Slots| {
-        state.shards_of(cluster).fold(Slots::default(), |all, shard| all.union(&of(facts, shard)))
-    };
-    let broken = of_all(broken_slots);
+    let broken = in_all_shards(facts, cluster, broken_slots);
     let assessment = ShardAssessment {
         slots: view.claims.get(&group.spec.name).map(|claim| shards::slots_left(group, view, claim)),
         moves: moves.iter().map(moving).collect(),
-        unserved: unserved.union(&broken).union(&of_all(stranded_slots)),
+        unserved: unserved.union(&broken).union(&in_all_shards(facts, cluster, stranded_slots)),
         unmanaged,
     };
     let mut findings = slot_coverage_findings(facts, cluster, &assessment);
@@ -66,6 +64,35 @@ pub(super) fn assess(facts: &Facts<'_>, group: &Group) -> (Option<ShardAssessmen
     findings.extend(stranded_slots_finding(facts, cluster, group));
     findings.extend(open_takeover_finding(facts, group));
     (Some(assessment), findings)
+}
+
+/// Why clients miss keys, for each shard that has or imports their slots. The first shard stands for all other slots.
+pub(crate) fn unserved_by_shard(facts: &Facts<'_>) -> BTreeMap<GroupName, String> {
+    let Facts { state, view, .. } = *facts;
+    let clusters: BTreeSet<_> = view.claims.values().map(|claim| &claim.cluster).collect_ordered();
+    let mut found = BTreeMap::new();
+    for cluster in clusters {
+        let unserved = [broken_slots, stranded_slots]
+            .into_iter()
+            .fold(unclaimed(facts, cluster).0, |all, of| all.union(&in_all_shards(facts, cluster, of)));
+        if unserved.is_empty() {
+            continue;
+        }
+        let names: Vec<_> = state.shards_of(cluster).map(|shard| &shard.spec.name).collect();
+        let held = |name| view.claims.get(name).map(|it| it.status.slots.union(&it.status.imported()));
+        let mut parts: Vec<_> =
+            names.iter().map(|name| held(*name).unwrap_or_default().common(&unserved)).collect();
+        let unowned = parts.iter().fold(unserved, |rest, part| rest.without(part));
+        parts.iter_mut().take(1).for_each(|first| *first = first.union(&unowned));
+        for (name, part) in names.into_iter().zip(parts).filter(|(_, part)| !part.is_empty()) {
+            found.insert(name.clone(), format!("clients cannot reach some keys of {}", part.words()));
+        }
+    }
+    found
+}
+
+fn in_all_shards(facts: &Facts<'_>, cluster: &GroupName, of: fn(&Facts<'_>, &Group) -> Slots) -> Slots {
+    facts.state.shards_of(cluster).fold(Slots::default(), |all, shard| all.union(&of(facts, shard)))
 }
 
 /// The unserved slots and the unmanaged ones.

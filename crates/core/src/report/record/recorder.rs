@@ -3,7 +3,8 @@
 use super::outlook::{ClusterTimes, Outlook, Trends, above_rpo};
 use super::periods::{self, PresentPeriods};
 use super::{Contact, gate_nodes};
-use crate::decide::writes::{self, Writes};
+use crate::decide::writes::{self, OutageCause, Writes};
+use crate::report::assess::unserved_by_shard;
 use crate::report::canary;
 use crate::report::run::{self, schedule};
 use crate::view::{Facts, retain_in_group};
@@ -142,6 +143,7 @@ impl Recorder {
             self.gap.as_ref().map_or(wall.before(now.since(view.leading_since)), |(gap, _)| gap.start);
         let fresh_gap = self.gap.as_ref().filter(|(gap, _)| wall.since(gap.end) <= 2 * Self::EVERY);
         let unwatched_from = fresh_gap.map(|(gap, _)| gap.start);
+        let mut unserved = unserved_by_shard(facts);
         for (name, group) in &state.groups {
             let memory = self.groups.entry(name.clone()).or_default();
             memory.copy_transitions(state, group, self.decode, draft);
@@ -152,7 +154,8 @@ impl Recorder {
                 add(period(PeriodKind::Managed, (wall, String::new())));
             }
             let is_open = open.contains(&(name.clone(), PeriodKind::Outage));
-            if let Some(outage) = memory.outage(facts, group, is_open, inherited_at, unwatched_from) {
+            let writes = writes_to_all_keys(facts, group, unserved.remove(name));
+            if let Some(outage) = memory.outage(facts, group, writes, is_open, inherited_at, unwatched_from) {
                 let passed_at = memory.passed_at.unwrap_or(inherited_at);
                 add(if is_open {
                     outage
@@ -249,6 +252,7 @@ impl GroupMemory {
         &mut self,
         facts: &Facts<'_>,
         group: &Group,
+        writes: Writes,
         is_open: bool,
         inherited_at: WallTime,
         unwatched_from: Option<WallTime>,
@@ -263,7 +267,7 @@ impl GroupMemory {
         // The gates know when their last reply passed, also where the leader has seen the cause only later.
         let shut_since =
             writes::failing_since(facts, group).map(|since| since.max(opened_at.unwrap_or_default()));
-        let (cause, since, is_certain) = match writes::writes(facts, group) {
+        let (cause, since, is_certain) = match writes {
             Writes::Fail { cause, since, is_certain } if group.transition.is_some() => {
                 (cause, since, is_certain)
             }
@@ -381,6 +385,17 @@ impl GroupMemory {
             return is_open.then(|| (wall, String::new()));
         }
         above.map(|why| (wall.before(LASTS), why.to_string()))
+    }
+}
+
+/// A shard that serves has an outage too while some of its keys are `unserved`.
+fn writes_to_all_keys(facts: &Facts<'_>, group: &Group, unserved: Option<String>) -> Writes {
+    match (writes::writes(facts, group), unserved) {
+        (Writes::Pass, Some(reason)) => {
+            let cause = OutageCause { reason, remedies: vec![], gates_only: false };
+            Writes::Fail { cause, since: None, is_certain: false }
+        }
+        (writes, _) => writes,
     }
 }
 

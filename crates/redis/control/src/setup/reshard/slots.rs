@@ -14,6 +14,8 @@ const OPEN_SLOTS_WITH_KEYS_MAX: usize = 32;
 const OPEN_KEYS_MAX: u64 = 5_000;
 /// Redis has taken up to 18 s to resolve a collision of config epochs.
 const EPOCHS_KNOWN_WITHIN: Duration = Duration::from_mins(1);
+/// The leader first lets the tables rest for two seconds.
+const TAKEN_WITHIN: Duration = Duration::from_secs(30);
 
 impl ShardPrimary {
     /// The first of these slots, and as many of the next ones as may be open with it.
@@ -61,10 +63,19 @@ impl ShardPrimary {
         }
     }
 
-    /// Takes slots that have no owner. The end of an import raises its config epoch, so that all servers believe it.
+    /// Imports slots that have no owner, and waits until the leader has given them to it. On Redis 7 that takes a packet
+    /// on the cluster bus, without which a former owner could make it delete their keys.
     pub async fn claim(&self, slots: &Slots) -> Result<(), ReshardError> {
         self.set_slots(slots, &["IMPORTING", self.any_source()]).await?;
-        self.set_slots(slots, &["NODE", self.id()]).await
+        let deadline = now().after(TAKEN_WITHIN);
+        while !slots.without(&self.present_table().await?.myself.slots).is_empty() {
+            if now() >= deadline {
+                let why = "it does so only while all shards serve and this one is not paused";
+                return Err(self.fault(format!("the leader has not given it {}: {why}", slots.words())));
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+        Ok(())
     }
 
     /// Forgets that these slots move. Their owners stay.
