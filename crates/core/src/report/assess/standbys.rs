@@ -5,8 +5,11 @@ use crate::decide::detect::{self, Health};
 use crate::decide::standby_confirmation;
 use crate::decide::writes::absent;
 use crate::state::findings::{Finding, FindingKind, Remedy};
-use crate::view::Facts;
-use crate::{Group, GroupKind, MemberSpec};
+use crate::view::{Facts, group_entries};
+use crate::{ActionVerb, Group, GroupKind, MemberSpec};
+
+/// The first attempts to attach a member often fail, while it starts or gossip spreads.
+const FAILURES_SHOWN_MIN: u32 = 8;
 
 /// The standbys that get what the primary writes now. An endpoint gets nothing, so it only has to answer.
 pub(super) fn following<'a>(
@@ -104,7 +107,12 @@ fn unready(
         None if following.contains(&standby) => return None,
         None => format!("{name} does not follow the primary"),
     };
-    Some(Finding::new(FindingKind::StandbyUnready, detail))
+    let refusals = group_entries(&view.failures, &group.spec.name).filter(|(key, failure)| {
+        (&key.member, key.verb) == (name, ActionVerb::Follow) && failure.count >= FAILURES_SHOWN_MIN
+    });
+    let remedies = refusals
+        .map(|(_, failure)| Remedy::repair(format!("mend what the leader meets: {}", failure.message)));
+    Some(Finding::new(FindingKind::StandbyUnready, detail).remedies(remedies))
 }
 
 fn names(found: &[Finding], kinds: &[FindingKind], member: &MemberSpec) -> bool {

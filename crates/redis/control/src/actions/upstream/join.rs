@@ -8,11 +8,12 @@
 use super::gossip::{self, NODES};
 use super::login::{self, ROLE};
 use super::takeover::{self, LEAP, own_number};
-use crate::actions::settings::{Answers, Commands};
+use crate::actions::settings::{Answers, Commands, MIN_REPLICAS};
 use crate::actions::{Attempt, Fault, applications};
 use crate::link::cluster::bus::NO_PORT;
 use crate::link::cluster::{ClusterNode, Topology};
 use crate::link::info::Replication;
+use crate::link::reply;
 use futures::future::join;
 use primacy_core::{Address, MemberSpec, Slots};
 use primacy_runtime::{now, sleep};
@@ -51,7 +52,7 @@ pub(super) async fn introduce(
     })?;
     let at_primary = Attempt { link: attempt.links.link(group, &member.name, address), ..*attempt };
     let mut look = Commands::default();
-    look.shut().add(&NODES).add(&[ROLE]).info("replication");
+    look.shut().add(&NODES).add(&[ROLE]).info("replication").info("keyspace");
     applications::ask(&mut look);
     let mut meet_at = now();
     loop {
@@ -63,6 +64,10 @@ pub(super) async fn introduce(
         found.all_accepted("CONFIG SET")?;
         let own = gossip::topology(&found)?;
         let is_ready = is_ready(&own, &primary.topology);
+        if is_ready && own.myself.is_primary && has_keys(&found) && !primary.topology.myself.slots.is_empty()
+        {
+            delete_imported_keys(attempt).await?;
+        }
         if is_ready && is_emptied(attempt, &own, &found.replication()?, &primary) {
             discard_history(attempt, &primary).await?;
             meet_at = now();
@@ -130,6 +135,20 @@ fn is_emptied(attempt: &Attempt<'_>, own: &Topology, history: &Replication, prim
         || own.upstream().is_some_and(|node| !node.slots.is_empty() && !is_member(&node.id));
     let continued = [Some(&primary.replication.replid), primary.replication.replid2.as_ref()];
     is_astray && !successor.slots.is_empty() && continued.contains(&Some(&history.replid))
+}
+
+fn has_keys(found: &Answers) -> bool {
+    let databases = reply::text(found.raw("INFO keyspace")).unwrap_or_default();
+    primacy_resp::info::fields(databases).next().is_some()
+}
+
+/// A former primary that has lost its slots keeps the keys of those that it imported, and a primary with keys refuses to
+/// become a replica. No other command runs between those of one write, so no client meets the open fence.
+async fn delete_imported_keys(attempt: &Attempt<'_>) -> Result<(), Fault> {
+    let mut flush = Commands::default();
+    flush.set(MIN_REPLICAS, "0").add(&["FLUSHALL", "ASYNC"]).shut();
+    let session = attempt.session().await?;
+    flush.answers(attempt.act(&session, flush.pipeline()).await?).all_accepted("")
 }
 
 /// Leaves a server empty, with a new replication id and no other server in its table. A primary with keys refuses that.

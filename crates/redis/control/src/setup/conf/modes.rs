@@ -29,7 +29,7 @@ impl ModeLines {
             },
             Mode::Cluster => ModeLines {
                 add_role: start_in_cluster,
-                further_rights: " +cluster",
+                further_rights: " +cluster +flushall",
                 replication_users: "off",
                 login_comment: "No server has this user. Primacy adds the primary's name, and switches the user on there.",
                 denied_before_7: None,
