@@ -3,6 +3,7 @@
 use super::adoption::says;
 use super::{CLUSTER, id, load_with, primary, reckon, refused, site_of, status_when};
 use crate::harness::{PATIENCE, eventually};
+use crate::remedy;
 use anyhow::ensure;
 use primacy_testbed::{
     LoadOptions, RedisAddress, RedisCluster, RedisServer, ShardedDeployment, ShardedLoad, ShardedOptions,
@@ -52,10 +53,14 @@ async fn a_half_moved_slot_arrives_while_a_standby_is_down(d: &mut ShardedDeploy
 
     let planned = format!("would move slot 1 from {CLUSTER}-1 to {CLUSTER}-2, through the gate");
     says(&when_serving(d, "--dry-run").await, &planned);
-    let text = conflict(d).await;
-    says(&text, &format!("\"{}\"; clients read those of {CLUSTER}-1", keys[KEYS - 1]));
-    when_serving(d, "--replace").await;
+    when_serving(d, "").await;
     has_all(receiver, &keys).await;
+    let files = std::fs::read_dir(d.cluster.dir()).unwrap().map(|entry| entry.unwrap().path());
+    let saved = files.filter(|file| file.extension().is_some_and(|it| it == "resp"));
+    let saved: Vec<u8> = saved.flat_map(|file| std::fs::read(file).unwrap()).collect();
+    for word in ["RESTORE", &keys[KEYS - 1], "stale"] {
+        says(&String::from_utf8_lossy(&saved), word);
+    }
     d.redis.shards[1].at_mut("west").unwrap().restart().await.unwrap();
     d.wait_settled(PATIENCE).await.unwrap();
 }
@@ -161,8 +166,7 @@ fn reshard(d: &ShardedDeployment, options: &str) -> String {
 async fn when_serving(d: &ShardedDeployment, options: &str) -> String {
     let words = reshard(d, options);
     let run = async || {
-        let output = d.cli(words.split(' ')).await?;
-        eprintln!("$ {}\n{}{}", output.command, output.stdout, output.stderr);
+        let output = remedy::run_with(&d.cluster.cli(), d.cluster.dir(), &format!("primacy {words}")).await;
         Ok(output.success()?.stdout)
     };
     wait_for(&words, 3 * PATIENCE, run).await.unwrap()

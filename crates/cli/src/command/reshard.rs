@@ -58,7 +58,7 @@ pub(crate) struct ReshardArgs {
     #[arg(long, value_name = "SHARD")]
     drain: Option<GroupName>,
 
-    /// Where two shards have different values for a key, keep the one that clients read now
+    /// Where two shards have different values for a key, keep the one that clients read now, and do not save the other
     #[arg(long)]
     replace: bool,
 
@@ -101,15 +101,29 @@ struct Resharding<'a> {
     /// None on a host without a node.
     node: Option<NodeConfig>,
     password: String,
+    /// The file for the values that no client could read, and that a move replaces.
+    hidden_values: PathBuf,
 }
 
 pub(crate) async fn run(args: &ReshardArgs, ask: &Ask) -> Result<(), Failure> {
-    let resharding = Resharding { args, ask, node: args.node_config()?, password: args.password()? };
+    let began_s = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    let hidden_values = PathBuf::from(format!("{}-replaced-{began_s}.resp", args.cluster));
+    let resharding =
+        Resharding { args, ask, node: args.node_config()?, password: args.password()?, hidden_values };
     if args.dry_run.is_set {
         return resharding.foresee().await;
     }
     let mut changes = Vec::new();
-    match resharding.finish(&mut changes).await {
+    let finished = resharding.finish(&mut changes).await;
+    if resharding.hidden_values.exists() {
+        let file = resharding.hidden_values.display();
+        let line = format!(
+            "some keys had a second value at the receiver, which no client could read; {file} has those for `redis-cli --pipe` into a spare server"
+        );
+        shards::say(ask, &line)?;
+        changes.push(line);
+    }
+    match finished {
         Ok(()) if ask.screen.json() => ChangedReport { changes, token: None }.show(ask.screen),
         Ok(()) if changes.is_empty() => shards::say(ask, "nothing to do: all slots and keys are in place"),
         Ok(()) => shards::say(ask, "done: all slots and keys are in place"),

@@ -111,13 +111,17 @@ impl Resharding<'_> {
         Ok(())
     }
 
-    fn transfer<'a>(&self, survey: &Survey, [from, to]: [&'a Shard; 2]) -> Result<Transfer<'a>, Failure> {
+    fn transfer<'a>(&'a self, survey: &Survey, [from, to]: [&'a Shard; 2]) -> Result<Transfer<'a>, Failure> {
         Ok(Transfer {
             from: &from.primary,
             to: &to.primary,
             target: self.route(survey, from, to)?.target,
             timeout: self.args.migrate_timeout,
-            on_conflict: if self.args.replace { OnConflict::KeepVisible } else { OnConflict::Stop },
+            on_conflict: if self.args.replace {
+                OnConflict::KeepVisible
+            } else {
+                OnConflict::SaveHidden(&self.hidden_values)
+            },
         })
     }
 

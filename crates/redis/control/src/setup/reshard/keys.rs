@@ -9,6 +9,10 @@ use crate::link::reply;
 use primacy_core::{Address, Slots};
 use primacy_runtime::{now, sleep};
 use redis::{Cmd, Pipeline, Value, cmd};
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
 use std::time::Duration;
 
 const LISTED_KEYS_MAX: usize = 2_000;
@@ -21,9 +25,10 @@ type Key = Vec<u8>;
 
 /// What happens to a key that has different values at two shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OnConflict {
-    /// Both values stay, and the transfer fails.
-    Stop,
+pub enum OnConflict<'a> {
+    /// In an open move the value that clients read stays, and a command that restores the other is appended to this file.
+    /// A stranded key keeps both values, and the transfer fails: its hidden value may be the one that clients miss.
+    SaveHidden(&'a Path),
     /// The value at the owner of the slot stays, which is the one that clients read.
     KeepVisible,
 }
@@ -40,7 +45,7 @@ pub struct Transfer<'a> {
     /// How long `MIGRATE` waits for each answer of its target.
     pub timeout: Duration,
     /// What happens to a key that both have, with different values.
-    pub on_conflict: OnConflict,
+    pub on_conflict: OnConflict<'a>,
 }
 
 /// Where keys are at the sender.
@@ -140,8 +145,9 @@ impl Transfer<'_> {
         for (key, (own, other)) in keys.iter().zip(&types) {
             let [own, other] = [own, other].map(|answer| reply::text(answer).filter(|kind| *kind != "none"));
             let (Some(kind), Some(other)) = (own, other) else { continue };
-            if self.on_conflict == OnConflict::Stop
+            if let OnConflict::SaveHidden(file) = self.on_conflict
                 && (kind != other || self.differs(place, key, kind).await?)
+                && (place.foreign_slot.is_some() || !self.save_hidden(place, key, file).await?)
             {
                 different.push(format!("\"{}\"", key.escape_ascii()));
             } else {
@@ -167,6 +173,24 @@ impl Transfer<'_> {
             return self.from.check(&self.ask_sender(place, deletions).await?);
         }
         self.migrate(place, &doubles, &["REPLACE"]).await?.map_or(Ok(()), |line| Err(self.failure(&line)))
+    }
+
+    /// Appends the receiver's value of a key to a file. Returns false if that file cannot be written.
+    async fn save_hidden(&self, place: Place, key: &Key, file: &Path) -> Result<bool, ReshardError> {
+        let questions = ["DUMP", "PEXPIRETIME"].map(|name| cmd(name).arg(key).clone());
+        let answers = self.to.ask(&asking(place.database, &questions)).await?;
+        self.to.check(&answers)?;
+        let [Value::BulkString(value), Value::Int(expires_ms)] = &answers_of(answers)[..] else {
+            return Ok(true);
+        };
+        let mut restore = redis::pipe();
+        restore.cmd("SELECT").arg(place.database);
+        restore.cmd("RESTORE").arg(key).arg(expires_ms.max(&0)).arg(value).arg(&["REPLACE", "ABSTTL"]);
+        let opened = OpenOptions::new().create(true).append(true).mode(0o600).open(file);
+        let saved = opened.and_then(|mut file| {
+            file.write_all(&restore.get_packed_pipeline()).and_then(|()| file.sync_data())
+        });
+        Ok(saved.is_ok())
     }
 
     /// Two servers dump equal sets and hashes in different orders, and may encode other types differently.
