@@ -51,7 +51,9 @@ pub async fn shards_do_not_switch_while_a_slot_moves_and_keep_it_afterwards(opti
     }
 }
 
-pub async fn alone_a_move_outlasts_the_primaries_at_both_ends(options: ShardedOptions) {
+pub async fn alone_a_move_outlasts_the_primaries_at_both_ends(mut options: ShardedOptions) {
+    // The former receiver then returns with the keys of the slots that it imported.
+    options.redis.lines.push("appendonly yes".to_owned());
     let mut d = ShardedDeployment::start_serving(options).await.unwrap();
     let keys = [fill(&d, 0).await, fill(&d, 1).await, fill(&d, 2).await];
     move_half(&d, &keys[0]).await;
@@ -108,6 +110,40 @@ pub async fn alone_a_move_outlasts_the_primaries_at_both_ends(options: ShardedOp
     for keys in &keys {
         assert_eq!(found(primary(&d, 1).await, keys).await.unwrap(), KEYS);
     }
+}
+
+/// The receiver's log loses its end, as in a power cut. Only its standbys still have the keys that moved last.
+pub async fn alone_a_restarted_receiver_does_not_replace_its_standbys(mut options: ShardedOptions) {
+    options.redis.lines.push("appendonly yes".to_owned());
+    let mut d = ShardedDeployment::start_serving(options).await.unwrap();
+    let (keys, site) = (fill(&d, 0).await, site_of(&d, 1).await);
+    move_half(&d, &keys).await;
+    let (source, target) = (primary(&d, 0).await, primary(&d, 1).await);
+    let files = std::fs::read_dir(target.dir().join("appendonlydir")).unwrap().map(|it| it.unwrap().path());
+    let log = files.filter(|file| file.to_string_lossy().ends_with("incr.aof")).max().unwrap();
+    let before = std::fs::read(&log).unwrap();
+    migrate(source, target, &keys[KEYS / 2..KEYS - 1]).await;
+    let written = target.replication().await.unwrap().offset_bytes;
+    for standby in d.redis.shards[1].group.servers() {
+        eventually("the keys at a standby", async || {
+            anyhow::ensure!(standby.replication().await?.offset_bytes >= written);
+            Ok(())
+        })
+        .await;
+    }
+    target.kill().unwrap();
+    std::fs::write(&log, before).unwrap();
+    d.redis.shards[1].at_mut(&site).unwrap().restart().await.unwrap();
+
+    let offers_both =
+        |status: &Value| finding(status, "no_writes").is_some_and(|it| it.to_string().contains("--to"));
+    let status = status_when(&d, 1, "the choice between both", offers_both).await;
+    remedy::run_with(&d.cluster.cli(), d.cluster.dir(), command_for(&status, "no_writes").unwrap())
+        .await
+        .success()
+        .unwrap();
+    all_become_readable(&d, &keys).await;
+    status_when(&d, 1, "the former receiver to follow", |status| status["standbys_ready"] == 2).await;
 }
 
 /// Changes the file of a dead server, as if it had taken the slot in its last moment.

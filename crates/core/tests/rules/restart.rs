@@ -3,7 +3,7 @@
 use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, member, reads_to, redis, replica_of};
 use primacy_core::view::{Condition, DataMark, MemberStatus, Persistence};
-use primacy_core::{Block, Cause, Command, Epoch, Loss, MaxLoss, NodeId, Phase};
+use primacy_core::{Block, Cause, Command, Durability, Epoch, Loss, MaxLoss, NodeId, Phase};
 
 const GOES_ON: [&str; 1] = ["start east -> east (death)"];
 
@@ -166,6 +166,24 @@ fn a_standby_that_never_restarted_takes_over_at_once_where_the_loss_is_known() {
     assert_eq!(scene.steps(), ["start east -> north (death)"]);
     scene.answers("east", NOW, restarted(EPOCH, Persistence::EveryWrite));
     assert_eq!(scene.steps(), GOES_ON, "its disk has each write");
+}
+
+#[test]
+fn a_log_does_not_replace_a_standby_that_has_each_write_of_the_gates() {
+    for (durability, goes_on) in [(Durability::Async, true), (Durability::Site, false)] {
+        let mut scene = redis();
+        (scene.group.spec.keys().durability, scene.group.spec.keys().max_loss) =
+            (durability, MaxLoss::Bytes(1));
+        scene.view.witnesses.clear();
+        scene.view.heard.values_mut().for_each(|at| *at = NOW);
+        scene.view.leading_since = ago(60_000);
+        scene.view.last_of_primary.values_mut().for_each(|(at, _)| *at = ago(5_000));
+        for name in ["north", "west"] {
+            scene.answers(name, NOW, |s| s.condition.markable = true);
+        }
+        scene.answers("east", NOW, restarted(EPOCH, Persistence::Log));
+        assert_eq!(scene.steps() == GOES_ON, goes_on, "{:?}", scene.steps());
+    }
 }
 
 #[test]

@@ -34,7 +34,7 @@ pub(crate) use forecast::{Fault, death_shows_after, failover_after};
 pub(crate) use gate_loss::gates_lose_nothing;
 pub(crate) use home::{HomeFault, home_fault};
 pub use loss::residue;
-pub(crate) use loss::{estimate, last_turn_time, was_lost_at_once};
+pub(crate) use loss::{estimate, last_turn_time, may_outdo_log, was_lost_at_once};
 pub use readiness::why_unready;
 pub(crate) use rescue::can_serve_tail;
 pub use rescue::{

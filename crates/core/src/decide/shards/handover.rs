@@ -126,7 +126,7 @@ pub(super) fn imported_without_owner(group: &Group, view: &View, own: &ShardClai
 }
 
 /// Whether the shard was seen to give slots away, and not to receive any.
-fn only_gives(group: &Group, view: &View) -> bool {
+pub(crate) fn only_gives(group: &Group, view: &View) -> bool {
     let is_outgoing = |direction, method, peer_id: &str| {
         (direction, method) == (MoveDirection::Out, MoveMethod::Keys)
             && shard_of(group, view, peer_id).is_some()

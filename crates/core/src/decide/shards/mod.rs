@@ -18,7 +18,9 @@ pub(crate) use gossip::{
     has_left_lineage, has_login_at_source, has_own_stream, is_cluster_down, may_have_standbys, open_takeover,
     was_emptied,
 };
-pub(crate) use handover::{handover, is_loss_unknown, is_loss_unknown_with_site, record, unheard_shard};
+pub(crate) use handover::{
+    handover, is_loss_unknown, is_loss_unknown_with_site, only_gives, record, unheard_shard,
+};
 pub(crate) use promotion::{slots_to_claim, why_barred, why_unfit, wrong_claim};
 pub(crate) use repair::{broken_moves, repair};
 pub(crate) use resharding::{

@@ -159,9 +159,12 @@ fn waits_for_receiver(
         .chain(receiver.history.back())
         .find(|t| t.slots.is_some() && since.is_some_and(|since| t.started_at >= since));
     let target = target.and_then(|t| t.from.as_ref()).unwrap_or(&receiver.primary.as_ref()?.member);
-    let reason = format!("{primary} waits in MIGRATE for {} of {name}", receiver.spec.locate(target));
+    let reason = format!(
+        "{primary} answers no client, and probably waits in MIGRATE for {} of {name}",
+        receiver.spec.locate(target)
+    );
     let remedy = Remedy::repair(
-        "wait until the keys have moved or MIGRATE gives up, which takes a minute with redis-cli",
+        "wait until the keys have moved or MIGRATE gives up, which takes a minute with redis-cli; if it is frozen instead, its failover starts after 70 s",
     );
     Some(Writes::fail(reason, vec![remedy], since, Certainty::Suspected))
 }

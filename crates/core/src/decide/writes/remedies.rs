@@ -6,9 +6,10 @@ use super::absent;
 use crate::decide::check::host_off::{self, WayOut};
 use crate::decide::check::{self, Request};
 use crate::decide::detect::{self, Health};
+use crate::decide::shards;
 use crate::state::findings::Remedy;
-use crate::view::{ConnectFailure, Facts, Reach};
-use crate::{BlockReason, Cause, Group, Hindrance, MemberName, WriteObstacle};
+use crate::view::{ConnectFailure, Facts, Persistence, Reach};
+use crate::{BlockReason, Cause, Group, GroupName, Hindrance, MemberName, WriteObstacle};
 use std::cmp::Reverse;
 
 const ALLOW_LOSS: &str = " --allow-data-loss";
@@ -23,13 +24,7 @@ pub fn block_remedies(facts: &Facts<'_>, group: &Group, reason: &BlockReason) ->
             return hindrance_remedies(facts, group, member, *hindrance);
         }
         BlockReason::FenceUnproven { member } => (unfenced(facts, group, member), host_is_off(facts, group)),
-        BlockReason::LossOverBudget { .. } => {
-            // The estimate of a transition that waits for consent may be above that of the checks.
-            let accept = Remedy::run("accept the loss", format!("failover {name}{ALLOW_LOSS}"));
-            let is_possible = loss_flag(facts, group, None).is_some();
-            let commands = if is_possible { vec![accept] } else { failovers(facts, group) };
-            (format!("bring the old primary back{}", on_primary()), commands)
-        }
+        BlockReason::LossOverBudget { .. } => return over_budget(facts, group),
         BlockReason::ClusterDown { member, is_reset: true, .. } => after_reset(facts, group, member),
         BlockReason::ManualFailover { member } | BlockReason::ClusterDown { member, .. } => {
             (format!("bring {member} back{}", on_host(group, member)), failovers(facts, group))
@@ -60,6 +55,45 @@ pub fn block_remedies(facts: &Facts<'_>, group: &Group, reason: &BlockReason) ->
         }
     };
     [Remedy::Repair(repair)].into_iter().chain(commands).collect()
+}
+
+/// The return of the old primary is named only where it ends the block.
+fn over_budget(facts: &Facts<'_>, group: &Group) -> Vec<Remedy> {
+    let (Facts { state, view, now, .. }, name) = (*facts, &group.spec.name);
+    let Some(old) = group.primary.as_ref().map(|primary| &primary.member) else {
+        return failovers(facts, group);
+    };
+    let accept = |purpose: &str, of: &Group| {
+        // The estimate of a transition that waits for consent may be above that of the checks.
+        loss_flag(facts, of, None)
+            .map(|_| Remedy::run(purpose, format!("failover {}{ALLOW_LOSS}", of.spec.name)))
+    };
+    // The successor of a giver learns from the receiver which slots are open.
+    let receiver = shards::awaited_receiver(group, view).filter(|_| shards::only_gives(group, view));
+    let receiver = receiver.and_then(|it| state.groups.get(it)).filter(|it| it.outage_block().is_some());
+    let first =
+        receiver.and_then(|it| accept("fail over the receiver of its slots, which this shard waits for", it));
+    let commands = first.or_else(|| accept("accept the loss", group));
+    let commands = commands.map_or_else(|| failovers(facts, group), |command| vec![command]);
+    let syncs_each_write = || {
+        view.last_of_primary(group)
+            .is_some_and(|(_, last)| last.condition.persistence == Persistence::EveryWrite)
+    };
+    match detect::verdict(group, old, view, now).health {
+        Health::Restarted => {
+            let keep = keep_only(facts, group, old).filter(|keep| !commands.contains(keep));
+            commands.iter().cloned().chain(keep.filter(|_| keys(facts, name, old) > 0)).collect()
+        }
+        Health::Dead
+            if !commands.is_empty() && !syncs_each_write() && detect::may_outdo_log(group, view, now) =>
+        {
+            commands
+        }
+        _ => {
+            let repair = Remedy::Repair(format!("bring the old primary back{}", on_host(group, old)));
+            [repair].into_iter().chain(commands).collect()
+        }
+    }
 }
 
 /// What lets a failover go on: the leader gets to a member that only other nodes reach, or the missing members come back.
@@ -119,17 +153,22 @@ pub(super) fn failovers(facts: &Facts<'_>, group: &Group) -> Vec<Remedy> {
         let purpose = if flag.is_empty() { "fail over" } else { "accept the loss" };
         return vec![Remedy::run(purpose, format!("failover {name}{flag}"))];
     }
-    let keys = |member: &MemberName| facts.view.freshest(name, member).map_or(0, |(_, status)| status.keys);
     let mut members: Vec<&MemberName> = group.spec.members.iter().map(|member| &member.name).collect();
-    members.sort_by_key(|member| Reverse(keys(member)));
-    let named = members.into_iter().filter_map(|to| {
-        let flag = loss_flag(facts, group, Some(to))?;
-        let size = if group.spec.is_redis() { format!(" (keys: {})", keys(to)) } else { String::new() };
-        let purpose = format!("keep only what {to} holds{size}");
-        Some(Remedy::run(purpose, format!("failover {name} --to {to}{flag}")))
-    });
-    let named: Vec<Remedy> = named.collect();
+    members.sort_by_key(|member| Reverse(keys(facts, name, member)));
+    let named: Vec<Remedy> = members.into_iter().filter_map(|to| keep_only(facts, group, to)).collect();
     if named.is_empty() { host_is_off(facts, group) } else { named }
+}
+
+/// The failover to one member with what it holds, if that would be accepted.
+fn keep_only(facts: &Facts<'_>, group: &Group, to: &MemberName) -> Option<Remedy> {
+    let (name, flag) = (&group.spec.name, loss_flag(facts, group, Some(to))?);
+    let size =
+        if group.spec.is_redis() { format!(" (keys: {})", keys(facts, name, to)) } else { String::new() };
+    Some(Remedy::run(format!("keep only what {to} holds{size}"), format!("failover {name} --to {to}{flag}")))
+}
+
+fn keys(facts: &Facts<'_>, group: &GroupName, member: &MemberName) -> u64 {
+    facts.view.freshest(group, member).map_or(0, |(_, status)| status.keys)
 }
 
 /// What a failover needs for its loss; none if it is refused either way.

@@ -12,7 +12,8 @@
 //!
 //! Step 3 waits until every member that may hold newer data has loaded it. Data that no member holds is then lost
 //! in any case. That loss is reported, and it blocks only a group that may lose nothing. An empty server
-//! never replaces one that has data.
+//! never replaces one that has data. The old primary does not stay if a standby may have acknowledged writes that its
+//! disk has lost: an operator chooses then.
 //!
 //! The servers may have stopped in a transition. A committed promotion stands, because its primary may have been opened
 //! without a commit. But the disks may then hold only what was written before it.
@@ -54,6 +55,7 @@ pub(super) fn steps(c: &Context<'_>, failover: Vec<Step>) -> Vec<Step> {
     };
     let by_hand =
         matches!(blocked_by, Some(BlockReason::ManualFailover { .. } | BlockReason::FenceUnproven { .. }));
+    let is_over_budget = matches!(blocked_by, Some(BlockReason::LossOverBudget { .. }));
     if verdict.health != Health::Restarted || by_hand {
         return failover;
     }
@@ -74,6 +76,10 @@ pub(super) fn steps(c: &Context<'_>, failover: Vec<Step>) -> Vec<Step> {
     match newest(c, primary, &members) {
         Ok(best) if best.is_primary && best.holds_each_write(c, primary) => {
             begin(c, primary, &verdict, best, Estimate::NOTHING)
+        }
+        // Either one may have the only copy of some writes.
+        Ok(best) if best.is_primary && is_over_budget && detect::may_outdo_log(c.group, c.view, c.now) => {
+            failover
         }
         Ok(best) => {
             let lost = lost(c, primary, best, back, &verdict);
