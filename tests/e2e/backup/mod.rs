@@ -2,6 +2,7 @@
 
 mod bad_day;
 mod bucket;
+mod catch_up;
 mod fence;
 mod moments;
 mod upkeep;

@@ -9,6 +9,7 @@
 mod backup;
 mod catalogue;
 mod commands;
+mod continuation;
 mod damage;
 mod error;
 mod family;
@@ -29,6 +30,7 @@ use format::names::Chain;
 pub use backup::{Backup, Objects};
 pub use catalogue::{Branch, Catalogue, Window};
 pub use commands::{Commands, Malformed};
+pub use continuation::Stretch;
 pub use damage::Damage;
 pub use error::{Error, Fault, Result};
 pub use family::{FamilyKey, OtherHistory};

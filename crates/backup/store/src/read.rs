@@ -180,7 +180,7 @@ impl Backup {
         until_error(checked.boxed())
     }
 
-    fn leg(&self, span: &Span, offsets: Range<u64>, base_time: WallTime) -> Pieces {
+    pub(crate) fn leg(&self, span: &Span, offsets: Range<u64>, base_time: WallTime) -> Pieces {
         let Range { start, end } = offsets;
         let segments = self.walk(span, move |segment| segment.end > start || segment.start >= start);
         let reader =

@@ -66,18 +66,20 @@ impl Catalogue {
 
     /// The stream from one point to a later one, as if the first were a base.
     pub(crate) fn plan_between(&self, from: &Point, to: &Point) -> Result<Plan> {
-        let (base, Position { replid, offset_bytes }) = (self.plan(from)?.base, &from.position);
+        let unreachable = Error::Unreachable { wanted: to.time, before: None, after: None };
+        self.plan_after(&self.plan(from)?.base, from, to).ok_or(unreachable)
+    }
+
+    /// The same without a way to `from`. The plan has `base`, moved to that point.
+    pub(crate) fn plan_after(&self, base: &Base, from: &Point, to: &Point) -> Option<Plan> {
+        let Position { replid, offset_bytes } = &from.position;
         let shares = |fork: &Position| fork.replid == *replid && *offset_bytes <= fork.offset_bytes;
         let chains =
             self.spans.iter().map(Span::chain).filter(|chain| chain.fork.as_ref().is_some_and(shares));
         let positions = chains.map(|chain| chain.position(*offset_bytes)).chain([from.position.clone()]);
         let starts: Vec<_> =
             positions.map(|position| Base { position, time: from.time, ..base.clone() }).collect();
-        self.plan_from(&starts, to.clone()).ok_or(Error::Unreachable {
-            wanted: to.time,
-            before: None,
-            after: None,
-        })
+        self.plan_from(&starts, to.clone())
     }
 
     fn plan_from(&self, bases: &[Base], point: Point) -> Option<Plan> {

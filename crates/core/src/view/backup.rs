@@ -1,6 +1,9 @@
 //! What a node reports of the backup of one group.
 
-use crate::{BackupSpec, MemberName, Moment, NodeId, Position, RestoreTest, WallTime};
+use super::{GroupKey, View};
+use crate::{
+    ActionKey, ActionVerb, BackupSpec, Group, MemberName, Moment, NodeId, Position, RestoreTest, WallTime,
+};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
@@ -134,4 +137,13 @@ pub struct BackupView {
     pub(crate) clocks: BTreeMap<NodeId, VecDeque<i64>>,
     pub(crate) chosen: Option<NodeId>,
     pub(crate) granted: Option<(NodeId, Moment)>,
+}
+
+impl View {
+    /// Whether a node serves this standby the stream of the backup now.
+    pub(crate) fn is_catching_up(&self, group: &Group, standby: &MemberName) -> bool {
+        let name = &group.spec.name;
+        let mut running = self.running.range(ActionKey::first(name)..).take_while(|key| key.group == *name);
+        running.any(|key| (&key.member, key.verb) == (standby, ActionVerb::CatchUp))
+    }
 }

@@ -5,9 +5,12 @@ use primacy_core::report::record::{ClusterTimes, Contact, Recorder, Trends};
 use primacy_core::state::findings::FindingKind;
 use primacy_core::upkeep::backup;
 use primacy_core::upkeep::backup::Order::{self, Lease, Record, Stop};
-use primacy_core::view::{BackupReport, Facts, Recording, StoreAccess, StoreView, Trouble};
+use primacy_core::view::{
+    BackupReport, Facts, Failure, Recording, Resources, StoreAccess, StoreView, Trouble,
+};
 use primacy_core::{
-    BackupSpec, Draft, Journal, Moment, NodeId, Profile, RestoreTest, TestOutcome, Timings, WallTime,
+    ActionKey, ActionVerb, BackupSpec, Draft, Journal, Moment, NodeId, Profile, RestoreTest, TestOutcome,
+    Timings, Tuning, WallTime,
 };
 use proptest::collection::vec;
 use proptest::test_runner::TestRunner;
@@ -86,6 +89,49 @@ impl Scene {
         journal.progress = draft.progress.into();
         alerts.map(|alert| format!("{} {}", alert.name, alert.status.word())).collect::<Vec<_>>().join(", ")
     }
+}
+
+#[test]
+fn a_standby_beyond_the_backlog_reads_the_backup_before_the_primary_admits_it() {
+    let tuning = Tuning { backlog_bytes: 1_000, large_buffer: None, diskless_sync: true };
+    let resources = Resources {
+        limit_bytes: 10_000,
+        free_bytes: 6_000,
+        unbounded: false,
+        save_failed: false,
+        diskless_load: true,
+        tuning,
+    };
+    let returned = |missed_bytes: u64, replid: &str| {
+        let mut scene = backed_up();
+        scene.orders(NOW, [&idle(); 3]);
+        scene.primary().fence.replicas.remove(&member("west"));
+        scene.answers("east", NOW, |it| (it.offset_bytes, it.condition.resources) = (9_000, Some(resources)));
+        scene.answers("west", NOW, |it| {
+            replid.clone_into(&mut it.replid);
+            scene::reads_to(9_000 - missed_bytes)(it);
+        });
+        scene
+    };
+    let admits =
+        |scene: &Scene| scene.steps().iter().any(|step| step.starts_with("fence") && step.contains("west"));
+    for (missed_bytes, replid) in [(400, "h1"), (4_000, "h1"), (2_000, "diverged")] {
+        assert!(admits(&returned(missed_bytes, replid)), "{missed_bytes} bytes of {replid}");
+    }
+    let mut scene = returned(2_000, "h1");
+    assert!(
+        scene.steps().contains(&"catch_up west by n3".to_owned()) && !admits(&scene),
+        "{:?}",
+        scene.steps()
+    );
+    let key = ActionKey {
+        group: scene.name(),
+        epoch: scene::EPOCH,
+        member: member("west"),
+        verb: ActionVerb::CatchUp,
+    };
+    scene.view.failures.insert(key, Failure { count: 3, at: NOW, message: String::new(), permanent: false });
+    assert!(admits(&scene), "a store that fails must not keep the standby out");
 }
 
 #[test]

@@ -23,6 +23,7 @@ fn perform(action: &Action) -> String {
         ActionKind::SetFence { min_replicas, to_commit, .. } => {
             format!("{what} to {min_replicas}{}", if *to_commit { ", to commit it" } else { "" })
         }
+        ActionKind::CatchUp { by, .. } => format!("{what} by n{by}"),
         ActionKind::Open { min_replicas } | ActionKind::Lift { min_replicas } => {
             format!("{what} to {min_replicas}")
         }

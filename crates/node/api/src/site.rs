@@ -527,6 +527,26 @@ impl Site for SiteService {
         killed.map_err(Status::failed_precondition)?;
         Ok(Response::new(v1::KillResponse {}))
     }
+
+    async fn catch_up(
+        &self,
+        request: Request<v1::CatchUpRequest>,
+    ) -> Result<Response<v1::CatchUpResponse>, Status> {
+        let (request, services) = (request.into_inner(), &self.0.services);
+        let (group, member) =
+            (group_of(&request.group)?, refuse::name::<MemberName>(&request.member, "member")?);
+        let address = self
+            .0
+            .consensus
+            .read(|state| Some(state.groups.get(&group)?.spec.member(&member)?.address.clone()));
+        let address = address.ok_or_else(|| Status::not_found(format!("{group} has no member {member}")))?;
+        let kind = ActionKind::CatchUp { by: self.0.config.node.id, replid: request.replid.clone() };
+        let action = Action { group, epoch: Epoch(request.epoch), member, address, kind };
+        let until = now().after(Duration::from_micros(request.within_us));
+        let is_over =
+            services.catch_up(&action, &request.replid, until).await.map_err(Status::failed_precondition)?;
+        Ok(Response::new(v1::CatchUpResponse { is_over }))
+    }
 }
 
 /// The earliest time at which a batch can have been sent: the node returns the last time that this leader

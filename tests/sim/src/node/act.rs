@@ -132,7 +132,10 @@ impl World {
             // The modelled servers have no limit of memory.
             ActionKind::Tune { .. } => Control::Reach,
             ActionKind::RaiseEpoch { above } => Control::RaiseEpoch { above: above.0 },
-            ActionKind::Kill { .. } | ActionKind::RecoverTail { .. } | ActionKind::RepairSlots(_) => {
+            ActionKind::Kill { .. }
+            | ActionKind::RecoverTail { .. }
+            | ActionKind::RepairSlots(_)
+            | ActionKind::CatchUp { .. } => {
                 return None;
             }
         })

@@ -115,7 +115,7 @@ fn server(group: &Group, member: &MemberSpec, view: &View, now: Moment) -> Optio
     let why = standby_confirmation::offset(primary, source, status.into()).err().filter(|_| can_follow)?;
     Some(if let Some(FailingCopy { why, remedy, .. }) = failing_copy(group, member, view, now) {
         (format!("{name} gets no copy of the data, because {why}"), remedy.to_string())
-    } else if status.condition.syncing || status.loading {
+    } else if status.condition.syncing || status.loading || view.is_catching_up(group, name) {
         (
             format!("{name} still loads its data"),
             format!("wait until {} has its data", group.spec.locate(name)),

@@ -98,6 +98,7 @@ fn cannot_attach(
     // The time in which it missed a former primary does not count.
     let since = view.primary_since.get(name).map_or(since, |promoted| since.max(promoted));
     let fails = !status.loading
+        && !view.is_catching_up(group, member)
         && !status.condition.syncing
         && status.role.follows(&primary.address)
         && matches!(status.role, MemberRole::Replica { link_up: false, .. })

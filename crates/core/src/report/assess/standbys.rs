@@ -103,6 +103,9 @@ fn unready(
         view.answer(&group.spec.name, name, now).is_some_and(|(_, status)| status.condition.syncing);
     let detail = match detect::why_not(group, name, view, now) {
         _ if is_syncing => format!("{name} takes a full copy"),
+        _ if view.is_catching_up(group, name) => {
+            format!("{name} reads the writes that it has missed from the backup")
+        }
         Some(why) => format!("{name} cannot take over: it {why}"),
         None if following.contains(&standby) => return None,
         None => format!("{name} does not follow the primary"),

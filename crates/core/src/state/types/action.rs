@@ -71,6 +71,13 @@ pub enum ActionKind {
         /// leader and a commit come between the two, and each costs a round trip between sites.
         then: Option<Promotion>,
     },
+    /// Makes a standby read the stream that it has missed from the backup.
+    CatchUp {
+        /// The node that reads the store, and serves the stream.
+        by: NodeId,
+        /// The replication id of the present primary.
+        replid: String,
+    },
     /// Changes the fence quorum of the primary, and reads it back.
     SetFence {
         /// The `min-replicas-to-write` to set.
@@ -161,6 +168,7 @@ impl ActionKind {
             ActionKind::Detach { .. } => ActionVerb::Detach,
             ActionKind::Kill { .. } => ActionVerb::Kill,
             ActionKind::RecoverTail { .. } => ActionVerb::Rescue,
+            ActionKind::CatchUp { .. } => ActionVerb::CatchUp,
             ActionKind::SetFence { .. } => ActionVerb::SetFence,
             ActionKind::Promote(_) => ActionVerb::Promote,
             ActionKind::Open { .. } => ActionVerb::Open,
@@ -176,6 +184,8 @@ impl ActionKind {
 /// An [`ActionKind`] without its arguments. The variants are in the order of their words, and keys sort by it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ActionVerb {
+    /// [`ActionKind::CatchUp`].
+    CatchUp,
     /// [`ActionKind::Detach`].
     Detach,
     /// [`ActionKind::Fence`].
@@ -206,11 +216,12 @@ pub enum ActionVerb {
 
 impl ActionVerb {
     /// The lowest in the order.
-    pub(crate) const FIRST: Self = Self::Detach;
+    pub(crate) const FIRST: Self = Self::CatchUp;
 
     /// One word for logs and counters.
     pub fn word(self) -> &'static str {
         match self {
+            Self::CatchUp => "catch_up",
             Self::Detach => "detach",
             Self::Fence => "fence",
             Self::Follow => "follow",
@@ -276,6 +287,11 @@ pub enum Outcome {
     Detached,
     /// The signal that kills its process was sent.
     Killed,
+    /// The standby has read from the backup.
+    CaughtUp {
+        /// Whether the backup has nothing more for it.
+        is_over: bool,
+    },
     /// The member has read as much of the tail as was available.
     TailRecovered {
         /// Where the tail ended.

@@ -18,6 +18,8 @@ use tracing::Instrument;
 const WITHIN: Duration = Duration::from_secs(1);
 /// A change to the slots of a shard opens connections, asks other shards, and may look at every slot.
 const SLOTS_WITHIN: Duration = Duration::from_secs(4);
+/// A standby that needs longer for the stream of the backup goes on in the next action.
+const CATCH_UP_WITHIN: Duration = Duration::from_secs(20);
 /// How much longer than its bound a fence may take: it also connects, and reads the setting back.
 const FENCE_SLACK: Duration = Duration::from_millis(250);
 
@@ -54,6 +56,9 @@ impl Actions {
             let within = within(&action.kind);
             let result = match &action.kind {
                 ActionKind::RecoverTail { .. } => services.have_rescued(&action, within).await,
+                ActionKind::CatchUp { by, replid } => {
+                    services.have_caught_up(&action, *by, replid, within).await
+                }
                 ActionKind::Kill { run_id, pid } => services.have_killed(&action, run_id, *pid, within).await,
                 ActionKind::Fence { .. }
                 | ActionKind::Lift { .. }
@@ -106,6 +111,7 @@ fn within(kind: &ActionKind) -> Duration {
         ActionKind::RecoverTail { within, .. } => *within,
         ActionKind::Promote(promotion) if promotion.handover.is_some() => SLOTS_WITHIN,
         ActionKind::RepairSlots(_) => SLOTS_WITHIN,
+        ActionKind::CatchUp { .. } => CATCH_UP_WITHIN,
         ActionKind::Lift { .. }
         | ActionKind::Detach { .. }
         | ActionKind::Kill { .. }

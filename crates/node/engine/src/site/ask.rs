@@ -5,7 +5,7 @@ use super::tails::{RescueRequest, RescueResult};
 use crate::peers::Channel;
 use primacy_core::{Action, ActionKind, NodeId, Outcome, Position, SiteName};
 use primacy_redis::ActionError;
-use primacy_runtime::timeout;
+use primacy_runtime::{now, timeout};
 use primacy_wire::v1::site_client::SiteClient;
 use primacy_wire::{rescue, v1};
 use std::sync::Arc;
@@ -103,6 +103,33 @@ impl SiteServices {
             }
         }
         Err(failed(action, &why))
+    }
+
+    /// Has a node serve a standby the stream of the backup.
+    pub(crate) async fn have_caught_up(
+        self: &Arc<Self>,
+        action: &Action,
+        by: NodeId,
+        replid: &str,
+        within: Duration,
+    ) -> Result<Outcome, ActionError> {
+        let asked = async {
+            if by == self.me {
+                return self.catch_up(action, replid, now().after(within)).await;
+            }
+            let request = v1::CatchUpRequest {
+                group: action.group.as_str().to_owned(),
+                epoch: action.epoch.0,
+                member: action.member.as_str().to_owned(),
+                replid: replid.to_owned(),
+                within_us: (within * 9 / 10).as_micros() as u64,
+            };
+            let mut client = SiteClient::new(self.channel_to(by).ok_or("it is not in the cluster")?);
+            let answer = timeout(within, client.catch_up(request)).await.map_err(|_| "no answer in time")?;
+            Ok(answer.map_err(|status| status.message().to_owned())?.into_inner().is_over)
+        };
+        let is_over = asked.await.map_err(|why| failed(action, &format!("n{by}: {why}")))?;
+        Ok(Outcome::CaughtUp { is_over })
     }
 
     async fn ask_rescue(

@@ -270,7 +270,7 @@ impl SiteServices {
         failed
     }
 
-    fn tail_access(&self, action: &Action) -> TailAccess {
+    pub(super) fn tail_access(&self, action: &Action) -> TailAccess {
         let Action { group, address, .. } = action;
         let unused = self.comparisons.passwords.lock().unused(group);
         self.consensus.read(|state| {

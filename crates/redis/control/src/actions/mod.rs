@@ -119,6 +119,7 @@ impl ActionExecutor {
                 | ActionKind::Open { .. }
                 | ActionKind::Mark { .. }
                 | ActionKind::Tune { .. }
+                | ActionKind::CatchUp { .. }
                 | ActionKind::RaiseEpoch { .. }
                 | ActionKind::RepairSlots(_)
                 | ActionKind::Follow { .. } => within,
@@ -139,10 +140,12 @@ impl ActionExecutor {
                 ActionKind::RaiseEpoch { above } => upstream::raise_epoch(&attempt, *above).await,
                 ActionKind::RepairSlots(repair) => Box::pin(upstream::repair(&attempt, repair)).await,
                 ActionKind::Tune { from, to } => tune::perform(&attempt, *from, *to).await,
-                ActionKind::Kill { .. } | ActionKind::RecoverTail { .. } => Err(Fault::permanent(
-                    "it is not done over the control connection",
-                    "this is a mistake in Primacy: please report it",
-                )),
+                ActionKind::Kill { .. } | ActionKind::RecoverTail { .. } | ActionKind::CatchUp { .. } => {
+                    Err(Fault::permanent(
+                        "it is not done over the control connection",
+                        "this is a mistake in Primacy: please report it",
+                    ))
+                }
                 ActionKind::Follow { primary, evict } => follow::perform(&attempt, primary, *evict).await,
             };
             done.map_err(|fault| attempt.report(fault))

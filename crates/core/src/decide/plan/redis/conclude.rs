@@ -24,6 +24,9 @@ pub fn conclude(
     if let Outcome::FenceSet { min_replicas, refused } = outcome {
         return fence_set(group, action, *min_replicas, refused, at).into_iter().collect();
     }
+    if let Outcome::CaughtUp { is_over: true } = outcome {
+        return super::catch_up::admit(group, action, at).into_iter().collect();
+    }
     let transition = group.transition.as_ref().filter(|t| t.epoch == action.epoch);
     let Some(transition) = transition else { return vec![] };
     if let (Outcome::TailRecovered { end, fetched_bytes, complete, promoted }, Phase::Rescue) =
@@ -105,6 +108,7 @@ fn single(
             | Outcome::FenceSet { .. }
             | Outcome::Marked
             | Outcome::Tuned
+            | Outcome::CaughtUp { .. }
             | Outcome::EpochRaised
             | Outcome::SlotsRepaired
             | Outcome::Following,

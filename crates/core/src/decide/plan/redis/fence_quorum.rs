@@ -5,7 +5,7 @@
 //! before the primary admits it, and leaves the quorum after the primary has refused it. Each change is one
 //! step, planned from scratch each time.
 
-use super::remote_copy;
+use super::{catch_up, remote_copy};
 use crate::decide::detect::{self, Health};
 use crate::decide::lost_sites::keeps_its_data;
 use crate::decide::plan::{Context, Step, StepKind};
@@ -223,7 +223,8 @@ fn quorum(c: &Context<'_>, primary: &Primary, member: &MemberSpec, status: &Memb
     let gone: Vec<MemberName> =
         fence.replicas.iter().filter(|name| c.group.spec.member(name).is_none()).cloned().collect();
     let joining = others()
-        .find(|m| !fence.replicas.contains(&m.name) && answers(c, m) && !keeps_its_data(c.group, m, c.view));
+        .filter(|m| !fence.replicas.contains(&m.name) && answers(c, m))
+        .find(|m| !keeps_its_data(c.group, m, c.view) && !catch_up::is_due(c, primary, m));
     if let Some(joining) = joining {
         let mut wider = fence.clone();
         wider.replicas.insert(joining.name.clone());

@@ -6,7 +6,7 @@
 mod leave;
 
 use super::write_access::{may_reopen, others};
-use super::{fence_quorum, follow_ip, mark, raise_epoch, tune};
+use super::{catch_up, fence_quorum, follow_ip, mark, raise_epoch, tune};
 use crate::decide::detect::{self, Health};
 use crate::decide::lost_sites::keeps_its_data;
 use crate::decide::plan::{Context, Step, StepKind};
@@ -29,6 +29,7 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
     steps.extend(reopened);
     steps.extend(raise_epoch::step(c));
     steps.extend(repair_slots(c));
+    steps.extend(catch_up::step(c));
     if steps.is_empty() {
         steps.extend(mark::step(c));
         steps.extend(tune::steps(c));

@@ -1,5 +1,6 @@
 //! Plans for groups of Redis servers. The leader acts on the servers, and a quorum of replicas is the fence.
 
+mod catch_up;
 mod conclude;
 mod fail_over;
 mod fence_quorum;

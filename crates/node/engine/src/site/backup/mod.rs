@@ -5,6 +5,7 @@
 //!
 //! Nothing else in the node waits for this module.
 
+mod catch_up;
 mod group;
 mod pruning;
 mod restore_test;

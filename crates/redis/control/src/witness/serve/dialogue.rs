@@ -156,7 +156,8 @@ async fn find(
     writer: &mut (impl AsyncWrite + Unpin),
 ) -> io::Result<Option<AcceptedReplica>> {
     let Some(from) = offset.parse().ok().and_then(|n: u64| n.checked_sub(1)) else { return Ok(None) };
-    let Some(source) = server.find(replid, caller) else { return Ok(None) };
+    let data = primacy_core::Position { replid: replid.to_owned(), offset_bytes: from };
+    let Some(source) = server.find(&data, caller) else { return Ok(None) };
     let mut progress = source.tail.progress();
     let until = now().after(ARRIVAL_WITHIN);
     loop {

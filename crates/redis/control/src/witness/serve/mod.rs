@@ -1,4 +1,4 @@
-//! Sends tails to replicas that are to be promoted.
+//! Sends tails to replicas that are to be promoted, or that catch up from the backup.
 //!
 //! The problem: the last bytes of a dead primary are in a [`Tail`], and only replication brings them into a
 //! replica without changing its history. The idea: a replication source that can only continue a stream. A
@@ -20,9 +20,10 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use parking_lot::{Mutex, MutexGuard};
-use primacy_core::{GroupName, Moment};
+use primacy_core::{GroupName, Moment, Position};
 use primacy_runtime::{now, watch};
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fmt;
 use std::io;
 use std::net::IpAddr;
@@ -78,9 +79,17 @@ struct Offer {
     mark: Arc<()>,
     tail: Tail,
     access: TailAccess,
+    /// Where the tail's history leaves an earlier one. A replica at that very position may continue with the tail.
+    fork: Option<Position>,
     since: Moment,
     /// Dropped with the offer. That ends the connections that read the tail.
     live: watch::Sender<()>,
+}
+
+impl Offer {
+    fn new(tail: Tail, access: TailAccess, fork: Option<Position>) -> Offer {
+        Offer { mark: Arc::new(()), tail, access, fork, since: now(), live: watch::channel(()).0 }
+    }
 }
 
 /// The tail for one replica.
@@ -145,12 +154,26 @@ impl TailServer {
 
     /// Offers `tail` to the group's replicas, in place of the tail that was offered before.
     pub fn offer(&self, group: &GroupName, tail: Tail, access: TailAccess) -> TailOffer {
-        let (live, _) = watch::channel(());
-        let mark = Arc::new(());
-        let offer = Offer { mark: mark.clone(), tail, access, since: now(), live };
+        let offer = Offer::new(tail, access, None);
+        let mark = offer.mark.clone();
         let before = self.offers().insert(group.clone(), offer);
         drop(before);
         TailOffer { server: self.clone(), group: group.clone(), mark }
+    }
+
+    /// Offers `tail` as the continuation of a standby's data, which may have an earlier replication id. None if the
+    /// group has an offer: that may be the one of a rescue.
+    pub fn offer_to_standby(
+        &self,
+        group: &GroupName,
+        tail: Tail,
+        access: TailAccess,
+        data: Position,
+    ) -> Option<TailOffer> {
+        let mut offers = self.offers();
+        let Entry::Vacant(place) = offers.entry(group.clone()) else { return None };
+        let mark = place.insert(Offer::new(tail, access, Some(data))).mark.clone();
+        Some(TailOffer { server: self.clone(), group: group.clone(), mark })
     }
 
     /// The TLS configuration for a replica that begins with TLS. Its group is still unknown, so the latest
@@ -166,10 +189,13 @@ impl TailServer {
         self.offers().values().any(|offer| offer.access.admits(caller))
     }
 
-    /// The tail of that history, if the replica may read it.
-    fn find(&self, replid: &str, caller: &Caller) -> Option<Source> {
+    /// The tail that continues a replica's history, if the replica may read it.
+    fn find(&self, data: &Position, caller: &Caller) -> Option<Source> {
         let offers = self.offers();
-        let fits = |offer: &&Offer| offer.access.admits(caller) && offer.tail.replid() == replid;
+        let fits = |offer: &&Offer| {
+            offer.access.admits(caller)
+                && (offer.tail.replid() == data.replid || offer.fork.as_ref() == Some(data))
+        };
         let found = offers.values().find(fits)?;
         Some(Source { tail: found.tail.clone(), live: found.live.subscribe() })
     }
