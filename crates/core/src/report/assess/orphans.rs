@@ -121,7 +121,7 @@ fn saved(
 }
 
 fn replay(group: &Group, file: &OrphanFile) -> Option<Remedy> {
-    const CAUTION: &str = "to replay them over newer values, unless clients have sent them again";
+    const CAUTION: &str = "to replay them over newer values, unless clients or gates have sent them again";
     let (address, node) = (&group.primary_member()?.address, file.node);
     // Only the applications know their certificate.
     if address.tls {
