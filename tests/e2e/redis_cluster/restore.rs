@@ -49,6 +49,8 @@ pub async fn keys_come_back_into_their_shards_or_into_files_also_after_a_reshard
     started
         .config
         .push(format!("appendonly yes\ncluster-enabled yes\ncluster-port {}", ports::free().unwrap()));
+    // An adopted server loads these files again at each start, and is fenced then.
+    started.config.push("min-replicas-to-write 1000000".to_owned());
     started.program = plain.member_program;
     let server = RedisServer::start(started).await.unwrap();
     assert_eq!(keys_of(&server).await, before[0]);

@@ -87,10 +87,12 @@ pub(crate) async fn remove(server: &mut Connection, marks: &[&str]) -> Result<()
 }
 
 /// Removes all that restores have left, as the last command of an append-only file, whose writer cannot
-/// look into the base.
+/// look into the base. It writes only if it finds a mark: a primary with `min-replicas-to-write` crashes on a script that
+/// writes while it loads, and each server of a shard starts as such a primary.
 pub(crate) fn clear_in_file() -> Vec<u8> {
     let script = "local db = 0 while redis.pcall('SELECT', db).ok do \
                   if redis.call('EXISTS', KEYS[1]) == 1 then redis.call('FLUSHDB') end \
-                  redis.call('DEL', unpack(KEYS)) db = db + 1 end";
+                  if redis.call('EXISTS', unpack(KEYS)) > 0 then redis.call('DEL', unpack(KEYS)) end \
+                  db = db + 1 end";
     cmd!["EVAL", script, "4", STAGING, DONE, COPYING, PART]
 }
