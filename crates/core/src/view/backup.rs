@@ -144,6 +144,8 @@ impl View {
     pub(crate) fn is_catching_up(&self, group: &Group, standby: &MemberName) -> bool {
         let name = &group.spec.name;
         let mut running = self.running.range(ActionKey::first(name)..).take_while(|key| key.group == *name);
-        running.any(|key| (&key.member, key.verb) == (standby, ActionVerb::CatchUp))
+        running.any(|key| {
+            (&key.member, key.verb) == (standby, ActionVerb::CatchUp) && group.authorises(key.epoch)
+        })
     }
 }

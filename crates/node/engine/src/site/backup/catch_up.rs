@@ -7,6 +7,7 @@ use crate::site::SiteServices;
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use primacy_backup_store::{Backup, Stretch, Versions};
+use primacy_consensus::Consensus;
 use primacy_core::{Action, Moment, Position};
 use primacy_redis::{ActionExecutor, Tail, TailOffer};
 use primacy_runtime::{blocking, now, sleep, timeout};
@@ -41,24 +42,22 @@ impl SiteServices {
     ) -> BoxFuture<'a, Result<bool, String>> {
         Box::pin(async move {
             let consensus = self.consensus.clone();
-            let executor = ActionExecutor::new(self.links.clone()).permitted_by(move |action| {
-                // A node that was cut off with the standby may not have applied the epoch yet.
-                consensus.read(|state| {
-                    let group = state.groups.get(&action.group);
-                    group.is_some_and(|it| it.authorises(action.epoch) || it.epoch_last() < action.epoch)
-                })
-            });
+            let executor = ActionExecutor::new(self.links.clone())
+                .permitted_by(move |action| is_permitted(&consensus, action));
             let found = executor.reach(action, ANSWER_WITHIN).await.map_err(|error| error.message)?;
             let start = Position { offset_bytes: found.applied_bytes, ..found.position };
             let mut feed = Feed { services: self, action, executor, reach: start.clone(), offered: None };
             let ended = timeout(until.since(now()), feed.run(replid)).await;
-            let bytes = feed.reach.offset_bytes.saturating_sub(start.offset_bytes);
+            // The standby drops a transaction that it has read in part, so only what it has applied is progress.
+            let found = feed.executor.reach(action, ANSWER_WITHIN).await.map_err(|error| error.message)?;
+            let bytes = found.applied_bytes.saturating_sub(start.offset_bytes);
             tracing::info!(group = %action.group, member = %action.member, bytes, "a standby has read from the backup");
             match ended {
                 Ok(result) => result.map(|()| true),
                 Err(_) if bytes > 0 => Ok(false),
                 Err(_) => {
-                    Err("the store does not answer, or the standby does not reach this node".to_owned())
+                    Err("it has applied nothing: the store is too slow, or it does not reach this node"
+                        .to_owned())
                 }
             }
         })
@@ -126,11 +125,20 @@ impl Feed<'_> {
             sleep(POLL_PAUSE).await;
             let found =
                 self.executor.reach(self.action, ANSWER_WITHIN).await.map_err(|error| error.message)?;
-            if found.promoted || !self.offered.as_ref().is_some_and(|(_, offer)| offer.stands()) {
+            let stands = self.offered.as_ref().is_some_and(|(_, offer)| offer.stands());
+            if found.promoted || !stands || !is_permitted(&self.services.consensus, self.action) {
                 return Err("a failover has begun".to_owned());
             }
             self.reach = found.position;
         }
         Ok(())
     }
+}
+
+/// A node that was cut off with the standby may not have applied the epoch yet.
+fn is_permitted(consensus: &Consensus, action: &Action) -> bool {
+    consensus.read(|state| {
+        let group = state.groups.get(&action.group);
+        group.is_some_and(|it| it.authorises(action.epoch) || it.epoch_last() < action.epoch)
+    })
 }
