@@ -183,6 +183,8 @@ fn a_log_does_not_replace_a_standby_that_has_each_write_of_the_gates() {
         }
         scene.answers("east", NOW, restarted(EPOCH, Persistence::Log));
         assert_eq!(scene.steps() == GOES_ON, goes_on, "{:?}", scene.steps());
+        scene.view.last_of_primary.clear();
+        assert_eq!(scene.steps() == GOES_ON, goes_on, "after a restart of the nodes: {:?}", scene.steps());
     }
 }
 

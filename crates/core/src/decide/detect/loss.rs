@@ -43,20 +43,16 @@ pub fn residue(group: &Group, view: &View) -> Estimate {
 /// Whether a standby that has run all along may have acknowledged writes that a restarted primary lacks. An append-only
 /// file can lose its last seconds, and keeps no offset that would show it.
 pub(crate) fn may_outdo_log(group: &Group, view: &View, now: Moment) -> bool {
-    const LOG_LOSES_MAX_MS: u64 = 2_000;
-    let has_run = |c: &super::Candidate<'_>| {
-        let answer = view.answer(&group.spec.name, &c.member.name, now);
-        c.in_lineage && answer.is_some_and(|(_, status)| !status.condition.from_disk)
+    let Some(primary) = &group.primary else { return false };
+    let is_relied_on =
+        shards::is_loss_unknown(group, view) || (group.spec.holds_every_write() && !primary.degraded);
+    let has_run = |standby: &super::Candidate<'_>| {
+        let answer = view.answer(&group.spec.name, &standby.member.name, now);
+        standby.in_lineage
+            && primary.fence.replicas.contains(&standby.member.name)
+            && answer.is_some_and(|(_, status)| !status.condition.from_disk)
     };
-    let Some(best) = super::candidates(group, view, now).into_iter().find(has_run) else { return false };
-    let is_held = group.spec.holds_every_write() && group.primary.as_ref().is_some_and(|it| !it.degraded);
-    let heard_at = view.last_of_primary(group).map_or(now, |(at, _)| at);
-    let lag_ms = loss_time::of(group, view, best.reach_bytes, heard_at, TURN).map(|time| time.lag_ms);
-    if shards::is_loss_unknown(group, view) {
-        lag_ms.is_none_or(|ms| ms <= LOG_LOSES_MAX_MS)
-    } else {
-        is_held && lag_ms.is_some_and(|ms| ms <= LOG_LOSES_MAX_MS)
-    }
+    is_relied_on && super::candidates(group, view, now).iter().any(has_run)
 }
 
 /// When the residue was written.

@@ -73,24 +73,31 @@ fn over_budget(facts: &Facts<'_>, group: &Group) -> Vec<Remedy> {
     let receiver = receiver.and_then(|it| state.groups.get(it)).filter(|it| it.outage_block().is_some());
     let first =
         receiver.and_then(|it| accept("fail over the receiver of its slots, which this shard waits for", it));
-    let commands = first.or_else(|| accept("accept the loss", group));
+    let health = detect::verdict(group, old, view, now).health;
+    let has_choice = health == Health::Restarted && detect::may_outdo_log(group, view, now);
+    let purpose =
+        if has_choice { "let a standby take over, which has run all along" } else { "accept the loss" };
+    let commands = first.or_else(|| accept(purpose, group));
     let commands = commands.map_or_else(|| failovers(facts, group), |command| vec![command]);
-    let syncs_each_write = || {
-        view.last_of_primary(group)
-            .is_some_and(|(_, last)| last.condition.persistence == Persistence::EveryWrite)
+    let stays_blocked = || {
+        let needs_consent = match view.last_of_primary(group).map(|(_, last)| last.condition.persistence) {
+            Some(Persistence::EveryWrite) => false,
+            Some(Persistence::Log) => true,
+            Some(Persistence::Unknown | Persistence::Nothing | Persistence::Snapshots) | None => {
+                shards::is_loss_unknown(group, view)
+            }
+        };
+        needs_consent && detect::may_outdo_log(group, view, now)
     };
-    match detect::verdict(group, old, view, now).health {
+    match health {
         Health::Restarted => {
             let keep = keep_only(facts, group, old).filter(|keep| !commands.contains(keep));
             commands.iter().cloned().chain(keep.filter(|_| keys(facts, name, old) > 0)).collect()
         }
-        Health::Dead
-            if !commands.is_empty() && !syncs_each_write() && detect::may_outdo_log(group, view, now) =>
-        {
-            commands
-        }
+        Health::Dead if !commands.is_empty() && stays_blocked() => commands,
         _ => {
-            let repair = Remedy::Repair(format!("bring the old primary back{}", on_host(group, old)));
+            let unless = if stays_blocked() { ", if it is only cut off or frozen" } else { "" };
+            let repair = Remedy::Repair(format!("bring the old primary back{}{unless}", on_host(group, old)));
             [repair].into_iter().chain(commands).collect()
         }
     }
@@ -162,8 +169,14 @@ pub(super) fn failovers(facts: &Facts<'_>, group: &Group) -> Vec<Remedy> {
 /// The failover to one member with what it holds, if that would be accepted.
 fn keep_only(facts: &Facts<'_>, group: &Group, to: &MemberName) -> Option<Remedy> {
     let (name, flag) = (&group.spec.name, loss_flag(facts, group, Some(to))?);
-    let size =
-        if group.spec.is_redis() { format!(" (keys: {})", keys(facts, name, to)) } else { String::new() };
+    let is_reloaded = group.primary.as_ref().is_some_and(|primary| primary.member == *to)
+        && detect::may_outdo_log(group, facts.view, facts.now);
+    let size = match group.spec.is_redis() {
+        // Its number of keys would mislead: the file may lack deletions too.
+        true if is_reloaded => ", whose disk may lack its last seconds".to_owned(),
+        true => format!(" (keys: {})", keys(facts, name, to)),
+        false => String::new(),
+    };
     Some(Remedy::run(format!("keep only what {to} holds{size}"), format!("failover {name} --to {to}{flag}")))
 }
 

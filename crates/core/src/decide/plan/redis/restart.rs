@@ -78,7 +78,12 @@ pub(super) fn steps(c: &Context<'_>, failover: Vec<Step>) -> Vec<Step> {
             begin(c, primary, &verdict, best, Estimate::NOTHING)
         }
         // Either one may have the only copy of some writes.
-        Ok(best) if best.is_primary && is_over_budget && detect::may_outdo_log(c.group, c.view, c.now) => {
+        Ok(best)
+            if best.is_primary
+                && best.reach_bytes.is_none()
+                && is_over_budget
+                && detect::may_outdo_log(c.group, c.view, c.now) =>
+        {
             failover
         }
         Ok(best) => {
