@@ -147,7 +147,13 @@ fn the_record_has_an_outage_while_no_shard_serves_a_slot() {
         let facts = Facts { state: &state, view: &scene.view, now, wall: WALL };
         let mut draft = Draft::new(&state.admin.journal, WALL);
         recorder.record(&facts, &times, &mut Contact::default(), &mut Trends::new(), &mut draft);
-        draft.progress.outages().iter().map(|(name, it)| format!("{name}: {}", it.detail)).collect::<String>()
+        draft
+            .progress
+            .outages()
+            .iter()
+            .map(|(name, it)| format!("{name}: {}", it.detail))
+            .collect::<Vec<_>>()
+            .concat()
     });
     assert_eq!(outages, ["", "shop-1: clients cannot reach some keys of slot 100"]);
 }

@@ -1,7 +1,7 @@
 //! A failover sends a write again only if the next primary cannot have it.
 
 use crate::client::{CLOSED, Client, encode, eventually};
-use crate::scene::{ASYNC, FAR, NEAR, Scene, ask, number};
+use crate::scene::{ASYNC, FAR, NEAR, Scene, ask};
 use primacy_redis_gate::Stage;
 use primacy_relay::DurabilityTracker;
 use std::sync::atomic::Ordering::SeqCst;
@@ -78,7 +78,7 @@ async fn an_offset_counts_only_for_the_writes_that_were_sent_after_the_gate_knew
         let (mut early, mut late) = (scene.client().await, scene.client().await);
         assert_eq!([early.ask("GET a").await, late.ask("GET a").await], ["nil", "nil"]);
         scene.write_unseen().await;
-        let end_bytes = number(&scene.standby, "master_repl_offset").await;
+        let end_bytes = scene.standby.replication().await.unwrap().offset_bytes;
         scene.primary.freeze().unwrap();
         send_to_primary(&scene, &mut early, "INCR a").await;
         if is_probed {
