@@ -3,6 +3,7 @@
 use super::BackedUp;
 use crate::harness::{GROUP, PATIENCE, eventually};
 use anyhow::ensure;
+use primacy_testbed::RedisAddress;
 
 const MEMBERS: [&str; 3] = ["east-a", "north-a", "west-a"];
 /// The leader leaves a backlog alone whose size is no whole number of MiB.
@@ -41,7 +42,8 @@ async fn a_standby_catches_up_across_a_switchover_without_a_full_copy() {
     d.wait_settled(PATIENCE).await.unwrap();
 
     eventually("both keys at the standby", async || {
-        let values: Vec<String> = server(away).query("MGET before after").await?;
+        let values: Vec<String> =
+            RedisAddress::new(server(away).address()).query_once("MGET before after").await?;
         ensure!(values == ["x".repeat(1_000_000), "x".repeat(1_000_000)], "they differ");
         Ok(())
     })

@@ -63,7 +63,7 @@ fn long_gossip_never_decides_which_member_of_a_shard_has_the_data() {
 #[test]
 fn long_seeds_with_two_shards_that_once_failed_pass() {
     let simulator = RulesSimulator { defect: None, family: Family::Shard };
-    for seed in [769, 936, 1606, 1621, 1628, 1722] {
+    for seed in [526, 769, 936, 1606, 1621, 1628, 1722] {
         assert_eq!(simulator.run(seed, &Options::default()).violation, None, "seed {seed}");
     }
 }

@@ -115,11 +115,12 @@ pub(crate) fn unclaimed_slots(group: &Group, view: &View, known: &Slots) -> Slot
 
 /// The slots without an owner that the shard imports. Of several shards that import one, the first gets it.
 pub(super) fn imported_without_owner(group: &Group, view: &View, own: &ShardClaim) -> Slots {
-    let has_strangers = !Tables::read(group, view).foreign.is_empty();
+    // The owner may be a shard that this leader has not heard.
+    let is_any_down = other_claims(group, view).any(|(name, other)| !other.is_serving(name, view));
+    if is_any_down || !Tables::read(group, view).foreign.is_empty() {
+        return Slots::default();
+    }
     other_claims(group, view).fold(own.status.imported(), |left, (name, other)| {
-        if has_strangers || !other.is_serving(name, view) {
-            return Slots::default();
-        }
         let left = left.without(&other.status.slots);
         if *name < group.spec.name { left.without(&other.status.imported()) } else { left }
     })
