@@ -55,6 +55,7 @@ pub async fn keys_come_back_into_their_shards_or_into_files_also_after_a_reshard
     let server = RedisServer::start(started).await.unwrap();
     assert_eq!(keys_of(&server).await, before[0]);
     says(&server.query::<String>("CLUSTER NODES").await.unwrap(), " connected 0-8191\n");
+    server.query::<()>("CONFIG SET min-replicas-to-write 0").await.unwrap();
     says(&refused(&d, &restore("-1", &format!("--into {}", server.address())), 3).await, "cluster mode");
 
     keys_follow_a_slot_that_has_moved(&d, &before, &first["id"]).await;
