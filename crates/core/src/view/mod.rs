@@ -481,9 +481,10 @@ impl View {
         }
     }
 
-    /// Records that a node has reported.
+    /// Records that a node has reported at `at` or later. The first reports of a stream can be dated too early.
     pub fn hear(&mut self, node: NodeId, at: Moment) {
-        let last = self.heard.insert(node, at);
+        let last = self.heard.get(&node).copied();
+        self.heard.insert(node, last.map_or(at, |last| last.max(at)));
         if node == self.me && last.is_some_and(|last| at.since(last) > GAP) {
             self.awake_since = at;
         }

@@ -174,9 +174,12 @@ impl SiteService {
     }
 
     /// The first batch of a stream has all reports of its node.
-    fn take_in(&self, batch: v1::SightingBatch, is_first: bool, received: Moment) -> Result<(), Status> {
+    fn take_in(&self, batch: v1::SightingBatch, is_first: bool, opened_at: Moment) -> Result<(), Status> {
         let from = self.member_of_cluster(batch.node_id)?;
-        let sent = sent_at_earliest(&batch)?.min(received);
+        if !self.0.cluster_view.note_stream(from, opened_at) {
+            return Err(Status::aborted("the node reports on a newer stream"));
+        }
+        let sent = sent_at_earliest(&batch)?.min(now());
         let mut seen = Vec::with_capacity(batch.sightings.len());
         for sighting in batch.sightings {
             seen.push(sighting::from_wire(sighting, sent)?);
@@ -225,10 +228,10 @@ impl Site for SiteService {
         request: Request<Streaming<v1::SightingBatch>>,
     ) -> Result<Response<Self::ReportStream>, Status> {
         let proven = request.extensions().get().copied();
-        let mut is_first = true;
+        let (mut is_first, opened_at) = (true, now());
         Ok(self.receive(request.into_inner(), 1, move |service, batch| {
             ProvenNode::check(proven, batch.node_id)?;
-            service.take_in(batch, std::mem::take(&mut is_first), now())
+            service.take_in(batch, std::mem::take(&mut is_first), opened_at)
         }))
     }
 

@@ -13,6 +13,8 @@ pub(super) struct LeaderState {
     pub(super) due: BTreeSet<GroupName>,
     pub(super) known: BTreeMap<GroupName, GroupMarks>,
     pub(super) changes: Changes,
+    /// When each node opened the newest stream that has brought a report.
+    pub(super) streams_opened_at: BTreeMap<NodeId, Moment>,
 }
 
 /// The last known state of a group, to tell since when it is so.
@@ -35,7 +37,13 @@ impl LeaderState {
             times,
             ..View::default()
         };
-        LeaderState { view, due: BTreeSet::new(), known: BTreeMap::new(), changes: Changes::default() }
+        LeaderState {
+            view,
+            due: BTreeSet::new(),
+            known: BTreeMap::new(),
+            changes: Changes::default(),
+            streams_opened_at: BTreeMap::new(),
+        }
     }
 
     /// Takes in everything that this node itself observes and reports.

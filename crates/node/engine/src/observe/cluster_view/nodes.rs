@@ -1,8 +1,8 @@
-//! What each node says about itself: its version, and whether it is an arbiter or about to stop.
+//! What each node says about itself: its version, whether it is an arbiter or about to stop, and on which stream it reports.
 
 use super::{ClusterView, ViewState};
-use primacy_core::NodeId;
 use primacy_core::view::NodeVersion;
+use primacy_core::{Moment, NodeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -61,6 +61,16 @@ impl ClusterView {
                 self.wake.notify_one();
             }
         }
+    }
+
+    /// Notes that a report has arrived on the stream that a node opened at `opened_at`. False if a newer stream has
+    /// brought one: the network can deliver the rest of a closed stream seconds after a cut has ended.
+    pub fn note_stream(&self, from: NodeId, opened_at: Moment) -> bool {
+        self.lock().leader_state.as_mut().is_none_or(|leader_state| {
+            let newest = leader_state.streams_opened_at.entry(from).or_default();
+            *newest = opened_at.max(*newest);
+            *newest == opened_at
+        })
     }
 
     /// Notes the version of a node.

@@ -112,6 +112,19 @@ fn only_news_makes_a_group_due() {
 }
 
 #[test]
+fn a_late_report_does_not_make_its_node_silent_and_a_replaced_stream_does_not_count() {
+    let (cluster_view, state) = (ClusterView::new(NodeId(1), SafetyTimes::default()), state(&["a", "b"]));
+    cluster_view.begin_leading(Term(3), Moment(1), &state);
+    for sent in [9_000_000, 2_000_000] {
+        cluster_view.report(NodeId(2), Moment(sent), &state, vec![], vec![]);
+    }
+    assert_eq!(cluster_view.read(|view| view.heard_at(NodeId(2))), Some(Moment(9_000_000)));
+    let counts = [(2, 5), (2, 8), (2, 5), (3, 5), (2, 8)]
+        .map(|(node, opened_at)| cluster_view.note_stream(NodeId(node), Moment(opened_at)));
+    assert_eq!(counts, [true, true, false, true, true]);
+}
+
+#[test]
 fn gates_that_close_make_a_group_due() {
     let cluster_view = ClusterView::new(NodeId(1), SafetyTimes::default());
     let state = state(&["a", "b"]);
