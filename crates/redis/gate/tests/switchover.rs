@@ -103,11 +103,17 @@ async fn of_the_requests_that_meet_the_fence_only_plain_commands_are_sent_again(
         let mut scene = Scene::start(setup).await;
         scene.fence().await;
         let clients = send_pipelines(&scene).await;
+        let (mut unknown, others): (Vec<_>, Vec<_>) = clients
+            .into_iter()
+            .zip(pipelines())
+            .partition(|(_, (commands, _))| commands.contains("NONSENSE"));
+        // A command that the gate does not know may have run. So the refusals around it pass before any switch.
+        assert_eq!(unknown[0].0.replies(4).await, "-NOREPLICAS; nil; -ERR; -NOREPLICAS");
         scene.wait_blocked(8).await;
         scene.finish_switchover().await;
-        for (mut client, (commands, replies)) in clients.into_iter().zip(pipelines()) {
+        for (mut client, (commands, replies)) in others {
             let found = client.replies(commands.split("; ").count()).await;
-            if ["EVAL", "PUBLISH", "NONSENSE"].iter().any(|word| commands.contains(word)) {
+            if ["EVAL", "PUBLISH"].iter().any(|word| commands.contains(word)) {
                 assert!(found.ends_with(CLOSED) || found.ends_with("-NOREPLICAS"), "{commands}: {found}");
             } else {
                 assert_eq!(found, replies, "{commands}");
