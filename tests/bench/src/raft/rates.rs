@@ -24,7 +24,7 @@ pub(super) async fn figure(
     plan: &Plan,
 ) -> Result<Figure> {
     let (what, goal) = match kind {
-        Kind::Commit => ("commits", Goal::RatioAtLeast(1.0)),
+        Kind::Commit => ("commits", Goal::RatioAtLeast(1.2)),
         Kind::Read => ("linearizable reads", Goal::RatioAtLeast(2.0)),
     };
     let title = format!("{what}/s, {clients} {}", if clients == 1 { "client" } else { "clients" });

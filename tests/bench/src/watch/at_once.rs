@@ -19,7 +19,7 @@ use crate::locate::leader_url;
 
 const DEADLINE: Duration = Duration::from_mins(1);
 const AGAIN_AFTER: Duration = Duration::from_millis(10);
-const GOAL: Goal = Goal::MaxAtMost(5_000.0);
+const GOAL: Goal = Goal::MaxAtMost(3_000.0);
 
 pub(super) async fn figure(fleet: &Fleet) -> Result<Figure> {
     let address = leader_url(&fleet.cluster).await?;
