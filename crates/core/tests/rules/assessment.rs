@@ -3,17 +3,19 @@
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, gate_report, member, redis, replica_of};
 use primacy_core::decide::{check, detect};
 use primacy_core::report::assess::{
-    self, Assessment, GroupAssessment, NodeFacts, SiteEffect, Source, Surroundings, WriteAccess,
+    self, Assessment, GroupAssessment, NodeFacts, OrphanFile, OrphanFileState, SiteEffect, Source,
+    Surroundings, WriteAccess,
 };
 use primacy_core::report::record::{ClusterTimes, Trends};
 use primacy_core::state::findings::{FindingKind, Remedy};
 use primacy_core::view::{Facts, NodeVersion};
 use primacy_core::{
-    Block, BlockReason, Durability, GroupKind, GroupState, MaxLoss, NodeId, OnNoSite, Profile, Timings,
-    WallTime,
+    Block, BlockReason, Durability, GroupKind, GroupState, Loss, LossTime, MaxLoss, NodeId, OnNoSite, Phase,
+    Profile, Timings, WallTime,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 impl Scene {
     /// By n2, which leads unless the other nodes are silent.
@@ -22,6 +24,10 @@ impl Scene {
     }
 
     fn assessment_by(&self, source: Source) -> Assessment {
+        self.assessment_with(source, vec![])
+    }
+
+    fn assessment_with(&self, source: Source, orphan_files: Vec<OrphanFile>) -> Assessment {
         let nodes = self.view.nodes.iter().map(|(id, site)| {
             let facts = NodeFacts {
                 site: site.clone(),
@@ -54,7 +60,7 @@ impl Scene {
                 delays: vec![],
             },
             nodes: nodes.collect(),
-            orphan_files: BTreeMap::new(),
+            orphan_files: OrphanFile::by_stem(orphan_files),
             failed_hooks: BTreeMap::new(),
             lost_gates: BTreeMap::new(),
             gate_obstacles: BTreeMap::new(),
@@ -377,4 +383,20 @@ fn the_only_node_that_reaches_the_standbys_cannot_leave() {
         scene.misses(node, name, 5_000);
     }
     assert!(would_stop(&scene));
+}
+
+#[test]
+fn saved_writes_that_no_gate_has_acknowledged_are_to_be_discarded() {
+    for gates_lose_nothing in [true, false] {
+        let mut scene = redis();
+        scene.taken_over(Phase::Settle);
+        let t = scene.group.transition.as_mut().unwrap();
+        let time = LossTime { gates_lose_nothing, ..LossTime::new(Duration::ZERO, Duration::from_secs(1)) };
+        (t.lost, t.lost_time) = (Loss::Measured(200), Some(time));
+        let path = format!("/data/{}.resp", OrphanFile::stem(&t.group, &member("east"), t.epoch));
+        let file = OrphanFile { node: NodeId(1), path, bytes: 200, state: OrphanFileState::Ready };
+        let findings = &scene.assessment_with(Source::Leader, vec![file]).groups[&scene.name()].findings;
+        let saved = findings.iter().find(|finding| finding.kind == FindingKind::WritesSaved).unwrap();
+        assert_eq!(saved.detail.contains("so discard them"), gates_lose_nothing, "{saved:?}");
+    }
 }

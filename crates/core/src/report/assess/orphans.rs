@@ -94,7 +94,9 @@ fn saved(
     let (flaw, replay) = match state {
         OrphanFileState::Replayed => return None,
         OrphanFileState::Ready if facts.view.serves(group, facts.now) => ("", replay(group, file)),
-        OrphanFileState::Ready => ("", Some(Remedy::repair("replay it when the group serves again"))),
+        OrphanFileState::Ready => {
+            ("", Some(Remedy::repair("replay it when the primary accepts writes, and every node reaches it")))
+        }
         OrphanFileState::NoDatabase => (
             ". The file does not name the database of its first writes",
             Some(Remedy::repair(
@@ -109,8 +111,13 @@ fn saved(
         .orphaned_bytes
         .filter(|all| all > bytes)
         .map(|all| format!(". In all, {from} had {all} such bytes"));
+    let unacknowledged = if t.lost_through_gates().is_nothing() {
+        "; no gate has acknowledged these writes, so discard them if all clients use gates"
+    } else {
+        ""
+    };
     let detail = format!(
-        "n{node} has saved {bytes} bytes of writes that only {from} had, in {path}{flaw}{}",
+        "n{node} has saved {bytes} bytes of writes that only {from} had, in {path}{flaw}{}{unacknowledged}",
         more.unwrap_or_default()
     );
     let discard = Remedy::Run {

@@ -142,7 +142,10 @@ fn wrong_logins(files: &Files, logins: &Logins) -> Vec<String> {
     };
     let home = files.acl.as_ref().map(|(path, _)| path.clone());
     let home = home.or(files.own_include().map(|(_, path)| path)).unwrap_or_else(|| files.main.clone());
-    let renew = format!("give {} the present lines of `primacy redis-conf`", home.display());
+    let renew = format!(
+        "give {} the present lines of `primacy redis-conf`, whose option --renew replaces old passwords",
+        home.display()
+    );
     if let Some((name, _)) = logins.control.as_ref().filter(|(name, hashes)| !accepts(name, hashes)) {
         faults.push(format!("its files do not give the user {name} the password of the nodes; {renew}"));
     }
