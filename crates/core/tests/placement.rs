@@ -8,8 +8,9 @@ use primacy_core::decide::placement::{
 use primacy_core::view::vouch::FULL_PACE_GROUPS;
 use primacy_core::view::{MemberRole, MemberStatus, Observation, Reach, View};
 use primacy_core::{
-    Block, BlockReason, Cause, Epoch, FenceQuorum, Group, GroupKind, GroupName, Lineage, MemberName,
-    MemberSpec, Moment, NodeId, Phase, Position, Primary, Probe, Revision, SiteName, State, WallTime,
+    ActionKey, ActionVerb, Block, BlockReason, Cause, Epoch, FenceQuorum, Group, GroupKind, GroupName,
+    Lineage, MemberName, MemberSpec, Moment, NodeId, Phase, Position, Primary, Probe, Revision, SiteName,
+    State, WallTime,
 };
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -103,6 +104,16 @@ fn a_leader_at_the_primarys_site_moves_to_the_site_of_the_next_candidate() -> Re
     assert_eq!(better_leader(&state, &view, NOW), Some(NodeId(2)), "node 3 does not report");
     view.cut_lines.insert((NodeId(2), NodeId(3)));
     assert_eq!(better_leader(&state, &view, NOW), None, "node 2 would miss a node that runs");
+    Ok(())
+}
+
+#[test]
+fn a_leader_stays_while_it_has_a_member_rewound() -> Result {
+    let (mut state, mut view) = (State::default(), view()?);
+    let group = add(&mut state, &mut view, "a", &[("east", 100), ("north", 50), ("west", 90)])?;
+    let member = MemberName::new("north")?;
+    view.running.insert(ActionKey { group, epoch: Epoch(1), member, verb: ActionVerb::Rewind });
+    assert_eq!(better_leader(&state, &view, NOW), None);
     Ok(())
 }
 

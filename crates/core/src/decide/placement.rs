@@ -197,11 +197,13 @@ fn to_point<'a>(group: &'a Group, view: &'a View, now: Moment) -> impl Iterator<
     group.spec.members.iter().filter(is_wrong).map(|member| &member.name)
 }
 
-/// A group whose primary is down is calm only while it waits for an operator, not for the leader.
+/// A group whose primary is down is calm only while it waits for an operator, not for the leader. A move would abort a
+/// rewind or a catch-up, which can cost a full copy.
 fn is_calm(group: &Group, view: &View, now: Moment) -> bool {
     let serves = |member| verdict(group, member, view, now).health == Health::Up;
     let up = group.primary.as_ref().is_none_or(|primary| serves(&primary.member));
     group.transition.is_none()
+        && !view.feeds_a_member(group)
         && (up || group.blocked.as_ref().is_some_and(|b| waits_for_operator(&b.reason)))
 }
 

@@ -2,7 +2,6 @@
 
 use crate::observe::ClusterView;
 use primacy_consensus::Consensus;
-use primacy_core::ActionVerb;
 use primacy_core::decide::placement::{better_leader, in_its_place};
 use primacy_runtime::{now, sleep_until, slot_within};
 use std::sync::Arc;
@@ -25,9 +24,7 @@ pub(crate) async fn place_leader(consensus: Consensus, cluster_view: Arc<Cluster
         if is_idle {
             was_idle_at = now();
         }
-        // A transfer aborts the leader's actions, and a rewind that is aborted ends in a full copy.
-        let rewinds = cluster_view.read(|view| view.running.iter().any(|key| key.verb == ActionVerb::Rewind));
-        let may_move = rewinds != Some(true) && (is_idle || now().since(was_idle_at) > STAYS_FOR_REQUESTS);
+        let may_move = is_idle || now().since(was_idle_at) > STAYS_FOR_REQUESTS;
         let rule = if may_move { better_leader } else { in_its_place };
         let better = cluster_view.read(|view| consensus.read(|state| rule(state, view, now())));
         if let Some(to) = better.flatten() {
