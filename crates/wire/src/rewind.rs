@@ -78,14 +78,19 @@ impl TryFrom<v1::Rewind> for Rewind {
 impl From<&RewindEnd> for v1::RewindEnd {
     fn from(end: &RewindEnd) -> Self {
         match end {
-            RewindEnd::Done { keys, bytes } => Self { failure: None, keys: *keys, bytes: *bytes },
-            RewindEnd::GivenUp(why) => Self { failure: Some(why.clone()), keys: 0, bytes: 0 },
+            RewindEnd::Done { keys, bytes } => Self { keys: *keys, bytes: *bytes, ..Self::default() },
+            RewindEnd::DoneWithoutReport => Self { lacks_figures: true, ..Self::default() },
+            RewindEnd::GivenUp(why) => Self { failure: Some(why.clone()), ..Self::default() },
         }
     }
 }
 
 impl From<v1::RewindEnd> for RewindEnd {
     fn from(end: v1::RewindEnd) -> Self {
-        end.failure.map_or(Self::Done { keys: end.keys, bytes: end.bytes }, Self::GivenUp)
+        match end.failure {
+            Some(why) => Self::GivenUp(why),
+            None if end.lacks_figures => Self::DoneWithoutReport,
+            None => Self::Done { keys: end.keys, bytes: end.bytes },
+        }
     }
 }

@@ -11,7 +11,7 @@ async fn last_rewind(d: &Deployment) -> Value {
     eventually("the end of the rewind", async || {
         let all = transitions(d, 2).await;
         let rewind = &all.iter().rfind(|t| t["outcome"] == "settled").unwrap()["rewinds"][0];
-        ensure!(!rewind["keys"].is_null() || !rewind["failure"].is_null(), "{all:?}");
+        ensure!(rewind["running"] == false, "{all:?}");
         Ok(rewind.clone())
     })
     .await

@@ -3,7 +3,7 @@
 use crate::common::RedisKeys;
 use crate::rules::scene::{NEXT, NOW, Scene, WALL, ago, member, reads_to, redis};
 use primacy_core::decide::plan::StepKind;
-use primacy_core::view::{MemberRole, NodeVersion};
+use primacy_core::view::{Failure, MemberRole, NodeVersion};
 use primacy_core::{
     ActionKind, ActionVerb, Cause, Epoch, Lineage, NodeId, Phase, Position, Proof, Rewind, RewindEnd,
 };
@@ -122,6 +122,55 @@ fn a_rewind_is_given_up_when_no_node_can_finish_it() {
     assert!(!scene.plans("east"), "{:?}", scene.steps());
     scene.view.heard.insert(NodeId(1), ago(3_000));
     assert!(scene.plans("n1 fell silent"), "{:?}", scene.steps());
+}
+
+#[test]
+fn right_after_the_return_of_the_member_a_missing_report_or_connection_costs_no_full_copy() {
+    let no_witness: fn(&mut Scene) = |scene| scene.view.witnesses.clear();
+    let no_answer: fn(&mut Scene) = |scene| scene.silent("east", ago(10));
+    for (mut scene, trouble, reason) in [
+        (returned(5_200), no_witness, "no node had the primary's stream"),
+        (returned(5_200).rewinding(None), no_answer, "the member stopped answering"),
+    ] {
+        trouble(&mut scene);
+        let follow = scene.key("east", ActionVerb::Follow);
+        scene.view.done.insert(follow.clone(), ago(4_000));
+        assert!(!scene.plans("GivenUp") && !scene.admits_east(), "{:?}", scene.steps());
+        scene.view.done.insert(follow.clone(), ago(6_000));
+        assert!(scene.plans(reason), "{:?}", scene.steps());
+        scene.view.running.insert(follow);
+        assert!(!scene.plans("GivenUp"), "{:?}", scene.steps());
+    }
+}
+
+#[test]
+fn an_action_that_failed_is_repeated_a_few_times_and_only_on_an_unchanged_member() {
+    for (count, returned_ms, replid, is_repeated) in [
+        (5, 1_000, "h1", true),
+        (6, 1_000, "h1", false),
+        (1, 6_000, "h1", true),
+        (2, 6_000, "h1", false),
+        (1, 1_000, Rewind::ID_PREFIX, false),
+    ] {
+        let mut scene = returned(5_200).rewinding(None);
+        scene.answers("east", NOW, |s| (s.replid, s.offset_bytes) = (replid.to_owned(), 5_200));
+        scene.view.done.insert(scene.key("east", ActionVerb::Follow), ago(returned_ms));
+        let failure = Failure { count, at: ago(500), message: "it was reset".to_owned(), permanent: false };
+        scene.view.failures.insert(scene.key("east", ActionVerb::Rewind), failure);
+        let found = (scene.plans("rewind east to 5000"), scene.plans("it was reset"));
+        assert_eq!(found, (is_repeated, !is_repeated), "{:?}", scene.steps());
+    }
+}
+
+#[test]
+fn a_rewind_whose_report_is_lost_is_judged_by_the_next_answer_of_the_member() {
+    let mut scene = returned(5_200).rewinding(None);
+    let failure = Failure { count: 1, at: ago(100), message: "it was reset".to_owned(), permanent: false };
+    scene.view.failures.insert(scene.key("east", ActionVerb::Rewind), failure);
+    scene.answers("east", ago(200), |s| s.replid = Rewind::ID_PREFIX.to_owned());
+    assert!(!scene.plans("east"), "{:?}", scene.steps());
+    scene.answers("east", NOW, |s| "h2".clone_into(&mut s.replid));
+    assert!(scene.plans("DoneWithoutReport"), "{:?}", scene.steps());
 }
 
 #[test]

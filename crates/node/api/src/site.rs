@@ -557,7 +557,8 @@ impl Site for SiteService {
     ) -> Result<Response<v1::RewindEnd>, Status> {
         let (action, order) =
             primacy_wire::rewind::request_from(request.into_inner(), self.0.config.node.id)?;
-        Ok(Response::new((&self.0.services.rewind(&action, &order).await).into()))
+        let end = self.0.services.rewind(&action, &order).await.map_err(Status::failed_precondition)?;
+        Ok(Response::new((&end).into()))
     }
 }
 

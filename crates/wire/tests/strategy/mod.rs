@@ -218,7 +218,16 @@ fn fence_quorum() -> BoxedStrategy<FenceQuorum> {
 fn rewind() -> BoxedStrategy<primacy_core::Rewind> {
     use primacy_core::{Rewind, RewindEnd};
     let done = (number(), number()).prop_map(|(keys, bytes)| RewindEnd::Done { keys, bytes });
-    (member_name(), node(), option::of(prop_oneof![done, text().prop_map(RewindEnd::GivenUp)]), wall())
+    (
+        member_name(),
+        node(),
+        option::of(prop_oneof![
+            done,
+            Just(RewindEnd::DoneWithoutReport),
+            text().prop_map(RewindEnd::GivenUp)
+        ]),
+        wall(),
+    )
         .prop_map(|(member, node, end, started_at)| Rewind { member, node, end, started_at })
         .boxed()
 }

@@ -2,7 +2,7 @@
 
 use super::{Address, Epoch, Group, Lineage, MemberName, NodeId, Phase, Position, Transition, WallTime};
 
-/// The one attempt to rewind a member out of the stream of a replaced primary.
+/// The rewind of a member out of the stream of a replaced primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rewind {
     /// The member.
@@ -30,6 +30,8 @@ pub enum RewindEnd {
         /// How many bytes the member was sent.
         bytes: u64,
     },
+    /// The member has the primary's data, and the leader has not received the figures from its node.
+    DoneWithoutReport,
     /// The member needs a full copy, for this reason.
     GivenUp(String),
 }

@@ -61,7 +61,7 @@ impl Actions {
                 ActionKind::CatchUp { by, replid } => {
                     services.have_caught_up(&action, *by, replid, within).await
                 }
-                ActionKind::Rewind(order) => Ok(services.have_rewound(&action, order, within).await),
+                ActionKind::Rewind(order) => services.have_rewound(&action, order, within).await,
                 ActionKind::Kill { run_id, pid } => services.have_killed(&action, run_id, *pid, within).await,
                 ActionKind::Fence { .. }
                 | ActionKind::Lift { .. }

@@ -3,13 +3,14 @@
 use super::SiteServices;
 use super::tails::{RescueRequest, RescueResult};
 use crate::peers::Channel;
-use primacy_core::{Action, ActionKind, NodeId, Outcome, Position, RewindEnd, RewindOrder, SiteName};
+use primacy_core::{Action, ActionKind, NodeId, Outcome, Position, RewindOrder, SiteName};
 use primacy_redis::ActionError;
 use primacy_runtime::{now, timeout};
 use primacy_wire::v1::site_client::SiteClient;
 use primacy_wire::{rescue, rewind, v1};
 use std::sync::Arc;
 use std::time::Duration;
+use tonic::Code;
 
 const LEADS_NO_MORE: &str = "this node is no longer the leader: its quorum lease has expired";
 
@@ -132,27 +133,30 @@ impl SiteServices {
         Ok(Outcome::CaughtUp { is_over })
     }
 
-    /// Has a node rewind a member. Each failure is an outcome, because there is no second attempt.
+    /// Has a node rewind a member. After an error, the rules decide on another attempt. They put its message into the history.
     pub(crate) async fn have_rewound(
         self: &Arc<Self>,
         action: &Action,
         order: &RewindOrder,
         within: Duration,
-    ) -> Outcome {
+    ) -> Result<Outcome, ActionError> {
         let by = order.by;
+        let unfinished = |why: &str| format!("n{by} did not finish it: {why}");
         let asked = async {
             if by == self.me {
-                return Ok(self.rewind(action, order).await);
+                return self.rewind(action, order).await;
             }
-            let mut client = SiteClient::new(self.channel_to(by).ok_or("it is not in the cluster")?);
-            let answer = client.rewind_member(rewind::request_to(action, order)).await;
-            Ok(answer.map_err(|status| status.message().to_owned())?.into_inner().into())
+            let channel = self.channel_to(by).ok_or_else(|| unfinished("it is not in the cluster"))?;
+            match SiteClient::new(channel).rewind_member(rewind::request_to(action, order)).await {
+                Ok(end) => Ok(end.into_inner().into()),
+                Err(status) if status.code() == Code::FailedPrecondition => Err(status.message().to_owned()),
+                Err(status) => Err(unfinished(status.message())),
+            }
         };
-        let end =
-            timeout(within, asked).await.unwrap_or_else(|_| Err(format!("it took longer than {within:?}")));
-        Outcome::RewindEnded(
-            end.unwrap_or_else(|why| RewindEnd::GivenUp(format!("n{by} did not finish it: {why}"))),
-        )
+        let end = timeout(within, asked).await;
+        end.unwrap_or_else(|_| Err(unfinished(&format!("it took longer than {within:?}"))))
+            .map(Outcome::RewindEnded)
+            .map_err(|message| ActionError { message, permanent: false })
     }
 
     async fn ask_rescue(

@@ -22,12 +22,12 @@ const CHUNKS_MAX: usize = 4;
 type Chunks = Sender<Result<Bytes, String>>;
 
 impl SiteServices {
-    /// Rewinds the member of the action.
+    /// Rewinds the member of the action. An error says why the rewind could not begin.
     pub fn rewind<'a>(
         self: &'a Arc<Self>,
         action: &'a Action,
         order: &'a RewindOrder,
-    ) -> BoxFuture<'a, RewindEnd> {
+    ) -> BoxFuture<'a, Result<RewindEnd, String>> {
         Box::pin(async move {
             let (chunks, stream) = mpsc::channel(CHUNKS_MAX);
             let fetching = pin!(async move {
@@ -44,17 +44,18 @@ impl SiteServices {
             )
             .await
             {
-                Either::Left((end, _)) => end,
-                Either::Right(((), rewinding)) => rewinding.await,
+                Either::Left((end, _)) => end?,
+                Either::Right(((), rewinding)) => rewinding.await?,
             };
             let Action { group, member, .. } = action;
             match &end {
                 RewindEnd::Done { keys, bytes } => {
                     tracing::info!(%group, %member, keys, bytes, "a member is rewound");
                 }
+                RewindEnd::DoneWithoutReport => {}
                 RewindEnd::GivenUp(why) => tracing::info!(%group, %member, %why, "a rewind is given up"),
             }
-            end
+            Ok(end)
         })
     }
 

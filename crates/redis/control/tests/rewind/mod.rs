@@ -4,6 +4,7 @@ mod load;
 mod scene;
 
 use crate::common::DEADLINE;
+use crate::conf::PASSWORD;
 use futures::StreamExt;
 use primacy_core::{Rewind, RewindEnd};
 use primacy_testbed::{RedisServer, Tool, wait_for};
@@ -204,6 +205,28 @@ async fn long_a_late_fence_at_any_step_costs_no_full_copy() {
         }
     }
     scene.wait_equal().await;
+}
+
+/// An order to follow that was sent into a cut arrives after it, over a connection that its node has given up.
+#[tokio::test]
+async fn long_a_late_order_to_follow_costs_no_full_copy() {
+    let mut scene = Scene::start(None, &[]).await;
+    diverge(&mut scene).await;
+    let mut late = TcpStream::connect(("127.0.0.1", scene.member().port())).unwrap();
+    let (user, mut reply) = (scene.group.access.username.as_ref().unwrap(), [0; 5]);
+    late.write_all(format!("AUTH {user} {PASSWORD}\r\n").as_bytes()).unwrap();
+    late.read_exact(&mut reply).unwrap();
+    assert_eq!(&reply, b"+OK\r\n");
+    let steps = AtomicUsize::new(0);
+    let goes_on = move || {
+        if steps.fetch_add(1, Ordering::Relaxed) > 2 {
+            // Fails once the member has closed the connection.
+            let _ = (&late).write_all(b"REPLICAOF 127.0.0.1 1\r\n");
+        }
+        true
+    };
+    let end = scene.rewind(goes_on).await;
+    assert!(matches!(end, RewindEnd::Done { .. }) && !scene.follow().await, "{end:?}");
 }
 
 /// Returns the data of the member and of the primary. No key expires soon.

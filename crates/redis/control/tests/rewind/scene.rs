@@ -96,7 +96,10 @@ impl Scene {
             access: TailAccess::members(&group(), &order.members, PASSWORD),
         };
         let action = common::action(member, ActionKind::Rewind(Box::new(order.clone())));
-        executor.rewind(&action, &order, feed, stream(primary, offset_bytes).await).await
+        executor
+            .rewind(&action, &order, feed, stream(primary, offset_bytes).await)
+            .await
+            .unwrap_or_else(RewindEnd::GivenUp)
     }
 }
 

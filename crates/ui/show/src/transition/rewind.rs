@@ -5,11 +5,12 @@ use crate::screen::units::{bytes, plural};
 use primacy_core::{Rewind, RewindEnd};
 use serde::Serialize;
 
-/// The attempt to repair a member that had diverged. While it runs, it has neither figures nor a failure.
+/// The attempt to repair a member that had diverged.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct RewindReport {
     pub member: String,
     pub started_at: Stamp,
+    pub running: bool,
     /// How many names of keys were repaired.
     pub keys: Option<u64>,
     /// How many bytes the member was sent.
@@ -26,7 +27,8 @@ impl RewindReport {
             (None, Some((keys, sent))) => {
                 format!("{member} was rewound: {} repaired, {} sent", plural(keys, "key"), bytes(sent))
             }
-            (None, None) => format!("{member} is being rewound"),
+            (None, None) if self.running => format!("{member} is being rewound"),
+            (None, None) => format!("{member} was rewound; its node has not reported the figures"),
         }
     }
 }
@@ -36,9 +38,9 @@ impl From<&Rewind> for RewindReport {
         let (keys, bytes, failure) = match &rewind.end {
             Some(RewindEnd::Done { keys, bytes }) => (Some(*keys), Some(*bytes), None),
             Some(RewindEnd::GivenUp(why)) => (None, None, Some(why.clone())),
-            None => (None, None, None),
+            Some(RewindEnd::DoneWithoutReport) | None => (None, None, None),
         };
         let (member, started_at) = (rewind.member.to_string(), Stamp(rewind.started_at.0));
-        RewindReport { member, started_at, keys, bytes, failure }
+        RewindReport { member, started_at, running: rewind.end.is_none(), keys, bytes, failure }
     }
 }

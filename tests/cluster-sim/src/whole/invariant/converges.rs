@@ -42,7 +42,7 @@ pub(in crate::whole) async fn check(scene: &Scene) {
     let transitions = scene.group().map_or_default(|group| group.transitions_as_they_stand());
     for rewind in transitions.iter().flat_map(|t| &t.rewinds) {
         scene.cluster.trace(|| format!("-- {rewind:?}"));
-        scene.count(if matches!(rewind.end, Some(RewindEnd::Done { .. })) {
+        scene.count(if matches!(rewind.end, Some(RewindEnd::Done { .. } | RewindEnd::DoneWithoutReport)) {
             "rewinds"
         } else {
             "rewinds_given_up"

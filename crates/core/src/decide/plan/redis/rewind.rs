@@ -1,7 +1,10 @@
 //! A member that has diverged is rewound before the primary admits it (ADR 0124).
 //!
 //! The primary refuses such a member, and so does not fork for a full copy. The leader commits the start, has a node
-//! repair the member, and commits the end. Then it admits the member, whatever the end was. There is one attempt.
+//! repair the member, and commits the end. Then it admits the member, whatever the end was.
+//!
+//! A rewind begins right after a cut, while connections are still being closed and opened. So the leader waits and tries
+//! again for a few seconds, as long as the member is unchanged.
 
 use super::{fence_quorum, maintain, orphaned};
 use crate::decide::detect::{self, Health};
@@ -9,14 +12,18 @@ use crate::decide::lost_sites::keeps_its_data;
 use crate::decide::plan::{Context, Step, StepKind};
 use crate::view::{MemberStatus, NODE_SILENCE_MAX, NodeVersion};
 use crate::{
-    ActionKind, Command, Group, MemberName, MemberSpec, NodeId, Position, Primary, Proof, Rewind, RewindEnd,
-    RewindOrder, Transition,
+    ActionKey, ActionKind, ActionVerb, Command, Group, MemberName, MemberSpec, NodeId, Position, Primary,
+    Proof, Rewind, RewindEnd, RewindOrder, Transition,
 };
 use std::time::Duration;
 
 const RULE: &str = "rewind";
-/// A new primary, and that of a new leader, has a witness within this time.
-const WITNESS_WITHIN: Duration = Duration::from_secs(5);
+/// Witness, reports and connections are in place within this time after a promotion, an election or the return of a member.
+const SETTLED_WITHIN: Duration = Duration::from_secs(5);
+/// The rewind is given up when its action has failed this often.
+const FAILURES_MAX: u32 = 2;
+/// The same right after such a change. The pauses between these attempts add up to 0.6 s.
+const FAILURES_WHILE_SETTLING_MAX: u32 = 6;
 
 /// A member whose data has writes that the primary lacks.
 struct Diverged<'a> {
@@ -102,7 +109,7 @@ fn diverged<'a>(c: &Context<'a>, member: &'a MemberSpec) -> Option<Diverged<'a>>
 }
 
 fn start(c: &Context<'_>, primary: &Primary, it: &Diverged<'_>) -> Option<Step> {
-    let (name, source) = (&c.group.spec.name, c.group.primary_member()?);
+    let source = c.group.primary_member()?;
     if detect::verdict(c.group, &source.name, c.view, c.now).health != Health::Up {
         return None;
     }
@@ -120,12 +127,27 @@ fn start(c: &Context<'_>, primary: &Primary, it: &Diverged<'_>) -> Option<Step> 
     if c.view.feeds_a_member(c.group) || !maintain::follows(it.status, source) {
         return None;
     }
-    let since = c.view.primary_since.get(name).copied().unwrap_or_default().max(c.view.leading_since);
     match feeding_node(c, it.member, source).filter(|_| c.view.is_witness_attached(c.group, c.now)) {
         Some(node) => begin(Some(node), None),
-        None if c.now.since(since) < WITNESS_WITHIN => None,
+        None if is_settling(c, primary, &it.member.name) => None,
         None => begin(None, Some(RewindEnd::GivenUp("no node had the primary's stream for it".to_owned()))),
     }
+}
+
+/// Whether the primary or the leader is new, or the leader has just told the member to follow. That closes its connections.
+fn is_settling(c: &Context<'_>, primary: &Primary, member: &MemberName) -> bool {
+    let (view, follow) = (c.view, key(c, primary, member, ActionVerb::Follow));
+    let changes = [
+        Some(view.leading_since),
+        view.primary_since.get(&follow.group).copied(),
+        view.done.get(&follow).copied(),
+        view.failures.get(&follow).map(|failure| failure.at),
+    ];
+    view.running.contains(&follow) || changes.into_iter().flatten().any(|at| c.now.since(at) < SETTLED_WITHIN)
+}
+
+fn key(c: &Context<'_>, primary: &Primary, member: &MemberName, verb: ActionVerb) -> ActionKey {
+    ActionKey { group: c.group.spec.name.clone(), epoch: primary.epoch, member: member.clone(), verb }
 }
 
 fn obstacle(c: &Context<'_>, it: &Diverged<'_>) -> Option<&'static str> {
@@ -153,37 +175,60 @@ fn feeding_node(c: &Context<'_>, member: &MemberSpec, primary: &MemberSpec) -> O
     reaching.min_by_key(|(_, site, _)| **site != member.site).map(|(node, ..)| node)
 }
 
-/// Performs the rewind that is committed, or gives it up. An action that has touched the member is never repeated.
+/// Performs the rewind that is committed, or ends it. An action that has touched the member is never repeated.
 fn proceed(c: &Context<'_>, primary: &Primary, t: &Transition, rewind: &Rewind) -> Option<Step> {
-    let give_up = |why: &str| {
-        Some(propose(record(t, Rewind { end: Some(RewindEnd::GivenUp(why.to_owned())), ..rewind.clone() })))
+    let (member, by) = (c.group.spec.member(&rewind.member), rewind.node?);
+    let answer = c.view.answer(&c.group.spec.name, &rewind.member, c.now);
+    let is_admitted = fence_quorum::admitted(c.group, &rewind.member);
+    // Only a finished rewind gives the primary's id to a member that the primary refuses.
+    let is_rewound =
+        !is_admitted && answer.is_some_and(|(_, status)| status.replid == primary.lineage.start.replid);
+    let end = |why: &str| {
+        let end = if is_rewound { RewindEnd::DoneWithoutReport } else { RewindEnd::GivenUp(why.to_owned()) };
+        Some(propose(record(t, Rewind { end: Some(end), ..rewind.clone() })))
     };
-    let by = rewind.node?;
     if c.now.since(c.view.heard_at(by)) > NODE_SILENCE_MAX {
-        return give_up(&format!("n{by} fell silent while it fed the member"));
+        return end(&format!("n{by} fell silent while it fed the member"));
     }
-    if fence_quorum::admitted(c.group, &rewind.member) {
-        return give_up("a change of the primary began meanwhile");
+    if is_admitted {
+        return end("a change of the primary began meanwhile");
     }
-    if c.view.is_catching_up(c.group, &rewind.member) || c.has_just_woken() {
+    // A repeated order to follow would take the member away from its node.
+    let is_told_to_follow = c.view.running.contains(&key(c, primary, &rewind.member, ActionVerb::Follow));
+    if c.view.is_catching_up(c.group, &rewind.member) || is_told_to_follow || c.has_just_woken() {
         return None;
     }
-    let it = c.group.spec.member(&rewind.member).and_then(|member| diverged(c, member));
-    let Some(witness) = primary.witness else { return give_up("the primary has lost its witness") };
-    let Some(it) = it else {
-        return give_up(match c.view.answer(&c.group.spec.name, &rewind.member, c.now) {
-            None => "the member stopped answering",
-            Some(_) if !applies(c) => {
-                "the settings of the group or the versions of the nodes changed meanwhile"
-            }
-            Some(_) => "it was interrupted by a change of the leader, or by a restart of the member",
-        });
+    let Some(witness) = primary.witness else { return end("the primary has lost its witness") };
+    let is_settling = is_settling(c, primary, &rewind.member);
+    let Some((answered_at, _)) = answer else {
+        return if is_settling { None } else { end("the member stopped answering") };
     };
+    let it = member.and_then(|member| diverged(c, member));
+    let failures_max = if is_settling { FAILURES_WHILE_SETTLING_MAX } else { FAILURES_MAX };
+    match (c.view.failures.get(&key(c, primary, &rewind.member, ActionVerb::Rewind)), it) {
+        (Some(failure), _) if answered_at <= failure.at => None,
+        (Some(failure), it) if it.is_none() || failure.count >= failures_max => end(&failure.message),
+        (_, Some(it)) => perform(c, primary, &it, by, witness),
+        (_, None) if applies(c) => {
+            end("it was interrupted by a change of the leader, or by a restart of the member")
+        }
+        (_, None) if c.group.paused.is_some() => end("the group was paused before it began"),
+        (_, None) => end("the settings of the group or the versions of the nodes changed meanwhile"),
+    }
+}
+
+fn perform(
+    c: &Context<'_>,
+    primary: &Primary,
+    it: &Diverged<'_>,
+    by: NodeId,
+    witness: NodeId,
+) -> Option<Step> {
     let order = RewindOrder {
         by,
-        of: t.epoch,
+        of: c.group.running_rewind_of(&it.member.name)?.epoch,
         diverged: it.status.replid.clone(),
-        fork: it.fork,
+        fork: it.fork.clone(),
         primary: primary.member.clone(),
         primary_address: c.group.primary_member()?.address.clone(),
         replid: primary.lineage.start.replid.clone(),

@@ -25,6 +25,7 @@ use machine::{CHANNEL, Request, Rewinder};
 use primacy_core::{Action, Address, Position, REWIND_USER, Rewind, RewindEnd, RewindOrder};
 use primacy_runtime::{now, random_u64, sleep, timeout, yield_now};
 use redis::{Pipeline, Value};
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -68,19 +69,31 @@ struct Run<'a> {
 impl ActionExecutor {
     /// Rewinds the member of the action, which must be a replica without a link. Afterwards it still points at this node.
     /// `stream` is that of the primary after the fork. Its first chunk may be empty, and shows that the stream is there.
+    ///
+    /// # Errors
+    /// A login has failed, or the stream is not there. The member is unchanged then, so the caller may try again.
     pub fn rewind<'a>(
         &'a self,
         action: &'a Action,
         order: &'a RewindOrder,
         feed: RewindFeed<'a>,
-        stream: Chunks<'a>,
-    ) -> BoxFuture<'a, RewindEnd> {
+        mut stream: Chunks<'a>,
+    ) -> BoxFuture<'a, Result<RewindEnd, String>> {
         Box::pin(async move {
             let member = self.links.link(&action.group, &action.member, &action.address);
             let primary = self.links.link(&action.group, &order.primary, &order.primary_address);
             let id = format!("{}{:016x}{:08x}", Rewind::ID_PREFIX, random_u64(), random_u64() as u32);
             let mut run = Run { executor: self, action, order, feed, id: &id, offered: None, read_bytes: 0 };
-            let end = run.run(&member, &primary, stream).await.unwrap_or_else(RewindEnd::GivenUp);
+            let end = async {
+                run.close_late_orders().await?;
+                let (sessions, first) =
+                    join(join(log_in_anew(&member), log_in_anew(&primary)), next_chunk(&mut stream)).await;
+                let sessions = (sessions.0?, sessions.1?);
+                // A witness that has lost its primary goes on sending empty chunks.
+                let rest = stream.filter(|chunk| ready(!chunk.as_ref().is_ok_and(Bytes::is_empty))).boxed();
+                Ok(run.run(&member, sessions, &first?, rest).await.unwrap_or_else(RewindEnd::GivenUp))
+            }
+            .await;
             // A user that stays is switched off.
             let delete = ["ACL", "DELUSER", REWIND_USER];
             let _ = join(control(&member, &delete), control(&primary, &delete)).await;
@@ -93,16 +106,12 @@ impl Run<'_> {
     async fn run(
         &mut self,
         member_link: &Link,
-        primary_link: &Link,
+        (member, primary): (Session, Session),
+        first: &[u8],
         mut stream: Chunks<'_>,
     ) -> Result<RewindEnd, String> {
-        let (sessions, first) =
-            join(join(log_in_anew(member_link), log_in_anew(primary_link)), next_chunk(&mut stream)).await;
-        // A witness that has lost its primary goes on sending empty chunks.
-        let mut stream = stream.filter(|chunk| ready(!chunk.as_ref().is_ok_and(Bytes::is_empty))).boxed();
-        let (member, primary) = (sessions.0?, sessions.1?);
         let (mut rewinder, mut dropped) = (Rewinder::new(self.order, self.id), None);
-        rewinder.read(&first?)?;
+        rewinder.read(first)?;
         loop {
             self.attempt().permitted().map_err(|_| FAILOVER)?;
             self.send(&rewinder.take_output()).await?;
@@ -138,6 +147,14 @@ impl Run<'_> {
 
     fn attempt(&self) -> Attempt<'_> {
         self.executor.attempt(self.action, PATIENCE)
+    }
+
+    /// An order that a node has sent into a cut can arrive seconds after it, and would point the member elsewhere. So the
+    /// member closes all other connections of the nodes.
+    async fn close_late_orders(&self) -> Result<(), String> {
+        let (attempt, mut close) = (self.attempt(), Commands::default());
+        attempt.close_others(close.ping());
+        attempt.exchange(&close).await.map(drop).map_err(|fault| failed_request("the member", &fault.what))
     }
 
     /// A replica serves its backlog only while it has a link. This one brings no byte, and only a member at this very position gets it.
@@ -191,10 +208,7 @@ impl Run<'_> {
     }
 
     async fn reach(&self) -> Result<MemberReach, String> {
-        self.executor
-            .reach(self.action, PATIENCE)
-            .await
-            .map_err(|error| format!("a request to the member has failed: {error}"))
+        self.executor.reach(self.action, PATIENCE).await.map_err(|error| failed_request("the member", &error))
     }
 
     /// Waits until the member has this replication id and has come far enough, as long as it makes progress. Returns how far
@@ -260,14 +274,15 @@ async fn control(link: &Link, words: &[&str]) -> Result<Vec<Value>, String> {
     let send = |session: Arc<Session>| async move { Ok(session.ask_until(pipeline, deadline).await?) };
     link.repeat_if_closed(deadline, send)
         .await
-        .map_err(|fault: Fault| format!("a request to {} has failed: {}", link.member(), fault.what))
+        .map_err(|fault: Fault| failed_request(link.member(), &fault.what))
 }
 
 async fn ask(session: &Session, pipeline: &Pipeline, server: &str) -> Result<Vec<Value>, String> {
-    session
-        .ask_until(pipeline, now().after(PATIENCE))
-        .await
-        .map_err(|error| format!("a request to {server} has failed: {error}"))
+    session.ask_until(pipeline, now().after(PATIENCE)).await.map_err(|error| failed_request(server, &error))
+}
+
+fn failed_request(server: impl Display, why: &impl Display) -> String {
+    format!("a request to {server} has failed: {why}")
 }
 
 fn reason(fault: Fault) -> String {
