@@ -8,8 +8,8 @@
 use crate::decide::{short_leases, sync_standby};
 use crate::view::{View, WitnessGrant, WitnessReport, group_entries};
 use crate::{
-    CollectOrdered, Epoch, FencePolicy, Group, GroupSpec, MemberName, Moment, NodeId, Phase, RepliesOn,
-    Revision, State, Transition,
+    ActionVerb, CollectOrdered, Epoch, FencePolicy, Group, GroupSpec, MemberName, Moment, NodeId, Phase,
+    RepliesOn, Revision, State, Transition,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -132,7 +132,12 @@ pub fn may_witness(group: &Group, node: NodeId, view: &View, now: Moment) -> Res
         return Err(NoLease::NotWitness);
     }
     let settled = now >= view.times.lease_over(view.leading_since);
-    let fresh = group.transition.as_ref().is_some_and(|t| t.phase == Phase::Redirect);
+    let epoch = group.primary.as_ref().map(|p| p.epoch);
+    // No earlier leader knew a primary that this one has promoted.
+    let is_promoted_here = group_entries(&view.done, &group.spec.name).any(|(key, _)| {
+        Some(key.epoch) == epoch && matches!(key.verb, ActionVerb::Promote | ActionVerb::Rescue)
+    });
+    let fresh = is_promoted_here || group.transition.as_ref().is_some_and(|t| t.phase == Phase::Redirect);
     let holds = view.witness(group).is_some_and(|(_, r)| r.attached && r.at >= view.leading_since);
     if !(settled || fresh || holds) {
         // An earlier leader may have granted the lease to another node.
@@ -140,7 +145,6 @@ pub fn may_witness(group: &Group, node: NodeId, view: &View, now: Moment) -> Res
     }
     // The present primary does not count the witness of an earlier one. If that witness is closed, its node
     // may still hold a lease for the present primary.
-    let epoch = group.primary.as_ref().map(|p| p.epoch);
     let closed = |other: NodeId, grant: &WitnessGrant| {
         let report = view.witnesses.get(&(group.spec.name.clone(), other));
         // Closing the witness ends each lease that was requested before, even if the answer is still on its

@@ -6,7 +6,8 @@ use primacy_core::decide::lease::{
     NoLease, gates_over_at, gates_shut, leased_nodes, may_come, may_witness, over_at,
 };
 use primacy_core::{
-    Block, BlockReason, Cause, Epoch, FencePolicy, GroupName, Moment, NodeId, Phase, SiteName, WallTime,
+    ActionVerb, Block, BlockReason, Cause, Epoch, FencePolicy, GroupName, Moment, NodeId, Phase, SiteName,
+    WallTime,
 };
 
 /// The length of a lease, with its margin.
@@ -49,6 +50,18 @@ fn only_the_appointed_node_gets_the_lease_of_the_witness() {
     assert_eq!(may(&scene, 2), Err(NoLease::NotWitness));
     scene.group.spec.keys().fence = FencePolicy::None;
     assert_eq!(may(&scene, 1), Err(NoLease::NotWitness), "without a fence there is no witness");
+}
+
+#[test]
+fn a_new_leader_grants_the_witness_of_its_own_promotion_a_lease_at_once() {
+    let mut scene = redis();
+    scene.taken_over(Phase::Settle);
+    scene.view.leading_since = ago(1_000);
+    let may = |scene: &Scene| may_witness(&scene.group, NodeId(2), &scene.view, NOW);
+    scene.view.done.insert(scene.key("north", ActionVerb::Open), ago(100));
+    assert_eq!(may(&scene), Err(NoLease::NotWitness), "an earlier leader has promoted it");
+    scene.view.done.insert(scene.key("north", ActionVerb::Promote), ago(200));
+    assert_eq!(may(&scene), Ok(()));
 }
 
 #[test]
