@@ -342,7 +342,7 @@ fn a_node_at_the_candidates_site_that_reports_serves_the_tail() {
     assert_eq!(asked_to_serve(&scene), None, "the leader does it");
     scene.view.heard.remove(&NodeId(2));
     scene.view.leading_since = ago(500);
-    assert_eq!(asked_to_serve(&scene), Some(NodeId(2)), "no node has reported to the leader yet");
+    assert_eq!(asked_to_serve(&scene), None, "n2 has not reported to this leader yet, and may be frozen");
     scene.view.learners.insert(NodeId(1), scene.view.nodes.remove(&NodeId(2)).unwrap());
     assert_eq!(asked_to_serve(&scene), Some(NodeId(1)), "a learner can do it");
 }

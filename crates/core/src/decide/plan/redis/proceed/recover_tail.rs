@@ -191,7 +191,9 @@ fn time_limit(c: &Context<'_>, t: &Transition, tail_node: NodeId, tried: u32) ->
 fn served_by(c: &Context<'_>, m: &MemberSpec, tail_node: NodeId, tried: u32) -> Option<NodeId> {
     let is_able = |id: NodeId| detect::can_serve_tail(c.group, c.view, [id, tail_node], &m.name, c.now);
     let nodes = c.view.nodes.iter().chain(&c.view.learners).filter(|(id, _)| is_able(**id));
-    let (beside, elsewhere): (Vec<_>, Vec<_>) = nodes.partition(|(_, site)| **site == m.site);
+    // A node that has not reported to this leader may be the former one, and frozen.
+    let (beside, elsewhere): (Vec<_>, Vec<_>) =
+        nodes.partition(|(id, site)| **site == m.site && c.view.heard.contains_key(id));
     let mut able = if beside.is_empty() && !is_able(c.view.me) { elsewhere } else { beside };
     // Nodes that have not reported to this leader yet come last.
     able.sort_by_key(|(id, _)| (**id != c.view.me, !c.view.heard.contains_key(id)));
