@@ -11,7 +11,7 @@ use primacy_core::state::findings::{FindingKind, Remedy};
 use primacy_core::view::{Facts, NodeVersion};
 use primacy_core::{
     Block, BlockReason, Durability, GroupKind, GroupState, Loss, LossTime, MaxLoss, NodeId, OnNoSite, Phase,
-    Profile, Timings, WallTime,
+    Profile, Rewind, RewindEnd, Timings, WallTime,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -398,5 +398,18 @@ fn saved_writes_that_no_gate_has_acknowledged_are_to_be_discarded() {
         let findings = &scene.assessment_with(Source::Leader, vec![file]).groups[&scene.name()].findings;
         let saved = findings.iter().find(|finding| finding.kind == FindingKind::WritesSaved).unwrap();
         assert_eq!(saved.detail.contains("so discard them"), gates_lose_nothing, "{saved:?}");
+    }
+}
+
+#[test]
+fn no_writes_are_missed_where_a_rewind_has_found_no_changed_key() {
+    for keys in [0, 1] {
+        let mut scene = redis();
+        scene.taken_over(Phase::Settle);
+        let t = scene.group.transition.as_mut().unwrap();
+        (t.lost, t.orphaned_bytes) = (Loss::Measured(42), Some(42));
+        let end = Some(RewindEnd::Done { keys, bytes: 900 });
+        t.rewinds.push(Rewind { member: member("east"), node: Some(NodeId(1)), end, started_at: WALL });
+        assert_eq!(scene.findings(FindingKind::WritesNotSaved).len() as u64, keys);
     }
 }

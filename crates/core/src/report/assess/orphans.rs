@@ -2,7 +2,7 @@
 
 use crate::state::findings::{Finding, FindingKind, Remedy, shell_word};
 use crate::view::Facts;
-use crate::{Epoch, Group, GroupName, MemberName, NodeId, Transition};
+use crate::{Epoch, Group, GroupName, MemberName, NodeId, Rewind, RewindEnd, Transition};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -69,7 +69,12 @@ pub(super) fn findings(
         if let Some(file) = files.get(&OrphanFile::stem(&t.group, from, t.epoch)) {
             return saved(facts, group, t, from, file);
         }
-        let bytes = t.orphaned_bytes.filter(|_| facts.wall.since(t.started_at) < LACK_SHOWN_FOR)?;
+        // The stream of an idle primary grows by its pings.
+        let changed_no_key =
+            |it: &Rewind| it.member == *from && matches!(it.end, Some(RewindEnd::Done { keys: 0, .. }));
+        let bytes = t.orphaned_bytes.filter(|_| {
+            !t.rewinds.iter().any(changed_no_key) && facts.wall.since(t.started_at) < LACK_SHOWN_FOR
+        })?;
         let detail = format!(
             "Lost writes cannot be replayed so far: no node has reported a file of the {bytes} bytes that only {from} had before the failover on {}",
             t.started_at
