@@ -12,6 +12,7 @@ const LEAVES: [&str; 1] = ["start east -> north (silence)"];
 fn after_three_failures(sites: &[&str], down_ms: u64, fail: fn(&mut Scene, &str, Moment)) -> Scene {
     let mut scene = redis();
     scene.view.site_watch = SiteWatch::default();
+    scene.view.heard.clear();
     for name in ["east", "north", "west"] {
         scene.answers(name, Moment(0), |_| {});
     }
