@@ -11,6 +11,7 @@ mod current;
 pub mod direct_clients;
 mod entrance;
 mod failed_copies;
+mod failed_promotions;
 pub mod failing_sites;
 mod group_entries;
 mod growth;
@@ -293,7 +294,7 @@ pub struct View {
     pub boundary_waits: BTreeMap<GroupName, crate::view::BoundaryWait>,
     /// The open transactions of those groups.
     pub transactions: BTreeMap<GroupName, crate::view::Listing>,
-    /// The failures of actions, until the action works or its epoch is over.
+    /// The failures of actions, until the action works or [`View::forget_old_actions`] drops them.
     pub failures: BTreeMap<ActionKey, Failure>,
     /// The times on which the proofs of the fence rest.
     pub times: SafetyTimes,

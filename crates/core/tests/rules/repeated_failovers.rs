@@ -1,9 +1,12 @@
-//! The pause after automatic failovers that follow each other closely.
+//! The pause after automatic failovers that follow each other closely, and the choice after a failed promotion.
 
 use crate::common;
-use crate::rules::scene::{NOW, Scene, WALL, ago, of, redis};
+use crate::rules::scene::{NEXT, NOW, Scene, WALL, ago, of, reads_to, redis};
 use primacy_core::decide::plan::failover_pause;
-use primacy_core::{ActionVerb, Block, BlockReason, Cause, Command, GroupKind, Phase, TransitionOutcome};
+use primacy_core::view::Failure;
+use primacy_core::{
+    ActionKey, ActionVerb, Block, BlockReason, Cause, Command, Epoch, GroupKind, Phase, TransitionOutcome,
+};
 use std::time::Duration;
 
 /// Gives the group a history of these causes, `apart_s` seconds apart. Its primary has served for `served_ms`.
@@ -79,4 +82,46 @@ fn a_silent_primary_is_fenced_during_the_pause() {
     assert_eq!(scene.steps(), [""; 0]);
     scene.view.primary_since.insert(scene.name(), ago(30_000));
     assert!(matches!(scene.proposed(), Command::ConfirmFence { .. }));
+}
+
+/// `east` is dead, and the promotion of `north` has failed at these times. Each transition was rolled back.
+fn after_failed_promotions(ago_ms: &[u64]) -> Scene {
+    let mut scene = redis();
+    for (number, ms) in (0..).zip(ago_ms) {
+        let mut t = scene.in_phase(Phase::RollBack, Cause::Death).clone();
+        (t.epoch, t.outcome) = (Epoch(NEXT.0 + number), Some(TransitionOutcome::RolledBack));
+        let key = ActionKey { epoch: t.epoch, ..scene.key("north", ActionVerb::Promote) };
+        let failure = Failure { count: 1, at: ago(*ms), message: "NOPERM".to_owned(), permanent: true };
+        scene.view.failures.insert(key, failure);
+        scene.group.history.push_back(t);
+    }
+    scene.group.transition = None;
+    scene.view.forget_old_actions(&scene.group);
+    scene.dead("east", ago(1_100));
+    scene
+}
+
+fn successor(scene: &Scene) -> String {
+    let Command::StartTransition(start) = scene.proposed() else { panic!("{:?}", scene.steps()) };
+    start.to.to_string()
+}
+
+#[test]
+fn after_a_failed_promotion_a_standby_with_as_much_data_takes_over() {
+    let chosen = [&[][..], &[100], &[61_000]].map(|ago_ms| successor(&after_failed_promotions(ago_ms)));
+    assert_eq!(chosen, ["north", "west", "north"]);
+}
+
+#[test]
+fn the_only_standby_with_all_data_is_tried_again_after_a_pause_that_names_the_failure() {
+    let ahead = |ago_ms| {
+        let mut scene = after_failed_promotions(ago_ms);
+        scene.view.witnesses.clear();
+        scene.answers("west", NOW, reads_to(10));
+        scene
+    };
+    assert_eq!([&[100][..], &[5_100, 5_000]].map(|ago_ms| successor(&ahead(ago_ms))), ["north"; 2]);
+    let plan = ahead(&[200, 100]).plan();
+    assert!(plan.steps.is_empty(), "{plan:?}");
+    assert_eq!(plan.wait.unwrap().reason, "north has the most data, and its promotion fails: NOPERM");
 }

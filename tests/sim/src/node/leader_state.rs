@@ -190,9 +190,7 @@ impl LeaderState {
             self.known.held = held;
             self.view.copy_node_since.insert(name, at);
         }
-        let live = [primary, phase.map(|(epoch, _)| epoch)];
-        self.view.failures.retain(|key, _| live.contains(&Some(key.epoch)));
-        self.view.done.retain(|key, _| live.contains(&Some(key.epoch)));
+        self.view.forget_old_actions(group);
         self.view.seen.retain(|(_, m), _| group.spec.member(m).is_some());
         self.view.unattached.retain(|(_, m), _| group.spec.member(m).is_some());
     }

@@ -26,8 +26,8 @@ pub struct Candidate<'a> {
 
 /// The members that can replace the present primary, best first. The order: those that completed their link
 /// in the present lineage, those that would accept writes, the highest offset read live, priority, the order
-/// of the file. Among those that would lose no more than the first, a member that fewer standbys could follow
-/// comes last, then one that is avoided, and one that differs from the primary comes after those that differ less. Then a
+/// of the file. Among those that would lose no more than the first, a member whose promotion has just failed
+/// comes last, then one that fewer standbys could follow, then one that is avoided, and one that differs from the primary comes after those that differ less. Then a
 /// primary that has failed is replaced at its own site, unless a member elsewhere has a higher priority.
 pub fn candidates<'a>(group: &'a Group, view: &View, now: Moment) -> Vec<Candidate<'a>> {
     let Some(primary) = &group.primary else { return vec![] };
@@ -45,9 +45,17 @@ fn order_equals(group: &Group, view: &View, found: &mut [Candidate<'_>], now: Mo
         let cut_off = standbys_cut_off(group, c.member, view, now);
         let moves =
             beside.is_some_and(|near| near.site != c.member.site && near.priority >= c.member.priority);
-        (cut_off, view.avoids_member(group, c.member), compare::rank(group, view, &c.member.name), moves)
+        let failed = view.failed_promotions(group, &c.member.name, now).count();
+        (
+            failed,
+            cut_off,
+            view.avoids_member(group, c.member),
+            compare::rank(group, view, &c.member.name),
+            moves,
+        )
     };
-    let Some(best) = found.first().filter(|best| drawbacks(best) != (0, false, None, false)).cloned() else {
+    let Some(best) = found.first().filter(|best| drawbacks(best) != (0, 0, false, None, false)).cloned()
+    else {
         return;
     };
     // A witness that has lost its connection may have less than a standby.
@@ -64,9 +72,13 @@ fn order_equals(group: &Group, view: &View, found: &mut [Candidate<'_>], now: Mo
                 Tail::Held | Tail::None => false,
             }
     };
-    // Writes would stop at a member that standbys cannot follow. A lead that no client knows of is not worth that.
-    let keeps_enough =
-        |c: &Candidate<'_>| drawbacks(c).0 < drawbacks(&best).0 && gets_all_replies(group, view, c, now);
+    // Writes would stop at a member that cannot be promoted, or that standbys cannot follow. A lead that no client knows of
+    // is not worth that.
+    let is_abler = |c: &Candidate<'_>| {
+        let [ours, theirs] = [c, &best].map(drawbacks).map(|(failed, cut_off, ..)| (failed, cut_off));
+        ours < theirs
+    };
+    let keeps_enough = |c: &Candidate<'_>| is_abler(c) && gets_all_replies(group, view, c, now);
     found.sort_by_key(|c| {
         let is_as_good = c.in_lineage == best.in_lineage
             && accepts(c) >= accepts(&best)

@@ -20,6 +20,7 @@ use std::time::Duration;
 const RULE: &str = "fail_over";
 /// After a failover for silence was rolled back because the primary answered again, the next one waits this
 /// long while a node still gets answers. It would be rolled back again, and clients would be refused meanwhile.
+/// A failover to a member whose promotion has failed twice waits as long.
 const HOLD_OFF: Duration = Duration::from_secs(5);
 /// Replies may have relied on a node's copy of the stream. If that node is silent, the failover of a dead primary
 /// waits this long for it.
@@ -127,6 +128,14 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
     let Some(best) = candidates.first() else {
         return Decision::Block(BlockReason::NoCandidate { detail: why_no_candidate(c) });
     };
+    if let Some(last) = c.view.failed_promotions(c.group, &best.member.name, c.now).skip(1).last()
+        && c.now.since(last.at) < HOLD_OFF
+    {
+        let reason =
+            format!("{} has the most data, and its promotion fails: {}", best.member.name, last.message);
+        c.wait(reason, ended, Some(last.at.after(HOLD_OFF)));
+        return Decision::Wait;
+    }
     if cause == Cause::Death && waits_for_copy_node(c, best, verdict) {
         let reason = format!("the node that has the last writes of {} does not answer", primary.member);
         c.wait(reason, ended, Some(ended.after(COPY_NODE_WITHIN)));

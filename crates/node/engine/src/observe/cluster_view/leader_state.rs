@@ -3,7 +3,7 @@
 use super::{MemberObservation, StateReader, ViewState};
 use crate::changes::Changes;
 use primacy_core::view::{GateReport, Observation, SafetyTimes, View, WitnessReport, retain_in_group};
-use primacy_core::{ActionKey, Epoch, Group, GroupName, MemberName, Moment, NodeId, Phase, State, Term};
+use primacy_core::{Epoch, Group, GroupName, MemberName, Moment, NodeId, Phase, State, Term};
 use primacy_runtime::wall;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -174,10 +174,7 @@ impl LeaderState {
                 self.view.phase_since.insert(name.clone(), now);
             }
             self.follow_copy_node(group, now);
-            let live = [primary, phase.map(|(epoch, _)| epoch)];
-            let is_live = |key: &ActionKey| live.contains(&Some(key.epoch));
-            retain_in_group(&mut self.view.failures, name, is_live);
-            retain_in_group(&mut self.view.done, name, is_live);
+            self.view.forget_old_actions(group);
             let is_member = |(_, member): &(GroupName, MemberName)| group.spec.member(member).is_some();
             retain_in_group(&mut self.view.seen, name, is_member);
             retain_in_group(&mut self.view.unattached, name, is_member);
