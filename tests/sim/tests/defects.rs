@@ -2,7 +2,6 @@
 //! passes without the defect.
 
 use primacy_sim::driver::{Options, Simulator};
-use primacy_sim::many::{Span, many};
 use primacy_sim::{Defect, Family, RulesSimulator};
 
 const FOUND_BY: &[(Defect, u64)] = &[
@@ -95,10 +94,11 @@ fn long_staged_incidents_find_their_defects() {
         (Family::Shard, Defect::ClaimNotChecked, "claims_own_slots"),
         (Family::Shard, Defect::MovesHidden, "moving_slots_stay"),
     ] {
-        let span = Span { from: 0, seeds: family.seeds(), jobs: 1, violations_max: 1, within: None };
-        let found =
-            many(&span, &RulesSimulator { defect: Some(defect), family }, &Options::default()).violations;
-        assert_eq!(found.first().map(|(_, violation)| violation.invariant), Some(invariant), "{defect:?}");
+        // Other invariants may find the defect in earlier seeds.
+        let simulator = RulesSimulator { defect: Some(defect), family };
+        let mut found =
+            (0..family.seeds()).filter_map(|seed| simulator.run(seed, &Options::default()).violation);
+        assert!(found.any(|violation| violation.invariant == invariant), "{invariant} misses {defect:?}");
     }
 }
 
