@@ -17,10 +17,16 @@ fetch_kubernetes() {
 
 # copy_program PROGRAM ROOT [PATH]: copies a program and its libraries into the root of an image.
 copy_program() {
-    local library
+    local libraries library searched
     install -D "$1" "$2${3:-$1}"
-    for library in $(ldd "$1" | grep -o '/[^ ]*'); do
+    libraries=$(ldd "$1" | grep -o '/[^ ]*')
+    searched=$2$(dirname "$(grep '/libc\.so' <<<"$libraries")")
+    for library in $libraries; do
         install -D "$library" "$2$(realpath -s "$library")"
+    done
+    # An image has no ld.so.cache, so it finds a library of another directory only by a link beside the C library.
+    for library in $libraries; do
+        [[ -e $searched/${library##*/} ]] || ln -sf "$(realpath -s "$library")" "$searched"
     done
 }
 
