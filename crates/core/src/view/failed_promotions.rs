@@ -10,7 +10,7 @@ use std::time::Duration;
 /// How long a failed promotion counts against its member.
 const COUNTS_FOR: Duration = Duration::from_mins(1);
 /// The failed promotions of so many transitions are kept.
-const TRANSITIONS_MAX: usize = 8;
+const TRANSITIONS_MAX: usize = 32;
 
 impl View {
     /// Forgets the results of the actions whose epoch is over, except the last failed promotions under the present primary.
@@ -25,6 +25,14 @@ impl View {
         };
         retain_in_group(&mut self.failures, &group.spec.name, |key| is_live(key) || is_recent_promotion(key));
         retain_in_group(&mut self.done, &group.spec.name, is_live);
+    }
+
+    /// How many failed promotions count against a member. One that only took too long does not: it may hold more data.
+    pub(crate) fn refused_promotions(&self, group: &Group, member: &MemberName, now: Moment) -> usize {
+        match self.failed_promotions(group, member, now).collect::<Vec<_>>()[..] {
+            [only] if !only.permanent => 0,
+            ref all => all.len(),
+        }
     }
 
     /// The recent failed promotions of a member in transitions that are over, the oldest first.

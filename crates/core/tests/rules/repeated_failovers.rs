@@ -110,10 +110,13 @@ fn successor(scene: &Scene) -> String {
 fn after_a_failed_promotion_a_standby_with_as_much_data_takes_over() {
     let chosen = [&[][..], &[100], &[61_000]].map(|ago_ms| successor(&after_failed_promotions(ago_ms)));
     assert_eq!(chosen, ["north", "west", "north"]);
+    let mut was_slow = after_failed_promotions(&[100]);
+    was_slow.view.failures.values_mut().for_each(|failure| failure.permanent = false);
+    assert_eq!(successor(&was_slow), "north");
 }
 
 #[test]
-fn the_only_standby_with_all_data_is_tried_again_after_a_pause_that_names_the_failure() {
+fn the_only_standby_with_all_data_is_tried_again_after_a_block_that_names_the_failure() {
     let ahead = |ago_ms| {
         let mut scene = after_failed_promotions(ago_ms);
         scene.view.witnesses.clear();
@@ -121,7 +124,9 @@ fn the_only_standby_with_all_data_is_tried_again_after_a_pause_that_names_the_fa
         scene
     };
     assert_eq!([&[100][..], &[5_100, 5_000]].map(|ago_ms| successor(&ahead(ago_ms))), ["north"; 2]);
-    let plan = ahead(&[200, 100]).plan();
-    assert!(plan.steps.is_empty(), "{plan:?}");
-    assert_eq!(plan.wait.unwrap().reason, "north has the most data, and its promotion fails: NOPERM");
+    let Command::Block { reason, .. } = ahead(&[200, 100]).proposed() else { panic!("it is not blocked") };
+    assert!(
+        reason.to_string().ends_with("north is next, and its promotion keeps failing: NOPERM"),
+        "{reason}"
+    );
 }

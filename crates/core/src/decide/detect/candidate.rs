@@ -45,7 +45,7 @@ fn order_equals(group: &Group, view: &View, found: &mut [Candidate<'_>], now: Mo
         let cut_off = standbys_cut_off(group, c.member, view, now);
         let moves =
             beside.is_some_and(|near| near.site != c.member.site && near.priority >= c.member.priority);
-        let failed = view.failed_promotions(group, &c.member.name, now).count();
+        let failed = view.refused_promotions(group, &c.member.name, now);
         (
             failed,
             cut_off,
@@ -74,11 +74,11 @@ fn order_equals(group: &Group, view: &View, found: &mut [Candidate<'_>], now: Mo
     };
     // Writes would stop at a member that cannot be promoted, or that standbys cannot follow. A lead that no client knows of
     // is not worth that.
-    let is_abler = |c: &Candidate<'_>| {
+    let serves_better = |c: &Candidate<'_>| {
         let [ours, theirs] = [c, &best].map(drawbacks).map(|(failed, cut_off, ..)| (failed, cut_off));
         ours < theirs
     };
-    let keeps_enough = |c: &Candidate<'_>| is_abler(c) && gets_all_replies(group, view, c, now);
+    let keeps_enough = |c: &Candidate<'_>| serves_better(c) && gets_all_replies(group, view, c, now);
     found.sort_by_key(|c| {
         let is_as_good = c.in_lineage == best.in_lineage
             && accepts(c) >= accepts(&best)

@@ -26,7 +26,7 @@ const HOLD_OFF: Duration = Duration::from_secs(5);
 /// waits this long for it.
 const COPY_NODE_WITHIN: Duration = Duration::from_secs(2);
 
-pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
+fn steps(c: &Context<'_>) -> Vec<Step> {
     let Some(primary) = &c.group.primary else { return vec![] };
     let verdict = detect::verdict(c.group, &primary.member, c.view, c.now);
     let step = match decide(c, primary, &verdict) {
@@ -37,6 +37,23 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
         Decision::Wait => None,
     };
     step.map(|command| Step { rule: RULE, kind: StepKind::Propose(command) }).into_iter().collect()
+}
+
+/// The steps for a primary that may be down or restarted. A member whose promotion keeps failing is tried only now and then.
+pub(super) fn steps_with_restarts(c: &Context<'_>) -> Vec<Step> {
+    let steps = super::restart::steps(c, steps(c));
+    let Some(StepKind::Propose(Command::StartTransition(start))) = steps.first().map(|step| &step.kind)
+    else {
+        return steps;
+    };
+    match c.view.failed_promotions(c.group, &start.to, c.now).skip(1).last() {
+        Some(last) if c.now.since(last.at) < HOLD_OFF => {
+            let detail = format!("{} is next, and its promotion keeps failing: {}", start.to, last.message);
+            block(c, BlockReason::NoCandidate { detail })
+                .map_or_default(|block| Context::propose(RULE, block))
+        }
+        Some(_) | None => steps,
+    }
 }
 
 /// Reports the member that keeps the primary from accepting writes: one that accepts writes itself; or one
@@ -128,14 +145,6 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
     let Some(best) = candidates.first() else {
         return Decision::Block(BlockReason::NoCandidate { detail: why_no_candidate(c) });
     };
-    if let Some(last) = c.view.failed_promotions(c.group, &best.member.name, c.now).skip(1).last()
-        && c.now.since(last.at) < HOLD_OFF
-    {
-        let reason =
-            format!("{} has the most data, and its promotion fails: {}", best.member.name, last.message);
-        c.wait(reason, ended, Some(last.at.after(HOLD_OFF)));
-        return Decision::Wait;
-    }
     if cause == Cause::Death && waits_for_copy_node(c, best, verdict) {
         let reason = format!("the node that has the last writes of {} does not answer", primary.member);
         c.wait(reason, ended, Some(ended.after(COPY_NODE_WITHIN)));

@@ -42,7 +42,7 @@ pub(super) fn steps(c: &Context<'_>) -> Vec<Step> {
 fn steps_unless_paused(c: &Context<'_>) -> Vec<Step> {
     let steps = match c.group.primary {
         None => first_primary::steps(c),
-        Some(_) => restart::steps(c, fail_over::steps(c)),
+        Some(_) => fail_over::steps_with_restarts(c),
     };
     if !steps.is_empty() {
         return steps;
@@ -52,9 +52,12 @@ fn steps_unless_paused(c: &Context<'_>) -> Vec<Step> {
 }
 
 /// While the group is paused, a transition that an operator requested is finished. A healthy primary stays open, and
-/// keeps the witness and the remote copy for which gates wait.
+/// keeps the witness and the remote copy for which gates wait. No rewind begins, and the end of one is recorded.
 fn steps_while_paused(c: &Context<'_>) -> Vec<Step> {
     let is_requested = c.group.transition.as_ref().is_some_and(|t| !t.is_by_rule());
     let settling = if is_requested { proceed::steps(c) } else { vec![] };
-    if settling.is_empty() { fence_quorum::steps_while_paused(c) } else { settling }
+    if !settling.is_empty() {
+        return settling;
+    }
+    rewind::step(c).into_iter().chain(fence_quorum::steps_while_paused(c)).collect()
 }

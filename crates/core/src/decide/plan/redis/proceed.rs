@@ -397,7 +397,7 @@ fn redirect(c: &Context<'_>, t: &Transition) -> Vec<Step> {
         let said = fail_over::say_who_keeps_it_shut(c);
         said.map_or_default(|said| Context::propose(RULE, said))
     } else {
-        super::restart::steps(c, fail_over::steps(c))
+        fail_over::steps_with_restarts(c)
     };
     if !instead.is_empty() {
         return instead;

@@ -3,8 +3,8 @@
 use super::{PROMOTE_WITHIN, answer_of, is_itself, old_primary, phase_since};
 use crate::decide::detect::{self, Health};
 use crate::decide::plan::acknowledgements::at_roll_back;
+use crate::decide::plan::redis::fail_over;
 use crate::decide::plan::redis::write_access::may_reopen;
-use crate::decide::plan::redis::{fail_over, restart};
 use crate::decide::plan::{Context, Step, StepKind};
 use crate::{ActionKind, Command, Group, Transition, TransitionOutcome};
 use std::cell::RefCell;
@@ -38,7 +38,7 @@ fn without_primary(c: &Context<'_>, t: &Transition) -> Vec<Step> {
     let mut group = Group { transition: None, ..c.group.clone() };
     group.history.push_back(Transition { outcome: Some(TransitionOutcome::RolledBack), ..t.clone() });
     let next = Context { group: &group, waits: RefCell::default(), ..*c };
-    let steps = restart::steps(&next, fail_over::steps(&next));
+    let steps = fail_over::steps_with_restarts(&next);
     match (steps.first().map(|step| &step.kind), next.waits.into_inner()) {
         (Some(StepKind::Propose(Command::Block { .. })), _) => steps,
         // Only the next plan fences a member that accepts writes.
