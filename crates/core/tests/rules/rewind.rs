@@ -5,7 +5,7 @@ use crate::rules::scene::{NEXT, NOW, Scene, WALL, ago, member, reads_to, redis};
 use primacy_core::decide::plan::StepKind;
 use primacy_core::view::{Failure, MemberRole, NodeVersion};
 use primacy_core::{
-    ActionKind, ActionVerb, Cause, Epoch, Lineage, NodeId, Phase, Position, Proof, Rewind, RewindEnd,
+    ActionKind, ActionVerb, Cause, Epoch, Lineage, NodeId, Pause, Phase, Position, Proof, Rewind, RewindEnd,
 };
 
 const BEGIN: &str = "begin to rewind east";
@@ -171,6 +171,19 @@ fn a_rewind_whose_report_is_lost_is_judged_by_the_next_answer_of_the_member() {
     assert!(!scene.plans("east"), "{:?}", scene.steps());
     scene.answers("east", NOW, |s| "h2".clone_into(&mut s.replid));
     assert!(scene.plans("DoneWithoutReport"), "{:?}", scene.steps());
+}
+
+#[test]
+fn a_pause_lets_a_rewind_finish_and_begins_none() {
+    let paused = |mut scene: Scene| {
+        scene.group.paused = Some(Pause { by: String::new(), reason: None, at: WALL });
+        scene
+    };
+    assert!(!paused(returned(5_200)).plans("rewind"));
+    let mut scene = paused(returned(5_200).rewinding(None));
+    assert!(scene.plans("paused before it began"), "{:?}", scene.steps());
+    scene.view.running.insert(scene.key("east", ActionVerb::Rewind));
+    assert!(!scene.plans("rewind"), "{:?}", scene.steps());
 }
 
 #[test]

@@ -141,7 +141,7 @@ impl SiteServices {
         within: Duration,
     ) -> Result<Outcome, ActionError> {
         let by = order.by;
-        let unfinished = |why: &str| format!("n{by} did not finish it: {why}");
+        let unfinished = |why: &str| format!("n{by} did not finish the rewind: {why}");
         let asked = async {
             if by == self.me {
                 return self.rewind(action, order).await;

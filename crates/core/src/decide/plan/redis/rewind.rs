@@ -22,7 +22,7 @@ const RULE: &str = "rewind";
 const SETTLED_WITHIN: Duration = Duration::from_secs(5);
 /// The rewind is given up when its action has failed this often.
 const FAILURES_MAX: u32 = 2;
-/// The same right after such a change. The pauses between these attempts add up to 0.6 s.
+/// The action may fail this often while [`is_settling`] holds. The pauses between these attempts add up to 0.6 s.
 const FAILURES_WHILE_SETTLING_MAX: u32 = 6;
 
 /// A member whose data has writes that the primary lacks.
@@ -179,7 +179,7 @@ fn feeding_node(c: &Context<'_>, member: &MemberSpec, primary: &MemberSpec) -> O
 fn proceed(c: &Context<'_>, primary: &Primary, t: &Transition, rewind: &Rewind) -> Option<Step> {
     let (member, by) = (c.group.spec.member(&rewind.member), rewind.node?);
     let answer = c.view.answer(&c.group.spec.name, &rewind.member, c.now);
-    let is_admitted = fence_quorum::admitted(c.group, &rewind.member);
+    let is_admitted = rewind.member == primary.member || fence_quorum::admitted(c.group, &rewind.member);
     // Only a finished rewind gives the primary's id to a member that the primary refuses.
     let is_rewound =
         !is_admitted && answer.is_some_and(|(_, status)| status.replid == primary.lineage.start.replid);

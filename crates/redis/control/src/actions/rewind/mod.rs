@@ -71,7 +71,7 @@ impl ActionExecutor {
     /// `stream` is that of the primary after the fork. Its first chunk may be empty, and shows that the stream is there.
     ///
     /// # Errors
-    /// A login has failed, or the stream is not there. The member is unchanged then, so the caller may try again.
+    /// A server cannot be reached or refuses a login, or the stream is not there. The member is unchanged then, so the caller may try again.
     pub fn rewind<'a>(
         &'a self,
         action: &'a Action,
@@ -85,7 +85,7 @@ impl ActionExecutor {
             let id = format!("{}{:016x}{:08x}", Rewind::ID_PREFIX, random_u64(), random_u64() as u32);
             let mut run = Run { executor: self, action, order, feed, id: &id, offered: None, read_bytes: 0 };
             let end = async {
-                run.close_late_orders().await?;
+                run.close_other_connections().await?;
                 let (sessions, first) =
                     join(join(log_in_anew(&member), log_in_anew(&primary)), next_chunk(&mut stream)).await;
                 let sessions = (sessions.0?, sessions.1?);
@@ -151,7 +151,7 @@ impl Run<'_> {
 
     /// An order that a node has sent into a cut can arrive seconds after it, and would point the member elsewhere. So the
     /// member closes all other connections of the nodes.
-    async fn close_late_orders(&self) -> Result<(), String> {
+    async fn close_other_connections(&self) -> Result<(), String> {
         let (attempt, mut close) = (self.attempt(), Commands::default());
         attempt.close_others(close.ping());
         attempt.exchange(&close).await.map(drop).map_err(|fault| failed_request("the member", &fault.what))
