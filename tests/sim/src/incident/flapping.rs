@@ -34,11 +34,8 @@ pub(super) fn setup(seed: u64) -> Setup {
     let cuts = (BEGINS_AT_US..left_by + 5_000_000).step_by(period_us as usize);
     setup.faults = cuts.map(|at| Fault::new(at, down_ms * 1_000, Act::CutSite { site })).collect();
     // In some runs the link is also too slow for a switchover, and for an estimate of the loss.
-    if let Some(redis) = setup.spec.redis_mut()
-        && seed.is_multiple_of(KINDS.len() as u64)
-        && site == 0
-        && up_ms < 1_000
-    {
+    let is_slow = seed.is_multiple_of(KINDS.len() as u64) && site == 0 && up_ms < 1_000;
+    if let Some(redis) = setup.spec.redis_mut().filter(|_| is_slow) {
         redis.max_loss = primacy_core::MaxLoss::Any;
         let slow = |b| Fault::new(BEGINS_AT_US, left_by - BEGINS_AT_US, Act::Slow { a: 0, b, by: 150_000 });
         setup.faults.extend([slow(1), slow(2)]);
@@ -46,7 +43,8 @@ pub(super) fn setup(seed: u64) -> Setup {
     // The next leader sees no failure itself.
     setup.faults.push(Fault::new(left_by + 15_000_000, 1_000_000, Act::CrashLeader));
     (setup.calm_at, setup.end_at) = (left_by + 17_000_000, left_by + 40_000_000);
-    let has_pre_vote = down_ms < 1_000 || crate::Dice::new(seed, 23).chance(50);
+    // Without a pre-vote, no leader of a run with a slow link would last as long as the passive bound.
+    let has_pre_vote = down_ms < 1_000 || is_slow || crate::Dice::new(seed, 23).chance(50);
     setup.incident = Some(Incident::Flapping(Flapping { site, left_by, has_pre_vote }));
     setup
 }
