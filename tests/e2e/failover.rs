@@ -50,6 +50,23 @@ async fn journey_a_frozen_primary_is_replaced_after_the_passive_bound() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn standbys_that_refuse_their_promotion_block_the_group_until_any_of_them_accepts_it() {
+    let d = start_at_rest(options()).await;
+    let change_right = async |member: &str, sign: char| {
+        let command = format!("ACL SETUSER primacy {sign}replicaof");
+        d.group.member(member).unwrap().query::<()>(&command).await.unwrap();
+    };
+    change_right("north-a", '-').await;
+    change_right("west-a", '-').await;
+    d.group.member("east-a").unwrap().kill().unwrap();
+    let blocked = wait_state(&d, "blocked").await;
+    assert!(blocked["reason"].as_str().unwrap().contains("primacy redis-conf --apply"), "{blocked}");
+
+    change_right("west-a", '+').await;
+    assert_eq!(wait_other(&d, "east-a").await, "west-a");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_primary_without_standbys_blocks_the_group() {
     let mut d = deployment().await;
     let load = load(&d);
