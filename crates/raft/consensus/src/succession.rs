@@ -157,16 +157,25 @@ impl Core {
             if self.leader_gone().await != Some(leader.term.0) {
                 return;
             }
-            if self.is_next(leader, &voters).await {
+            if !self.is_next(leader, &voters).await {
+                primacy_runtime::sleep(ROUND_PAUSE).await;
+            } else if stood_at.is_none() && self.has_voted_after(leader.term).await {
+                // Another election would depose the candidate that this node has just voted for.
+                *stood_at = Some(primacy_runtime::now());
+            } else {
                 tracing::warn!(node = %self.node(), leader = %leader.id, term = %leader.term, "the leader's process is gone: this node stands for election");
                 *stood_at = Some(primacy_runtime::now());
                 if self.raft.trigger().elect(false).await.is_err() {
                     return;
                 }
-            } else {
-                primacy_runtime::sleep(ROUND_PAUSE).await;
             }
         }
+    }
+
+    /// Whether this node has voted in a later term. The metrics show a vote only once it is on the disk.
+    async fn has_voted_after(&self, term: Term) -> bool {
+        let voted_in = self.raft.with_raft_state(|state| state.vote_ref().leader_id.term).await;
+        voted_in.is_ok_and(|voted_in| voted_in > term.0)
     }
 
     /// Whether a majority of the voters finds the leader gone, and none of them has a more recent log than
