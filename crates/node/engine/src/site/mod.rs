@@ -349,14 +349,14 @@ impl SiteServices {
                 has_other_tail |= self.reconcile_witness_session(&mut witness_sessions, name, group, at);
                 has_mirrors |= group.spec.is_kafka();
                 self.gates.set_kafka_scope(state, group);
-                let copy = self.reconcile_remote_copy(&mut remote_copies, name, group, at);
+                let copy_changed = self.reconcile_remote_copy(&mut remote_copies, name, group, at);
                 let known = AppliedGroup {
                     epoch: group.epoch_last(),
                     revision: group.revision,
                     intent: intent(group),
                     entrance: self.gates.entrance_report(group, at),
                 };
-                Some((copy, known, self.gates.follow(self, name, group, at)))
+                Some((copy_changed, known, self.gates.follow(self, name, group, at)))
             });
             if found.is_none() {
                 has_other_tail |= witness_sessions.remove(name).is_some();
@@ -369,8 +369,8 @@ impl SiteServices {
             if !remote_copies.contains_key(name) {
                 self.cluster_view.forget_remote_copy(name);
             }
-            if let Some((Some(copy), ..)) = &found {
-                self.report_remote_copy(name, copy);
+            if let (Some((true, ..)), Some(copy)) = (&found, remote_copies.get(name)) {
+                self.report_remote_copy(name, |at| copy.report(at));
             }
             drop((witness_sessions, remote_copies));
             let Some((_, known, leads)) = found else {

@@ -164,16 +164,15 @@ fn again(sealed: &Tail, bytes_max: u64) -> Tail {
 }
 
 impl SiteServices {
-    /// Makes this node's copy match the committed state of a group. Returns a report for the leader if
-    /// something changed.
+    /// Makes this node's copy match the committed state of a group. True if the leader needs a report.
     pub(super) fn reconcile_remote_copy(
         self: &Arc<Self>,
         remote_copies: &mut BTreeMap<GroupName, RemoteCopy>,
         name: &GroupName,
         group: &Group,
         at: Moment,
-    ) -> Option<RemoteCopyReport> {
-        let primary = group.primary.as_ref()?;
+    ) -> bool {
+        let Some(primary) = &group.primary else { return false };
         if remote_copies.get(name).is_some_and(|remote_copy| remote_copy.epoch != primary.epoch) {
             remote_copies.remove(name);
         }
@@ -181,7 +180,7 @@ impl SiteServices {
         if mine && !remote_copies.contains_key(name) {
             remote_copies.insert(name.clone(), RemoteCopy::new(primary.epoch, at));
         }
-        let remote_copy = remote_copies.get_mut(name)?;
+        let Some(remote_copy) = remote_copies.get_mut(name) else { return false };
         let intent = intent(group);
         let before = (remote_copy.following.is_some(), remote_copy.copy.sealed_for());
         match remote_copy.copy.sealed_for() {
@@ -202,8 +201,7 @@ impl SiteServices {
                 }
             }
         }
-        let news = before != (remote_copy.following.is_some(), remote_copy.copy.sealed_for());
-        news.then(|| remote_copy.report(at))
+        before != (remote_copy.following.is_some(), remote_copy.copy.sealed_for())
     }
 
     /// Seals the copy of `of` for the transition of `epoch`.
@@ -216,7 +214,7 @@ impl SiteServices {
         let mut remote_copies = self.remote_copies();
         let remote_copy = remote_copies.get_mut(group).filter(|h| h.epoch == of)?;
         let tail = remote_copy.seal(epoch);
-        self.report_remote_copy(group, &remote_copy.report(now()));
+        self.report_remote_copy(group, |at| remote_copy.report(at));
         let tail = tail?;
         let sealed = SealedTail {
             replid: tail.replid(),
@@ -240,8 +238,12 @@ impl SiteServices {
         self.remote_copies.lock()
     }
 
-    pub(super) fn report_remote_copy(&self, group: &GroupName, report: &RemoteCopyReport) {
-        if self.cluster_view.note_remote_copy(group, report) {
+    pub(super) fn report_remote_copy(
+        &self,
+        group: &GroupName,
+        report_at: impl FnOnce(Moment) -> RemoteCopyReport,
+    ) {
+        if self.cluster_view.note_remote_copy(group, report_at) {
             self.news.notify();
         }
     }
@@ -410,7 +412,7 @@ impl Follower {
             let fed = at.since(*self.copy.fed_at.lock()) < SILENT_AFTER;
             if self.copy.set_covers(covers && fed, at) || at.since(told_at) >= TOLD_EVERY {
                 told_at = at;
-                services.report_remote_copy(&self.group, &self.copy.report(self.epoch, at));
+                services.report_remote_copy(&self.group, |at| self.copy.report(self.epoch, at));
             }
             drop(services);
             match tail {

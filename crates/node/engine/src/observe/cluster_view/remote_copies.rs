@@ -8,8 +8,16 @@ use std::collections::BTreeSet;
 
 impl ClusterView {
     /// Takes in a report of this node's copy. True if it has news.
-    pub(crate) fn note_remote_copy(&self, group: &GroupName, report: &RemoteCopyReport) -> bool {
+    ///
+    /// The report is made and dated under the lock. The leader keeps the report with the latest time, and no
+    /// report follows that of a seal. So an open copy must never have a later time than the sealed one.
+    pub(crate) fn note_remote_copy(
+        &self,
+        group: &GroupName,
+        report_at: impl FnOnce(Moment) -> RemoteCopyReport,
+    ) -> bool {
         let mut view_state = self.lock();
+        let report = report_at(primacy_runtime::now());
         let leader_state = view_state.leader_state.as_mut();
         if leader_state
             .is_some_and(|leader_state| leader_state.take_in_remote_copy(self.me, group, report.clone()))
@@ -135,11 +143,38 @@ mod tests {
         assert_eq!(due(report(5, true, 20)), 1);
         assert_eq!(due(report(4, false, 20)), 0, "an older one that comes late is dropped");
         assert_eq!(cluster_view.read(|v| v.witnesses.len()), Some(0), "a copy is no witness");
-        assert!(cluster_view.note_remote_copy(&group, &report(6, true, 30)), "news to be sent");
-        assert!(!cluster_view.note_remote_copy(&group, &report(7, true, 40)));
+        assert!(cluster_view.note_remote_copy(&group, |_| report(6, true, 30)), "news to be sent");
+        assert!(!cluster_view.note_remote_copy(&group, |_| report(7, true, 40)));
         assert_eq!(cluster_view.own_remote_copies(|_, r| r.end_bytes), [40]);
         cluster_view.forget_remote_copy(&group);
         assert_eq!(cluster_view.own_remote_copies(|_, _| ()).len(), 0);
+    }
+
+    #[test]
+    fn the_leader_keeps_a_seal_that_comes_while_the_open_copy_is_reported() {
+        let cluster_view = ClusterView::new(NodeId(1), SafetyTimes::default());
+        cluster_view.begin_leading(Term(3), Moment(1), &NoGroups);
+        let group = GroupName::new("features").unwrap();
+        let report = |at, sealed| RemoteCopyReport {
+            at,
+            epoch: Epoch(7),
+            replid: Some("h1".to_owned()),
+            start_bytes: 0,
+            end_bytes: 10,
+            sealed,
+            sealed_for: Epoch(if sealed { 8 } else { 0 }),
+            covers: !sealed,
+            since: Moment(1),
+        };
+        std::thread::scope(|scope| {
+            cluster_view.note_remote_copy(&group, |at| {
+                scope.spawn(|| cluster_view.note_remote_copy(&group, |at| report(at, true)));
+                report(at, false)
+            });
+        });
+        assert_eq!(cluster_view.own_remote_copies(|_, r| r.sealed), [true]);
+        assert_eq!(cluster_view.read(|v| v.remote_copies.values().all(|r| r.sealed)), Some(true));
+        assert_eq!(cluster_view.read(|v| v.remote_copies.len()), Some(1));
     }
 
     struct NoGroups;
