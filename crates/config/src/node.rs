@@ -11,7 +11,7 @@ use super::sentinel::{self, SentinelSection};
 use super::timings;
 use super::tls::{self, TlsMode, TlsSection};
 use super::{Problem, Problems};
-use primacy_core::upkeep::address_book::ReplicateBy;
+use primacy_core::servers::address_book::ReplicateBy;
 use primacy_core::{
     Address, CollectOrdered, GroupName, GroupSpec, MemberSpec, NodeId, Profile, SiteName, Timings,
 };

@@ -2,7 +2,7 @@
 
 use super::groups::texts;
 use super::section::{Section, ValueError, parsed, string, word};
-use primacy_core::report::run::Window;
+use primacy_core::Window;
 use primacy_core::{AccessRole, DrillPlan, Grant, GroupPattern, Identity};
 use toml::Value;
 

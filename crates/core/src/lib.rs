@@ -1,8 +1,7 @@
-//! The rules of Primacy: which member of a group is primary, under which epoch, and what must happen next.
+//! The state of Primacy: which member of a group is primary, under which epoch, and what the nodes observe.
 //!
-//! The problem: several nodes must take the same decisions from the same log, and a leader that dies half-way
-//! must be replaced by one that goes on where it stopped. The idea: everything here is a pure function.
-//! The node runs these functions, and performs what they return.
+//! The problem: several nodes must reach the same state from the same log. The idea: everything here is a pure
+//! function. The leader's rules are in `primacy-rules`, above this crate, so a change of a rule rebuilds little.
 //!
 //! Each layer imports only from those above it:
 //!
@@ -10,16 +9,12 @@
 //! |---|---|
 //! | [`state`] | what is committed, and how a command changes it |
 //! | [`view`] | what the nodes observe |
-//! | [`decide`] | who may write |
-//! | [`upkeep`] | what keeps a group fit |
-//! | [`report`] | what people are told |
+//! | [`servers`] | what the nodes keep right on each Redis server |
 //!
 //! This crate must not know IO, clocks, randomness or async. Time is an argument, maps are ordered.
 
-pub mod decide;
-pub mod report;
+pub mod servers;
 pub mod state;
-pub mod upkeep;
 pub mod view;
 
 pub use state::apply::{Rejected, State};

@@ -1,10 +1,9 @@
-//! Converts the keys of a backup, the reports of nodes about it, and its status.
+//! Converts the keys of a backup, and the reports of nodes about it.
 
 use crate::convert::{optional, optional_parsed, parsed};
 use crate::v1::backup_report::Access;
 use crate::v1::restore_test::Outcome;
 use crate::{WireError, v1};
-use primacy_core::upkeep::backup::BackupStatus;
 use primacy_core::view::{AbandonedBranch, BackupReport, Recording, StoreAccess, StoreView, Trouble};
 use primacy_core::{BackupNotes, BackupSpec, GroupName, NodeId, RestoreTest, TestOutcome, WallTime};
 use std::ops::Range;
@@ -83,20 +82,6 @@ impl From<BackupSpec> for v1::BackupSpec {
 impl From<v1::BackupSpec> for BackupSpec {
     fn from(v1::BackupSpec { store, key, retention_ms, test_every_ms }: v1::BackupSpec) -> Self {
         Self { store, key, retention_ms, test_every_ms }
-    }
-}
-
-impl From<BackupStatus> for v1::BackupStatus {
-    fn from(status: BackupStatus) -> Self {
-        Self {
-            node_id: status.node.map(|node| node.0),
-            source: status.source.map(|member| member.to_string()),
-            lag_us: status.lag.map(us),
-            windows: status.windows.iter().map(window).collect(),
-            stored_bytes: status.stored_bytes,
-            last_test: status.last_test.map(Into::into),
-            proven: status.is_proven,
-        }
     }
 }
 
@@ -187,7 +172,8 @@ impl TryFrom<v1::RestoreTest> for RestoreTest {
     }
 }
 
-fn window(time: &Range<WallTime>) -> v1::BackupWindow {
+/// Makes the message for a time that can be restored.
+pub fn window(time: &Range<WallTime>) -> v1::BackupWindow {
     v1::BackupWindow { from_us: time.start.0, until_us: time.end.0 }
 }
 

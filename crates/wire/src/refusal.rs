@@ -8,8 +8,8 @@
 //! This module must not know who asks or how the answer is shown.
 
 use crate::WireError;
-use primacy_core::decide::check::Rule;
 use primacy_core::state::apply::Compacted;
+use primacy_core::state::findings::Rule;
 use primacy_core::{Rejected, Term};
 use std::collections::HashMap;
 use tonic::{Code, Status};
@@ -248,8 +248,8 @@ impl From<&Rejected> for Refusal {
 
 /// Converts the refusal of an operator's request: `unknown_group` and `unknown_member` become `NotFound`, all
 /// others `Rule`.
-impl From<primacy_core::decide::check::Refusal> for Refusal {
-    fn from(refusal: primacy_core::decide::check::Refusal) -> Refusal {
+impl From<primacy_core::state::findings::Refusal> for Refusal {
+    fn from(refusal: primacy_core::state::findings::Refusal) -> Refusal {
         let (code, message) = (refusal.code.to_string(), refusal.message);
         if matches!(refusal.code, Rule::UnknownGroup | Rule::UnknownMember | Rule::UnknownSite) {
             Refusal::NotFound { code, message }

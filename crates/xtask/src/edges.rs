@@ -20,6 +20,7 @@ pub(crate) const CHECK: Check = Check {
 const PERMITTED: &[(&str, &str)] = &[
     ("base", ""),
     ("core", "base"),
+    ("rules", "core"),
     ("resp", ""),
     ("base2histogram", ""),
     ("canary-protocol", ""),
@@ -30,8 +31,8 @@ const PERMITTED: &[(&str, &str)] = &[
     ("backup-store", "base runtime resp tls"),
     ("backup-recorder", "base runtime resp backup-store"),
     ("backup-restore", "base runtime resp tls backup-store backup-recorder"),
-    ("show", "core wire"),
-    ("web", "core runtime wire show"),
+    ("show", "core rules wire"),
+    ("web", "core rules runtime wire show"),
     ("storage", "core runtime wire"),
     ("consensus", "core runtime wire storage"),
     ("redis", "core runtime resp tls"),
@@ -44,26 +45,26 @@ const PERMITTED: &[(&str, &str)] = &[
     ("config", "core runtime tls redis kafka backup-store backup-restore"),
     (
         "node",
-        "config core runtime wire tls resp consensus redis relay kafka kafka-mirror kafka-gate redis-gate sentinel canary-protocol \
+        "config core rules runtime wire tls resp consensus redis relay kafka kafka-mirror kafka-gate redis-gate sentinel canary-protocol \
          backup-store backup-recorder backup-restore",
     ),
     ("node-grpc", "base runtime"),
     (
         "node-api",
-        "node node-grpc config core runtime wire tls resp consensus redis kafka kafka-mirror sentinel web show backup-store backup-restore",
+        "node node-grpc config core rules runtime wire tls resp consensus redis kafka kafka-mirror sentinel web show backup-store backup-restore",
     ),
     ("client", "core wire tls"),
     ("testbed", ""),
     ("wan", "testbed"),
     ("redis-model", ""),
-    ("sim", "core resp redis-model"),
+    ("sim", "core rules resp redis-model"),
     (
         "cluster-sim",
-        "core runtime wire storage consensus resp redis config node node-api backup-store backup-restore redis-model sim",
+        "core rules runtime wire storage consensus resp redis config node node-api backup-store backup-restore redis-model sim",
     ),
     (
         "cli",
-        "core client config node node-api wire tls redis sentinel show testbed backup-store backup-restore",
+        "core rules client config node node-api wire tls redis sentinel show testbed backup-store backup-restore",
     ),
     ("bench", "testbed wan client core wire kafka kafka-mirror backup-store cluster-sim web"),
     ("chaos", "testbed wan client core wire tls"),
@@ -79,7 +80,7 @@ const PREFIX: &str = "primacy-";
 fn may_use(package: &str, library: &str, dev: bool) -> bool {
     match library {
         _ if package == "features" => true,
-        _ if matches!(package, "base" | "core") && !dev => {
+        _ if matches!(package, "base" | "core" | "rules") && !dev => {
             matches!(library, "thiserror" | "sha2" | "smol_str" | "jiff" | "humantime")
         }
         "object_store" => package == "backup-store",

@@ -20,7 +20,8 @@ pub(crate) const CHECK: Check = Check {
 
 /// The source folder of a crate, and the modules of each of its layers.
 const LAYERS: &[(&str, &[&str])] = &[
-    ("crates/core/src", &["state", "view", "decide", "upkeep", "report"]),
+    ("crates/core/src", &["state", "view", "servers"]),
+    ("crates/rules/src", &["decide", "upkeep", "report"]),
     ("crates/redis/control/src", &["link", "probe actions witness", "setup"]),
     (
         "crates/node/engine/src",

@@ -5,7 +5,7 @@ use crate::exit::Failure;
 use crate::show::access::{ChangedReport, GrantReport, grants_text};
 use clap::{Args, Subcommand, ValueEnum};
 use primacy_client::ClientError;
-use primacy_core::decide::check::Rule;
+use primacy_core::state::findings::Rule;
 use primacy_core::{GroupPattern, Identity, LossBudget, Token, WallTime};
 use primacy_wire::v1;
 use std::io::Write;

@@ -3,9 +3,9 @@ use crate::screen::Screen;
 use crate::show::apply::{FileReport, problem_reports, problems_text};
 use clap::Args;
 use primacy_config::{GroupsFile, Hook, NodeConfig, Problem, Problems};
-use primacy_core::decide::check::{blocks_under_load, stops_with_one_site};
 use primacy_core::view::SafetyTimes;
 use primacy_core::{Address, GroupSpec};
+use primacy_rules::decide::check::{blocks_under_load, stops_with_one_site};
 use primacy_tls::Unusable;
 use std::path::{Path, PathBuf};
 

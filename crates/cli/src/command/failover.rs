@@ -6,7 +6,7 @@ use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::LocalBoxStream;
 use primacy_client::ClientError;
-use primacy_core::decide::check::Rule;
+use primacy_core::state::findings::Rule;
 use primacy_show::vocabulary::Writes;
 use primacy_wire::v1;
 use primacy_wire::v1::transition_progress::News;

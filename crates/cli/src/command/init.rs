@@ -12,8 +12,8 @@ use crate::show::access::ChangedReport;
 use clap::{Args, ValueEnum};
 use layout::{Host, Layout};
 use primacy_config::GroupsFile;
-use primacy_core::decide::check::forecast;
 use primacy_core::{Address, Profile, Rpo, SiteName, Timings};
+use primacy_rules::decide::check::forecast;
 use std::path::PathBuf;
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use crate::show::access::ChangedReport;
 use clap::Args;
 use primacy_backup_restore::Endpoint;
 use primacy_config::{NodeConfig, Secret, TlsFiles};
-use primacy_core::decide::tuning::MIB;
+use primacy_core::servers::tuning::MIB;
 use primacy_core::{Address, GroupName};
 use primacy_node::credentials::access_for;
 use primacy_redis::{Access, ServerMemory};

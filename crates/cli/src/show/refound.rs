@@ -4,11 +4,11 @@ use super::Stamp;
 use crate::screen::Screen;
 use crate::screen::table::{Table, left};
 use primacy_config::NodeConfig;
-use primacy_core::decide::lost_sites;
 use primacy_core::state::apply::RefoundRequest;
 use primacy_core::view::MemberRole;
 use primacy_core::{Group, MemberSpec};
 use primacy_node::refound::{NodeFinding, Survey, SurveyedNode, Survivor};
+use primacy_rules::decide::lost_sites;
 use serde::Serialize;
 
 /// How the command has found the node on this host.

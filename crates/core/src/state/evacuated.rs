@@ -24,19 +24,19 @@ pub fn sites(state: &State) -> BTreeSet<String> {
 }
 
 /// Says that a site is evacuated, with the remedy.
-pub(crate) fn evacuated_words(site: &str) -> String {
+pub fn evacuated_words(site: &str) -> String {
     format!("{site} is evacuated; end that with `primacy return {site}`")
 }
 
 /// Notes that an evacuation of `site` has ended. It may have had nothing to move.
-pub(crate) fn note_emptied(state: &State, site: &str, progress: &mut Progress) {
+pub fn note_emptied(state: &State, site: &str, progress: &mut Progress) {
     if !has_primary(state, site) {
         progress.emptied_sites.insert(site.to_owned());
     }
 }
 
 /// Forgets what has come back, so that a later failover does not make its site evacuated again.
-pub(crate) fn forget_returned(state: &State, progress: &mut Progress) {
+pub fn forget_returned(state: &State, progress: &mut Progress) {
     progress.evacuated.retain(|one| is_away(state, one));
     progress.emptied_sites.retain(|site| !has_primary(state, site));
 }

@@ -7,3 +7,4 @@ pub mod evacuated;
 pub mod findings;
 pub mod shared_clusters;
 pub mod types;
+mod weakening;

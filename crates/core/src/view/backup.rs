@@ -93,7 +93,8 @@ pub enum Trouble {
 }
 
 impl BackupReport {
-    pub(crate) fn store(&self) -> Option<&StoreView> {
+    /// What the node sees of the store, if it can open it.
+    pub fn store(&self) -> Option<&StoreView> {
         match &self.access {
             StoreAccess::Open(store) => Some(store),
             StoreAccess::Unnamed | StoreAccess::Fails(_) => None,
@@ -103,7 +104,7 @@ impl BackupReport {
 
 impl StoreView {
     /// Each node reads after it has written. So of two nodes with one store, at least one has read the other's mark.
-    pub(crate) fn is_shared_with(&self, other: &StoreView) -> bool {
+    pub fn is_shared_with(&self, other: &StoreView) -> bool {
         self.marks.contains(&other.mark) || other.marks.contains(&self.mark)
     }
 }
@@ -119,7 +120,8 @@ impl Recording {
         self.source.is_some() && self.lag.is_some_and(|lag| lag <= Self::CURRENT_WITHIN)
     }
 
-    pub(crate) fn gaps(&self) -> impl Iterator<Item = Range<WallTime>> {
+    /// The times between the windows, which cannot be restored.
+    pub fn gaps(&self) -> impl Iterator<Item = Range<WallTime>> {
         self.windows.windows(2).map(|pair| pair[0].end..pair[1].start)
     }
 }
@@ -128,25 +130,46 @@ impl Recording {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackupView {
     /// When the first report arrived.
-    pub(crate) since: Moment,
+    pub since: Moment,
     /// The last report of each node, and when it arrived.
-    pub(crate) reports: BTreeMap<NodeId, (Moment, BackupReport)>,
+    pub reports: BTreeMap<NodeId, (Moment, BackupReport)>,
     /// For the last reports of each node: its time of day minus the leader's [`Moment`] at their arrival, in microseconds.
-    pub(crate) clocks: BTreeMap<NodeId, VecDeque<i64>>,
-    pub(crate) chosen: Option<NodeId>,
-    pub(crate) granted: Option<(NodeId, Moment)>,
+    pub clocks: BTreeMap<NodeId, VecDeque<i64>>,
+    /// The node that is to record.
+    pub chosen: Option<NodeId>,
+    /// The node that has got the last lease, and when.
+    pub granted: Option<(NodeId, Moment)>,
 }
 
 impl View {
     /// Whether a node serves any member of the group the stream that it has missed now.
-    pub(crate) fn feeds_a_member(&self, group: &Group) -> bool {
+    pub fn feeds_a_member(&self, group: &Group) -> bool {
         group.spec.members.iter().any(|member| self.is_catching_up(group, &member.name))
     }
 
     /// Whether a node serves this standby the stream that it has missed now, from the backup or in a rewind.
-    pub(crate) fn is_catching_up(&self, group: &Group, standby: &MemberName) -> bool {
+    pub fn is_catching_up(&self, group: &Group, standby: &MemberName) -> bool {
         let name = &group.spec.name;
         let mut running = self.running.range(ActionKey::first(name)..).take_while(|key| key.group == *name);
         running.any(|key| key.member == *standby && key.verb.feeds() && group.authorises(key.epoch))
+    }
+}
+
+impl BackupView {
+    /// The nodes that have reported within the time of a lease.
+    pub fn reporting<'a>(
+        &'a self,
+        view: &View,
+        now: Moment,
+    ) -> impl Iterator<Item = (NodeId, &'a BackupReport)> + use<'a> {
+        let times = view.times;
+        let recent = self.reports.iter().filter(move |(_, (at, _))| now < times.lease_over(*at));
+        recent.map(|(node, (_, report))| (*node, report))
+    }
+
+    /// Whether each node that runs has had the time to report.
+    pub fn is_complete(&self, view: &View, now: Moment) -> bool {
+        self.reporting(view, now).count() == view.nodes.len() + view.learners.len()
+            || now >= view.times.lease_over(self.since)
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 /// The canary of one node in one group. A node without a gate or a Sentinel port reports no paths.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CanaryReport {
-    /// The step of a drill that the node knows, by [`crate::report::canary::step_of`]. The paths measure that step.
+    /// The step of a drill that the node knows, by `primacy_rules::report::canary::step_of`. The paths measure that step.
     pub step: Option<String>,
     /// Each way by which clients reach the group through this node.
     pub paths: Vec<CanaryPath>,

@@ -79,7 +79,8 @@ impl UnsavedUsers {
         (!names.is_empty()).then(|| Box::new(UnsavedUsers { names, config_file: config_file.to_owned() }))
     }
 
-    pub(crate) fn words(&self) -> String {
+    /// The names of the users, for a message.
+    pub fn words(&self) -> String {
         let names: Vec<_> = self.names.iter().map(|name| name.escape_debug().to_string()).collect();
         names.join(", ") + if names.len() == Self::NAMES_MAX { " and perhaps more" } else { "" }
     }

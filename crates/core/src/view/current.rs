@@ -45,7 +45,7 @@ impl View {
     }
 
     /// Whether a node gets no answer of a member, by an observation that still counts.
-    pub(crate) fn misses(&self, node: NodeId, group: &GroupName, member: &MemberName, now: Moment) -> bool {
+    pub fn misses(&self, node: NodeId, group: &GroupName, member: &MemberName, now: Moment) -> bool {
         self.current(group, member, now).any(|(by, _, seen)| by == node && seen.status().is_none())
     }
 
@@ -61,7 +61,7 @@ impl View {
     }
 
     /// Since when the primary has not listed this standby among its replicas.
-    pub(crate) fn unattached_since(&self, group: &Group, standby: &MemberName) -> Option<Moment> {
+    pub fn unattached_since(&self, group: &Group, standby: &MemberName) -> Option<Moment> {
         self.unattached.get(&(group.spec.name.clone(), standby.clone())).copied()
     }
 

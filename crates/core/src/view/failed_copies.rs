@@ -37,7 +37,7 @@ impl View {
     }
 
     /// When the first copy began, if those of a member fail again and again.
-    pub(crate) fn copies_fail_since(&self, group: &GroupName, member: &MemberName) -> Option<Moment> {
+    pub fn copies_fail_since(&self, group: &GroupName, member: &MemberName) -> Option<Moment> {
         let copies = self.full_copies.get(&(group.clone(), member.clone()))?;
         (copies.failures >= FAILURES_MIN).then_some(copies.since)
     }

@@ -28,7 +28,7 @@ impl View {
     }
 
     /// How many failed promotions count against a member. One that only took too long does not: it may hold more data.
-    pub(crate) fn refused_promotions(&self, group: &Group, member: &MemberName, now: Moment) -> usize {
+    pub fn refused_promotions(&self, group: &Group, member: &MemberName, now: Moment) -> usize {
         match self.failed_promotions(group, member, now).collect::<Vec<_>>()[..] {
             [only] if !only.permanent => 0,
             ref all => all.len(),
@@ -36,7 +36,7 @@ impl View {
     }
 
     /// The recent failed promotions of a member in transitions that are over, the oldest first.
-    pub(crate) fn failed_promotions<'a>(
+    pub fn failed_promotions<'a>(
         &'a self,
         group: &'a Group,
         member: &'a MemberName,

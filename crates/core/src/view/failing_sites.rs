@@ -46,22 +46,26 @@ struct MemberContact {
 
 /// What keeps failing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scope {
+pub enum Scope {
+    /// The whole site of the member is cut off.
     Site,
+    /// Only the member falls silent.
     Member,
 }
 
 /// Why a member is not to be relied on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Instability {
-    pub(crate) scope: Scope,
+pub struct Instability {
+    /// What keeps failing.
+    pub scope: Scope,
     count: u32,
-    pub(crate) failed_at: WallTime,
+    /// When it failed last.
+    pub failed_at: WallTime,
 }
 
 impl Instability {
     /// None unless the member or its site keeps failing.
-    pub(crate) fn of(group: &Group, member: &MemberSpec, view: &View) -> Option<Instability> {
+    pub fn of(group: &Group, member: &MemberSpec, view: &View) -> Option<Instability> {
         let own = Instability::from_member(group, &member.name, view.wall());
         let Some(site) = Instability::from_site(&member.site, view) else { return own };
         Some(Instability {
@@ -70,7 +74,8 @@ impl Instability {
         })
     }
 
-    pub(crate) fn from_site(site: &SiteName, view: &View) -> Option<Instability> {
+    /// The instability of a site; none unless it keeps failing.
+    pub fn from_site(site: &SiteName, view: &View) -> Option<Instability> {
         let SiteFailures { count, down, failed_at } = *view.site_watch.failures.get(site)?;
         let is_many = count >= FAILURES_MIN && down >= DOWN_MIN;
         (is_many && view.wall().since(failed_at) < ROW_ENDS_AFTER).then_some(Instability {
@@ -87,7 +92,8 @@ impl Instability {
         (count >= FAILURES_MIN).then_some(Instability { scope: Scope::Member, count, failed_at })
     }
 
-    pub(crate) fn words(self, member: &MemberSpec) -> String {
+    /// The instability of `member`, as a clause of a message.
+    pub fn words(self, member: &MemberSpec) -> String {
         match self.scope {
             Scope::Site => self.words_of_site(&member.site),
             Scope::Member => {
@@ -96,14 +102,15 @@ impl Instability {
         }
     }
 
-    pub(crate) fn words_of_site(self, site: &SiteName) -> String {
+    /// The instability of `site`, as a clause of a message.
+    pub fn words_of_site(self, site: &SiteName) -> String {
         format!("the site {site} keeps failing: it was cut off {} times in a row", self.count)
     }
 }
 
 /// Whether a failover goes on although the old primary answers again. That primary is never back for long enough for a
 /// switchover. A loss beyond the budget still ends the failover.
-pub(crate) fn overrides_answer(group: &Group, t: &Transition) -> bool {
+pub fn overrides_answer(group: &Group, t: &Transition) -> bool {
     let Some(primary) = group.primary.as_ref().filter(|_| is_for_silence(t) && group.blocked.is_none())
     else {
         return false;

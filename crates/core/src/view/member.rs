@@ -122,11 +122,11 @@ pub const FENCED_MIN_REPLICAS: u64 = 1_000_000;
 
 impl MemberStatus {
     /// What a message says of a member that [`MemberStatus::is_half_rewound`].
-    pub(crate) const HALF_REWOUND: &str = "is half rewound: until the rewind or a full copy ends, its keys mix two histories and its functions are missing";
+    pub const HALF_REWOUND: &str = "is half rewound: until the rewind or a full copy ends, its keys mix two histories and its functions are missing";
 
     /// Whether its data is from the middle of a rewind. An append-only file keeps no replication id, so the mark tells too.
     /// The mark of a server that has had a link since may be outdated.
-    pub(crate) fn is_half_rewound(&self) -> bool {
+    pub fn is_half_rewound(&self) -> bool {
         let mark = self.condition.mark.as_ref().filter(|_| self.condition.from_disk);
         let promoted_from = self.replid2.as_ref().filter(|_| self.is_primary());
         let mut ids = mark.map(|mark| &mark.replid).into_iter().chain([&self.replid]).chain(promoted_from);
@@ -135,7 +135,7 @@ impl MemberStatus {
 
     /// The latest time at which the process began, if it answered `at` that time. Redis counts whole seconds, so its
     /// uptime can be one too high.
-    pub(crate) fn began_by(&self, at: Moment) -> Moment {
+    pub fn began_by(&self, at: Moment) -> Moment {
         at.before(Duration::from_secs(self.uptime_s.saturating_sub(1)))
     }
 

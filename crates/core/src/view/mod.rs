@@ -4,7 +4,7 @@ mod backup;
 mod boot_fault;
 mod busy;
 mod canary;
-pub(crate) mod claims;
+pub mod claims;
 pub mod compare;
 mod condition;
 mod current;
@@ -19,10 +19,12 @@ mod home;
 mod member;
 mod mirror;
 mod news;
+mod node_faults;
 mod period;
 mod rate;
 mod reports;
 mod resources;
+pub mod series;
 mod shard;
 mod transactions;
 mod turns;
@@ -42,14 +44,15 @@ pub use growth::Growth;
 pub use home::HealthyHome;
 pub use member::{AttachedReplica, BootFence, FENCED_MIN_REPLICAS, MemberRole, MemberStatus};
 pub use mirror::{MirrorEnding, MirrorItem, MirrorReport, SyncReport};
+pub use node_faults::{AddressProof, LogFault};
 pub use period::{MirrorPeriod, MirrorWork};
 pub use primacy_base::{Alignment, MirrorLag, MirrorMode};
 pub use primacy_base::{ClusterStatus, OrphanExport, PartitionList, Reset};
 pub use rate::StreamRate;
 pub use reports::{AppliedRevision, GateReport, GateRequests, RemoteCopyReport, WitnessGrant, WitnessReport};
 pub use resources::Resources;
-pub use shard::{ReplicationLogin, ShardClaim, ShardStatus, SlotOwner, WrongSetting};
-pub(crate) use transactions::Sighting;
+pub use shard::{ReplicationLogin, SETTLES_AFTER, ShardClaim, ShardStatus, SlotOwner, WrongSetting};
+pub use transactions::Sighting;
 pub use transactions::{BoundaryWait, Listing};
 pub use turns::{TURN_COVERED, Turns};
 pub use unlinked::UnlinkedStandby;
@@ -389,7 +392,7 @@ impl View {
     }
 
     /// When the primary failed, for the record. A node that has started since has `seen` only a part of that.
-    pub(crate) fn failed_at(&self, group: &crate::Group, seen: WallTime) -> WallTime {
+    pub fn failed_at(&self, group: &crate::Group, seen: WallTime) -> WallTime {
         let opened_at = group.newest_first().find_map(|t| t.opened_at);
         let earlier = self.earlier_outages.get(&group.spec.name).filter(|from| Some(**from) > opened_at);
         // The record knows if a gate has served long after most nodes lost the primary.
@@ -429,7 +432,7 @@ impl View {
     }
 
     /// The part of [`View::record`] that needs no verdict.
-    pub(crate) fn store_observation(
+    pub fn store_observation(
         &mut self,
         group: &Group,
         member: &MemberName,

@@ -90,7 +90,7 @@ impl View {
 
     /// How long the present primary had accepted writes at `at`. Where an earlier leader recorded the start, that is
     /// a wall-clock time: none if the clocks of the two leaders disagree.
-    pub(crate) fn served_for(&self, group: &Group, at: Moment) -> Option<Duration> {
+    pub fn served_for(&self, group: &Group, at: Moment) -> Option<Duration> {
         let seen = self.primary_since.get(&group.spec.name).filter(|since| **since > self.leading_since);
         if let Some(since) = seen {
             return Some(at.since(*since));
@@ -122,7 +122,7 @@ impl View {
     }
 
     /// The highest rate of the recent primaries before the present one.
-    pub(crate) fn rate_of_earlier_primaries(&self, group: &Group) -> Option<u64> {
+    pub fn rate_of_earlier_primaries(&self, group: &Group) -> Option<u64> {
         self.recent_rates(group).filter(|rate| is_earlier(group, rate)).map(|rate| rate.peak_bytes).max()
     }
 

@@ -80,16 +80,20 @@ pub struct WrongSetting {
 /// The last answer in which a committed primary of a shard claimed slots for itself, or showed that it has none left.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardClaim {
-    pub(crate) cluster: GroupName,
-    /// The primary that has answered, and its site.
+    /// The Redis Cluster of the shard.
+    pub cluster: GroupName,
+    /// The primary that has answered.
     pub(crate) member: MemberName,
-    pub(crate) site: SiteName,
+    /// The site of that primary.
+    pub site: SiteName,
     /// Whether the shard was paused then.
-    pub(crate) is_paused: bool,
-    pub(crate) at: Moment,
-    pub(crate) status: Arc<ShardStatus>,
+    pub is_paused: bool,
+    /// When the primary answered.
+    pub at: Moment,
+    /// The answer of the primary.
+    pub status: Arc<ShardStatus>,
     /// The slots that this leader has seen the shard give away.
-    pub(crate) released: Slots,
+    pub released: Slots,
     /// When this leader saw the first claim of the shard.
     pub(crate) known_since: Moment,
     /// When the shard's slots or its moves last changed.
@@ -99,15 +103,18 @@ pub struct ShardClaim {
     /// The slots that the open primary has last lost to a server that serves no shard. That may have been a resharding.
     lost: Option<(Moment, SlotOwner)>,
     /// The last such loss to a member that was not promoted.
-    pub(crate) seized: Option<Seizure>,
+    pub seized: Option<Seizure>,
 }
 
 /// Slots that a standby has won from a primary. The primary has deleted their keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Seizure {
-    pub(crate) at: Moment,
-    pub(crate) by: SlotOwner,
-    pub(crate) winner: (GroupName, MemberName),
+pub struct Seizure {
+    /// When the leader saw the slots change their owner.
+    pub at: Moment,
+    /// The standby and the slots that it has won.
+    pub by: SlotOwner,
+    /// The shard and the name of that standby.
+    pub winner: (GroupName, MemberName),
 }
 
 impl ShardStatus {
@@ -264,5 +271,26 @@ impl View {
             receiver.changed_at = receiver.changed_at.max(Some(owned_at));
             receiver.received_at = receiver.received_at.max(Some(owned_at));
         }
+    }
+}
+
+/// A resharding opens one slot after the other, and probes see few of them. So a shard's slots count as moving for this
+/// long after each change. By then its standbys have the keys, and know the new owner.
+pub const SETTLES_AFTER: Duration = Duration::from_secs(2);
+
+impl ShardClaim {
+    /// Whether the shard's slots or its moves had changed just before this answer.
+    pub fn is_changing(&self) -> bool {
+        self.changed_at.is_some_and(|changed| self.at.since(changed) < SETTLES_AFTER)
+    }
+
+    /// Whether the shard had received keys or slots just before this answer.
+    pub fn receives(&self) -> bool {
+        self.received_at.is_some_and(|received| self.at.since(received) < SETTLES_AFTER)
+    }
+
+    /// For how long this leader has seen the same slots and moves.
+    pub fn unchanged_for(&self) -> Duration {
+        self.at.since(self.changed_at.map_or(self.known_since, |at| at.max(self.known_since)))
     }
 }

@@ -24,12 +24,7 @@ impl View {
     }
 
     /// None unless the member answers now that it has no link.
-    pub(crate) fn unlinked_since(
-        &self,
-        group: &GroupName,
-        member: &MemberName,
-        now: Moment,
-    ) -> Option<Moment> {
+    pub fn unlinked_since(&self, group: &GroupName, member: &MemberName, now: Moment) -> Option<Moment> {
         let (_, status) = self.answer(group, member, now).filter(|(_, status)| is_unlinked(status))?;
         let known = self.unlinked.get(&(group.clone(), member.clone()))?;
         (known.offset_bytes == status.offset_bytes).then_some(known.since)

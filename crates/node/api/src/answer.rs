@@ -1,8 +1,8 @@
 //! Converts the replicated state into messages of the API.
 
-use primacy_core::report::assess::{self, GroupAssessment};
 use primacy_core::state::findings::Remedy;
 use primacy_core::{Group, GroupState, Revision};
+use primacy_rules::report::assess::{self, GroupAssessment};
 use primacy_wire::v1;
 
 /// The consistency of an answer, and its age.

@@ -3,11 +3,11 @@
 use crate::Api;
 use crate::versions::WITHOUT_AUDIT;
 use primacy_config::{RENEW_BEFORE, TlsMode};
-use primacy_core::report::assess::{
-    AddressProof, GateObstacle, HookFailure, LogFault, NodeFacts, Source, Surroundings,
-};
+use primacy_core::view::AddressProof;
+use primacy_core::view::LogFault;
 use primacy_core::view::{CURRENT_WITHIN, Facts, NODE_SILENCE_MAX};
 use primacy_core::{CollectOrdered, Event, GroupName, Moment, NodeId, WallTime};
+use primacy_rules::report::assess::{GateObstacle, HookFailure, NodeFacts, Source, Surroundings};
 use primacy_runtime::{now, wall};
 use primacy_wire::v1::{self, gate_status::Obstacle};
 use std::collections::BTreeMap;

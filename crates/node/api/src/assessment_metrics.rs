@@ -2,11 +2,11 @@
 
 use super::Api;
 use parking_lot::Mutex;
-use primacy_core::report::assess::{Assessment, GroupAssessment, Source, Surroundings, WriteAccess, assess};
 use primacy_core::state::findings::{Finding, FindingKind};
-use primacy_core::upkeep::backup::BackupStatus;
 use primacy_core::{GroupName, GroupState, State, TestOutcome};
 use primacy_node::telemetry::Gauges;
+use primacy_rules::report::assess::{Assessment, GroupAssessment, Source, Surroundings, WriteAccess, assess};
+use primacy_rules::upkeep::backup::BackupStatus;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 

@@ -7,7 +7,7 @@ use crate::opaque::Opaque;
 use metrics::counter;
 use primacy_config::NodeConfig;
 use primacy_consensus::Consensus;
-use primacy_core::decide::check::Rule;
+use primacy_core::state::findings::Rule;
 use primacy_core::state::findings::shell_word;
 use primacy_core::{AccessRole, GroupName, Identity, NodeId, Scope, State};
 use primacy_node_grpc::Origin;

@@ -15,13 +15,13 @@ use axum::routing::get;
 use axum::serve::IncomingStream;
 use axum::{Json, Router};
 use metrics::gauge;
-use primacy_core::decide::detect::{self, Health};
 use primacy_core::{
     AccessRole, Block, BlockReason, CollectOrdered, Group, GroupName, GroupState, Hindrance, MemberSpec,
     Scope,
 };
 use primacy_node::telemetry;
 use primacy_node_grpc::{Origin, Silence};
+use primacy_rules::decide::detect::{self, Health};
 use primacy_runtime::now;
 use primacy_show::fence::FenceReport;
 use primacy_tls::Protocol;

@@ -1,9 +1,9 @@
 //! Remembers what `status` would say on this node while it knows no leader, and offers that to the next one.
 
 use crate::Api;
-use primacy_core::report::assess;
-use primacy_core::report::record::OwnRecord;
 use primacy_core::view::UNWATCHED_AFTER;
+use primacy_rules::report::assess;
+use primacy_rules::report::record::OwnRecord;
 use primacy_runtime::{now, sleep, sleep_until, slot_within, wall};
 use std::sync::Arc;
 use std::time::Duration;

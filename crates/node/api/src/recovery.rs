@@ -5,12 +5,12 @@ use super::router::{UNARY_WITHIN, at_leader};
 use super::trail::{Operation, Requester, Work};
 use super::{Api, refuse};
 use futures::StreamExt;
-use primacy_core::decide::approval;
-use primacy_core::report::run;
 use primacy_core::{
     AccessRole, ActOutcome, GroupName, MemberSpec, Period, PeriodKind, Record, RunCheck, RunKind, RunRequest,
     State,
 };
+use primacy_rules::decide::approval;
+use primacy_rules::report::run;
 use primacy_runtime::{now, wall};
 use primacy_wire::Refusal;
 use primacy_wire::archive::Selection;

@@ -2,8 +2,8 @@
 
 use super::Api;
 use parking_lot::Mutex;
-use primacy_core::decide::hindrances;
 use primacy_node::telemetry::Gauges;
+use primacy_rules::decide::hindrances;
 use primacy_runtime::now;
 use std::sync::LazyLock;
 

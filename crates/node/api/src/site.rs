@@ -6,7 +6,6 @@ use super::router::Route;
 use super::{Api, refuse};
 use futures::{StreamExt, stream};
 use primacy_consensus::ProvenNode;
-use primacy_core::decide::lease;
 use primacy_core::{
     Act, ActOutcome, Action, ActionKind, CollectOrdered, Epoch, GroupName, Identity, Loss, MemberName,
     Moment, NodeId, Position,
@@ -15,6 +14,7 @@ use primacy_node::observe::LeaseAsk;
 use primacy_node::site::{self, ClientFilter, RescueRequest, TailError};
 use primacy_node_grpc::Origin;
 use primacy_redis::Tail;
+use primacy_rules::decide::lease;
 use primacy_runtime::{now, spawn, timeout};
 use primacy_wire::v1::seal_tail_response::Part;
 use primacy_wire::v1::site_server::Site;

@@ -8,12 +8,13 @@ use super::refuse;
 use crate::opaque::Opaque;
 use primacy_config::Problem;
 use primacy_consensus::Consensus;
-use primacy_core::decide::check::{self, Rule};
+use primacy_core::state::findings::Rule;
 use primacy_core::{
     AdminCommand, Entrance, FailoverMode, GapPolicy, GroupName, GroupSpec, KafkaSpec, LagBudget, MaxLoss,
     MirrorSpec, NodeId, Policy, Rejoin,
 };
 use primacy_node::observe::{ClusterView, Neighbours};
+use primacy_rules::decide::check::{self};
 use primacy_runtime::{now, sleep, wall};
 use primacy_wire::Refusal;
 use std::sync::Arc;

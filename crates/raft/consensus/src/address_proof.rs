@@ -8,7 +8,7 @@ use crate::Peer;
 use crate::context::{Core, Identity, peer};
 use futures::future::join_all;
 use parking_lot::Mutex;
-use primacy_core::report::assess::AddressProof;
+use primacy_core::view::AddressProof;
 use primacy_core::{Moment, NodeId};
 use primacy_wire::v1;
 use std::collections::BTreeMap;

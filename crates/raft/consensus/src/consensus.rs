@@ -17,7 +17,7 @@ use futures::future::BoxFuture;
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
-use primacy_core::report::assess::AddressProof;
+use primacy_core::view::AddressProof;
 use primacy_core::{Command, Execution, NodeId, Revision, State};
 use primacy_runtime::{Task, watch};
 use primacy_storage::{Ban, Proposal, Store};

@@ -14,7 +14,7 @@ use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftMetrics;
 use parking_lot::Mutex;
-use primacy_core::report::assess::AddressProof;
+use primacy_core::view::AddressProof;
 use primacy_core::{Moment, NodeId, SiteName, Term};
 use primacy_runtime::watch;
 use primacy_storage::{Ban, Membership, NodeInfo, TypeConfig, Vote};

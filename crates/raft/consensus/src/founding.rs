@@ -11,7 +11,7 @@ use crate::context::{Core, Identity};
 use crate::{HaltReason, Peer};
 use futures::future::join_all;
 use openraft::errors::{InitializeError, RaftError};
-use primacy_core::report::assess::AddressProof;
+use primacy_core::view::AddressProof;
 use primacy_core::{CollectOrdered, NodeId};
 use primacy_storage::NodeInfo;
 use primacy_wire::v1;

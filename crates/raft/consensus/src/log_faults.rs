@@ -4,7 +4,7 @@
 //! too, so it must rejoin under a new id. Only the leader that had the acknowledgement can notice that.
 
 use parking_lot::Mutex;
-use primacy_core::report::assess::LogFault;
+use primacy_core::view::LogFault;
 use primacy_core::{Moment, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;

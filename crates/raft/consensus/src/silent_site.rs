@@ -6,7 +6,7 @@
 //! this module.
 
 use crate::context::Core;
-use primacy_core::report::assess::AddressProof;
+use primacy_core::view::AddressProof;
 use primacy_core::{Moment, SiteName};
 use primacy_runtime::{now, sleep, sleep_until};
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! The time series: thinning, copies between nodes, their size, and damage.
 
-use primacy_core::report::series::{Figure, Point, Slot};
+use primacy_core::view::series::{Figure, Point, Slot};
 use primacy_storage::SeriesStore;
 use primacy_wire::v1;
 use std::collections::BTreeSet;

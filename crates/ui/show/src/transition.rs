@@ -12,7 +12,7 @@ use crate::screen::Screen;
 use crate::screen::table::{Cell, Table, Tone, left, right, wrapped, wrapped_findings};
 use crate::screen::units::{ago, bytes, millis, plural};
 use crate::vocabulary::{TransitionCause, TransitionState};
-use primacy_core::decide::check::Rule;
+use primacy_core::state::findings::Rule;
 use primacy_core::{OrphanedPartition, PhaseRecord, Precision, Proof, Transition, lost_transaction_words};
 use primacy_wire::v1;
 use serde::Serialize;

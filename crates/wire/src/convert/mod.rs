@@ -5,13 +5,12 @@
 
 mod admin;
 mod archive;
-mod assessment;
 mod command;
 mod event;
+mod finding;
 mod group;
 pub(crate) mod hindrance;
 mod journal;
-mod outlook;
 mod proof;
 mod refounding;
 mod restore;

@@ -2,7 +2,6 @@
 
 use super::{chosen, mirror, parsed};
 use crate::{WireError, v1};
-use primacy_core::report::assess::{MovingSlots, ShardAssessment};
 use primacy_core::view::{ReplicationLogin, ShardStatus, SlotOwner, WrongSetting};
 use primacy_core::{MoveDirection, MoveMethod, Shard, SlotMove, SlotRecord, Slots};
 
@@ -40,22 +39,6 @@ impl From<v1::Slots> for Slots {
     fn from(slots: v1::Slots) -> Self {
         let slot = |number: u32| u16::try_from(number).unwrap_or(u16::MAX);
         slots.ranges.into_iter().map(|range| slot(range.first)..=slot(range.last)).collect()
-    }
-}
-
-impl From<ShardAssessment> for v1::ShardAssessment {
-    fn from(ShardAssessment { slots, moves, unserved, unmanaged }: ShardAssessment) -> Self {
-        let moving = |MovingSlots { slots, direction, peer }| v1::MovingSlots {
-            slots: Some((&slots).into()),
-            incoming: direction == MoveDirection::In,
-            peer: peer.map(|peer| peer.to_string()),
-        };
-        Self {
-            slots: slots.as_ref().map(Into::into),
-            moves: moves.into_iter().map(moving).collect(),
-            unserved: Some((&unserved).into()),
-            unmanaged: Some((&unmanaged).into()),
-        }
     }
 }
 

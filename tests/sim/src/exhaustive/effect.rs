@@ -3,9 +3,9 @@
 use super::Defect;
 use super::world::{Flight, Link, Source, World, history};
 use crate::setup::member_number;
-use primacy_core::decide::plan::conclude;
 use primacy_core::view::{FENCED_MIN_REPLICAS, Failure};
 use primacy_core::{Action, ActionKind, Lineage, MemberName, Outcome, Position, Promotion, PromotionResult};
+use primacy_rules::decide::plan::conclude;
 
 impl World {
     /// An action reaches its member, or the leader learns that it did not.

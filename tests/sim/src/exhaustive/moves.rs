@@ -2,10 +2,10 @@
 
 use super::world::{Flight, Link, NODES, Source, World};
 use crate::setup::{group, member, member_number};
-use primacy_core::decide::check::{self, Request};
-use primacy_core::decide::plan::{StepKind, plan};
 use primacy_core::view::FENCED_MIN_REPLICAS;
 use primacy_core::{Cause, Command, Moment};
+use primacy_rules::decide::check::{self, Request};
+use primacy_rules::decide::plan::{StepKind, plan};
 use std::rc::Rc;
 use std::time::Duration;
 

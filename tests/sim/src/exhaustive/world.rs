@@ -2,7 +2,6 @@
 
 use super::{Bounds, Defect};
 use crate::setup::{group, member, node_id, node_number, site};
-use primacy_core::decide::lease;
 use primacy_core::view::{
     AttachedReplica, BootFence, Condition, ConnectFailure, FENCED_MIN_REPLICAS, LinkEnd, MemberRole,
     MemberStatus, Observation, Reach, View, WitnessGrant, WitnessReport,
@@ -11,6 +10,7 @@ use primacy_core::{
     Action, Address, Command, Epoch, FailoverMode, Group, GroupKind, GroupSpec, MaxLoss, MemberSpec, Moment,
     NodeId, Probe, State, Term, WallTime,
 };
+use primacy_rules::decide::lease;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -392,7 +392,13 @@ impl World {
                 };
                 let state = Rc::clone(&self.state);
                 if let Some(group) = state.groups.values().next() {
-                    self.see().record(group, &key.1, node_id(n), observation);
+                    primacy_rules::decide::detect::observe(
+                        self.see(),
+                        group,
+                        &key.1,
+                        node_id(n),
+                        observation,
+                    );
                 }
             }
         }

@@ -5,8 +5,8 @@ use crate::coverage::Mark;
 use crate::fault::OperatorRequest;
 use crate::setup::member_number;
 use crate::world::World;
-use primacy_core::decide::plan::failover_delay;
 use primacy_core::{BlockReason, Phase};
+use primacy_rules::decide::plan::failover_delay;
 use std::time::Duration;
 
 /// After the last fault an operator helps at most this often.

@@ -4,8 +4,8 @@
 use crate::coverage::Mark;
 use crate::setup::member_number;
 use crate::world::World;
-use primacy_core::decide::standby_confirmation;
 use primacy_core::{FencePolicy, Phase};
+use primacy_rules::decide::standby_confirmation;
 
 /// After this time earlier faults have no effect any more.
 const ALONE_US: u64 = 6_000_000;

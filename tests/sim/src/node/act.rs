@@ -7,11 +7,11 @@ use crate::message::{Answer, Control, Message, Sealed};
 use crate::net::ConnId;
 use crate::setup::{member, member_number, node_number};
 use crate::world::World;
-use primacy_core::decide::plan::conclude;
 use primacy_core::view::DataMark;
 use primacy_core::{
     Action, ActionKind, Lineage, Moment, Outcome, Position, Promotion, PromotionResult, WallTime,
 };
+use primacy_rules::decide::plan::conclude;
 use std::time::Duration;
 
 const WITHIN: Duration = Duration::from_secs(1);

@@ -5,8 +5,8 @@ use super::leader_state::Pending;
 use crate::coverage::Mark;
 use crate::setup::group;
 use crate::world::World;
-use primacy_core::decide::plan::{self, StepKind};
 use primacy_core::{Action, Command, Moment, State, WallTime};
+use primacy_rules::decide::plan::{self, StepKind};
 use std::rc::Rc;
 use std::time::Duration;
 

@@ -6,6 +6,7 @@ use crate::setup::{group, member_number, node_id, site};
 use crate::world::World;
 use primacy_core::view::{GateReport, NodeVersion, Observation, RemoteCopyReport, View, WitnessReport};
 use primacy_core::{ActionKey, Epoch, Group, MemberSpec, Moment, NodeId, Phase, Revision, Term};
+use primacy_rules::decide::detect::observe;
 
 /// A command that was proposed and is not known to be committed.
 #[derive(Clone, Copy, Debug)]
@@ -116,7 +117,7 @@ impl World {
         }
         let observation = crate::defect::bend_observation(defects, group, m, observation);
         leader_state.due |= before.is_none_or(|b| observation.reach.is_news_after(&b.reach));
-        leader_state.view.record(group, name, node_id(from), observation);
+        observe(&mut leader_state.view, group, name, node_id(from), observation);
     }
 
     pub(crate) fn take_in_witness(&mut self, n: usize, from: usize, report: WitnessReport) {

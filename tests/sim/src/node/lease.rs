@@ -6,9 +6,9 @@ use crate::defect::Defect;
 use crate::message::{LeaseAsk, Message};
 use crate::setup::{MEMBERS_MAX, member, member_number, node_id};
 use crate::world::World;
-use primacy_core::decide::{lease, short_leases};
 use primacy_core::view::WitnessGrant;
 use primacy_core::{Epoch, Moment};
+use primacy_rules::decide::{lease, short_leases};
 use std::time::Duration;
 
 const AGAIN_AFTER: Duration = Duration::from_millis(50);

@@ -11,9 +11,9 @@ use crate::kafka::TOPIC;
 use crate::message::{Answer, Control};
 use crate::setup::{group, member, member_number, node_id};
 use crate::world::World;
-use primacy_core::decide::lease;
 use primacy_core::view::{MirrorEnding, MirrorMode, MirrorReport, SyncReport};
 use primacy_core::{Epoch, Moment, Phase, Revision, SyncStage, Transition};
+use primacy_rules::decide::lease;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -6,9 +6,9 @@ use crate::fault::OperatorRequest;
 use crate::node::Node;
 use crate::setup::{group, member, member_number};
 use crate::world::{Event, World};
-use primacy_core::decide::check::{Request, failover, host_off, switchover};
 use primacy_core::state::apply::{Unlisted, check_groups};
 use primacy_core::{Cause, Command, Durability, Entrance, GroupKind, Proof, RunKind, RunRequest};
+use primacy_rules::decide::check::{Request, failover, host_off, switchover};
 
 impl World {
     /// The leader with a valid quorum lease, if there is one.

@@ -10,8 +10,8 @@ use crate::message::{Entry, Message};
 use crate::net::End;
 use crate::setup::node_number;
 use crate::world::{Event, World};
-use primacy_core::decide::placement::better_leader;
 use primacy_core::{Command, Moment};
+use primacy_rules::decide::placement::better_leader;
 use std::rc::Rc;
 use std::time::Duration;
 

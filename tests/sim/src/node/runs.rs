@@ -1,13 +1,13 @@
-//! The leader's part in drills, evacuations and returns. `primacy_core::report::run` decides.
+//! The leader's part in drills, evacuations and returns. `primacy_rules::report::run` decides.
 
 use crate::coverage::Mark;
 use crate::defect::Defect;
 use crate::incident::Incident;
 use crate::setup::member_number;
 use crate::world::World;
-use primacy_core::report::run::{self, Effect, Runner};
 use primacy_core::view::Facts;
 use primacy_core::{AdminCommand, Command, Draft, Moment, RunKind, RunRequest};
+use primacy_rules::report::run::{self, Effect, Runner};
 use std::time::Duration;
 
 /// A write of the journal that is not committed after this time counts as lost.
@@ -71,7 +71,7 @@ impl World {
         let Some(leader_state) = node.leader_state.as_mut().filter(|s| now >= s.run_driver.next_at) else {
             return;
         };
-        leader_state.run_driver.next_at = now.after(primacy_core::report::record::Recorder::EVERY);
+        leader_state.run_driver.next_at = now.after(primacy_rules::report::record::Recorder::EVERY);
         let mut draft = Draft::new(&node.state.admin.journal, wall);
         primacy_core::view::failing_sites::record(&leader_state.view, &mut draft.progress);
         self.write_journal(n, draft);

@@ -5,8 +5,8 @@ use crate::message::Control;
 use crate::setup::member_number;
 use crate::world::World;
 use primacy_core::Moment;
-use primacy_core::decide::stale_replicas::Pauses;
 use primacy_core::view::MemberStatus;
+use primacy_rules::decide::stale_replicas::Pauses;
 
 impl World {
     /// A member has reported its state as of `at`.

@@ -15,11 +15,12 @@ use super::setup::Harm;
 use super::{CONVERGES_WITHIN_MS, World};
 use crate::setup::{SITES, member_number, site};
 use crate::{Defect, Violation};
-use primacy_core::report::assess::{AddressProof, Source, Surroundings, assess};
-use primacy_core::report::record::{ClusterTimes, Trends};
 use primacy_core::state::findings::FindingKind;
+use primacy_core::view::AddressProof;
 use primacy_core::view::{Facts, MemberStatus, ShardStatus};
 use primacy_core::{Profile, Slots, Timings, Transition};
+use primacy_rules::report::assess::{Source, Surroundings, assess};
+use primacy_rules::report::record::{ClusterTimes, Trends};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -5,12 +5,13 @@ use super::server::Life;
 use super::setup::{Harm, Trigger};
 use crate::Defect;
 use crate::setup::{SITES, member, member_number, node_id, site};
-use primacy_core::decide::check::{self, Request};
-use primacy_core::decide::plan::{StepKind, conclude, plan};
 use primacy_core::view::{
     ConnectFailure, EntranceReport, Failure, GateReport, GateRequests, LinkEnd, Observation, Reach, View,
 };
 use primacy_core::{Action, BlockReason, Cause, Command, Group, MaxLoss, Term};
+use primacy_rules::decide::check::{self, Request};
+use primacy_rules::decide::detect::observe;
+use primacy_rules::decide::plan::{StepKind, conclude, plan};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -175,7 +176,7 @@ impl World {
                 settings_changed_at: None,
             };
             self.nodes.view.gates.insert((group.spec.name.clone(), node_id(node)), no_gates);
-            self.nodes.view.record(group, &member(m), node_id(node), observation);
+            observe(&mut self.nodes.view, group, &member(m), node_id(node), observation);
         }
     }
 

@@ -4,12 +4,12 @@ use super::World;
 use super::bus::{SLOTS, Table, keys_of, real_slots};
 use super::setup::{Setup, address};
 use crate::setup::{SITES, node_id, node_number};
-use primacy_core::decide::lease;
 use primacy_core::view::{
     AttachedReplica, FENCED_MIN_REPLICAS, LinkEnd, MemberRole, MemberStatus, ReplicationLogin, ShardStatus,
     SlotOwner, WitnessGrant, WitnessReport,
 };
 use primacy_core::{Epoch, Moment, MoveDirection, MoveMethod, Position, SlotMove};
+use primacy_rules::decide::lease;
 use std::sync::Arc;
 
 const WRITE_BYTES: u64 = 100;

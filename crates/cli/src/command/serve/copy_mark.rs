@@ -4,7 +4,7 @@
 //! cluster, as the switchover does that a pod asks for when it stops.
 
 use crate::exit::{Exit, Failure};
-use primacy_core::report::assess::AddressProof;
+use primacy_core::view::AddressProof;
 use primacy_node::Consensus;
 use std::path::{Path, PathBuf};
 

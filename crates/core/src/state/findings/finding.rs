@@ -79,7 +79,8 @@ impl fmt::Display for Finding {
     }
 }
 
-pub(crate) fn worst_first(mut findings: Vec<Finding>) -> Vec<Finding> {
+/// Sorts findings by their severity, the worst first.
+pub fn worst_first(mut findings: Vec<Finding>) -> Vec<Finding> {
     findings.sort_by_key(|finding| (std::cmp::Reverse(finding.severity()), finding.kind));
     findings
 }

@@ -134,7 +134,7 @@ kinds! {
 
 impl FindingKind {
     /// A standby with a finding of these kinds is not ready.
-    pub(crate) const UNREADY: &[FindingKind] =
+    pub const UNREADY: &[FindingKind] =
         &[Self::StandbyDown, Self::StandbyUnready, Self::CannotAttach, Self::RefusesWrites];
 
     /// None for the word of a later version.

@@ -3,8 +3,10 @@
 mod finding;
 mod kind;
 mod remedy;
+mod rule;
 
-pub(crate) use finding::worst_first;
+pub use finding::worst_first;
 pub use finding::{Finding, Severity};
 pub use kind::FindingKind;
 pub use remedy::{ConfigFile, Remedy, capitalised, shell_word, with_remedies};
+pub use rule::{Refusal, Rule};

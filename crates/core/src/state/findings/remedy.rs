@@ -64,7 +64,8 @@ impl Remedy {
         Remedy::Repair(work.into())
     }
 
-    pub(crate) fn start_server(group: &GroupSpec, member: &MemberSpec) -> Remedy {
+    /// The remedy for a member whose server does not run.
+    pub fn start_server(group: &GroupSpec, member: &MemberSpec) -> Remedy {
         let (name, host) = (&member.name, &member.address.host);
         Remedy::Repair(match group.kind {
             GroupKind::Redis(_) => format!("start Redis on {host}"),
@@ -72,20 +73,23 @@ impl Remedy {
         })
     }
 
-    pub(crate) fn free_disk(member: &MemberSpec) -> Remedy {
+    /// The remedy for a member whose disk is full.
+    pub fn free_disk(member: &MemberSpec) -> Remedy {
         Remedy::repair(format!("free disk space on {}", member.address.host))
     }
 
-    pub(crate) fn resume(group: &GroupName) -> Remedy {
+    /// The remedy for a paused group.
+    pub fn resume(group: &GroupName) -> Remedy {
         Remedy::run("", format!("resume {group}"))
     }
 
-    pub(crate) fn degrade() -> Remedy {
+    /// The remedy for gates that wait for a site which stays away.
+    pub fn degrade() -> Remedy {
         Remedy::edit_groups("set on_no_site = \"degrade\"")
     }
 
     /// Gives all servers of a group the users, rights and passwords that Primacy needs.
-    pub(crate) fn renew_users(when: &str, group: &GroupName) -> Remedy {
+    pub fn renew_users(when: &str, group: &GroupName) -> Remedy {
         Remedy::run(
             format!("{when}, run on the host of a node"),
             format!("redis-conf --group {group} --apply"),
@@ -93,7 +97,7 @@ impl Remedy {
     }
 
     /// For a finding that sums up notes, of which each has its own remedy.
-    pub(crate) fn follow_notes(group: &GroupName) -> Remedy {
+    pub fn follow_notes(group: &GroupName) -> Remedy {
         Remedy::repair(format!("follow the notes of `primacy status {group}`"))
     }
 

@@ -86,7 +86,7 @@ impl GroupSpec {
     }
 
     /// A member with its host, as a remedy names it: `east-a at 10.0.0.1`.
-    pub(crate) fn locate(&self, name: &MemberName) -> String {
+    pub fn locate(&self, name: &MemberName) -> String {
         self.member(name).map_or_else(|| name.to_string(), |m| format!("{name} at {}", m.address.host))
     }
 
@@ -120,7 +120,7 @@ pub struct Primary {
     /// Set while the gates of a Redis group get short leases.
     pub short_leases: Option<super::ShortLeases>,
     /// The members that were added under this epoch and that a gate may not know of, each with the revision that
-    /// added it. They are not promoted: see [`crate::decide::standby_confirmation`].
+    /// added it. They are not promoted: see `primacy_rules::decide::standby_confirmation`.
     pub new_members: BTreeMap<MemberName, Revision>,
     /// Whether the group has left `durability = "async"` under this epoch. A gate that missed that holds no replies.
     pub was_async: bool,
@@ -379,7 +379,7 @@ impl Group {
     }
 
     /// The block, unless the primary may serve its clients all the same.
-    pub(crate) fn outage_block(&self) -> Option<&Block> {
+    pub fn outage_block(&self) -> Option<&Block> {
         self.blocked.as_ref().filter(|block| !block.reason.may_serve())
     }
 
@@ -412,7 +412,7 @@ impl Group {
 
     /// What the choice of a first primary loses. Before the cluster was founded anew, a lost site may have acknowledged
     /// writes of which no survivor knows.
-    pub(crate) fn first_loss(&self) -> Loss {
+    pub fn first_loss(&self) -> Loss {
         if self.spec.has_data() && self.has_served() { Loss::Unknown } else { Loss::Exact(0) }
     }
 
@@ -479,17 +479,18 @@ impl Group {
     }
 
     /// The last transition after which no acknowledgement has been able to pass yet.
-    pub(crate) fn unacknowledged_transition(&self) -> Option<&Transition> {
+    pub fn unacknowledged_transition(&self) -> Option<&Transition> {
         self.newest_first().find(|t| t.holds_acknowledgements())
     }
 
     /// The unacknowledged transition of a Kafka group, whose producers wait for a standby. For Redis, the probes show
     /// why the primary takes no writes.
-    pub(crate) fn transition_awaiting_standby(&self) -> Option<&Transition> {
+    pub fn transition_awaiting_standby(&self) -> Option<&Transition> {
         self.unacknowledged_transition().filter(|_| self.spec.is_kafka())
     }
 
-    pub(crate) fn newest_first(&self) -> impl Iterator<Item = &Transition> {
+    /// The transitions of the group, beginning with the newest.
+    pub fn newest_first(&self) -> impl Iterator<Item = &Transition> {
         self.transition.iter().chain(self.history.iter().rev())
     }
 

@@ -46,7 +46,7 @@ impl Group {
     }
 
     /// Whether that was allowed at some time under the present primary.
-    pub(crate) fn may_have_degraded(&self) -> bool {
+    pub fn may_have_degraded(&self) -> bool {
         self.may_degrade()
             || self.primary.as_ref().is_some_and(|p| self.lost_sites.waiver == SiteWaiver::Ended(p.epoch))
     }

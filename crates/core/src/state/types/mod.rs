@@ -22,10 +22,11 @@ mod run;
 mod settings;
 mod short_leases;
 mod slot_move;
-pub(crate) mod sync_standby;
+pub mod sync_standby;
 mod timings;
 mod transition;
 mod user_names;
+mod window;
 
 pub use action::{Action, ActionKey, ActionKind, ActionVerb, Outcome, Promotion, PromotionResult, Tuning};
 pub use archive::{ArchiveCommand, ArchiveHead, ArchiveSeries, ArchiveState, Seal};
@@ -58,7 +59,7 @@ pub use short_leases::{LeaseStage, ShortLeases};
 pub use slot_move::{BrokenMove, MoveDirection, MoveMethod, SlotHandover, SlotMove, SlotRecord, SlotRepair};
 pub use sync_standby::{ProducerAnswers, SyncStage, SyncStandby};
 pub use timings::{Profile, Timings};
-pub(crate) use transition::name_transactions;
+pub use transition::name_transactions;
 pub use transition::{
     Acknowledgements, Cause, NO_COMMITTED_LOSS, Phase, PhaseRecord, Transition, TransitionOutcome,
     lost_transaction_words,
@@ -67,3 +68,4 @@ pub use transition::{
 pub use user_names::{
     DECLARATION_USER_PREFIX, DEFAULT_USER, LEDGER_USER, REPLICATION_USER_PREFIX, RESTORE_USER, REWIND_USER,
 };
+pub use window::Window;

@@ -63,7 +63,8 @@ pub enum Finding {
 }
 
 impl Evidence {
-    pub(crate) fn host_is_off(member: MemberName) -> Evidence {
+    /// The evidence that an operator has declared the host of `member` off.
+    pub fn host_is_off(member: MemberName) -> Evidence {
         Evidence { observer: None, member, finding: Finding::HostIsOff }
     }
 

@@ -61,14 +61,14 @@ pub struct RewindOrder {
 
 impl Group {
     /// The transition that replaced the primary of the stream `replid`, while the history contains it.
-    pub(crate) fn end_of_stream(&self, replid: &str) -> Option<&Transition> {
+    pub fn end_of_stream(&self, replid: &str) -> Option<&Transition> {
         let mut promotions =
             self.newest_first().filter(|t| matches!(t.phase, Phase::Redirect | Phase::Settle));
         promotions.find(|t| t.replaced.as_ref().is_some_and(|lineage| lineage.start.replid == replid))
     }
 
     /// The last byte that the stream `replid` shares with that of the primary. None if the history knows of none.
-    pub(crate) fn fork_with(&self, replid: &str) -> Option<Position> {
+    pub fn fork_with(&self, replid: &str) -> Option<Position> {
         let own = self.ancestry(replid);
         self.ancestry(&self.primary.as_ref()?.lineage.start.replid).into_iter().find_map(|shared| {
             let until = own.iter().find(|known| known.replid == shared.replid)?.offset_bytes;
@@ -77,13 +77,13 @@ impl Group {
     }
 
     /// The rewinds that run, each with the transition that records it.
-    pub(crate) fn running_rewinds(&self) -> impl Iterator<Item = (&Transition, &Rewind)> {
+    pub fn running_rewinds(&self) -> impl Iterator<Item = (&Transition, &Rewind)> {
         let all = self.newest_first().flat_map(|t| t.rewinds.iter().map(move |rewind| (t, rewind)));
         all.filter(|(_, rewind)| rewind.end.is_none())
     }
 
     /// The transition that records the running rewind of a member.
-    pub(crate) fn running_rewind_of(&self, member: &MemberName) -> Option<&Transition> {
+    pub fn running_rewind_of(&self, member: &MemberName) -> Option<&Transition> {
         self.running_rewinds().find(|(_, rewind)| rewind.member == *member).map(|(t, _)| t)
     }
 

@@ -1,8 +1,8 @@
-//! What the log says about the short leases of a Redis group: see [`crate::decide::short_leases`].
+//! What the log says about the short leases of a Redis group: see `primacy_rules::decide::short_leases`.
 
 use super::{Group, Revision};
 
-/// Replies of gates rely on a lease only for [`crate::decide::short_leases::TTL`].
+/// Replies of gates rely on a lease only for `primacy_rules::decide::short_leases::TTL`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShortLeases {
     /// The revision of the announcement. A node gets a lease only if it names it.

@@ -77,7 +77,7 @@ impl Group {
 
 /// The history has these words in each proof. They are a stored format: a transition of version 0.4.0 has no other
 /// sign of its proof, and all nodes must count its loss alike.
-pub(crate) const PROVEN: &str = "every gate has waited for it";
+pub const PROVEN: &str = "every gate has waited for it";
 
 /// The loss of a failover, once the records are counted that only the old cluster has. No gate has acknowledged those
 /// beyond an enforced lag.
@@ -90,7 +90,7 @@ pub(crate) fn counted_loss(spec: &GroupSpec, t: &Transition, records: u64) -> Lo
 }
 
 /// The members that gates may wait for: those at other sites that can become active.
-pub(crate) fn eligible(group: &Group) -> impl Iterator<Item = &MemberSpec> {
+pub fn eligible(group: &Group) -> impl Iterator<Item = &MemberSpec> {
     let active = group.primary_member().filter(|_| group.spec.has_sync_standby());
     group
         .spec

@@ -48,7 +48,8 @@ impl Cause {
         }
     }
 
-    pub(crate) fn is_by_rule(self, requested_by: Option<&str>) -> bool {
+    /// Whether a rule began a transition with this cause and requester, not an operator.
+    pub fn is_by_rule(self, requested_by: Option<&str>) -> bool {
         self.automatic() || (self == Cause::Failback && requested_by.is_none())
     }
 }
@@ -237,7 +238,7 @@ pub struct Transition {
 
 impl Transition {
     /// The longest turn of the event loop of Redis that an estimate allows for.
-    pub(crate) const TURN: Duration = Duration::from_millis(10);
+    pub const TURN: Duration = Duration::from_millis(10);
 
     /// Whether a rule started it, and not an operator.
     pub fn is_by_rule(&self) -> bool {
@@ -300,7 +301,7 @@ impl Transition {
     }
 
     /// Whether the old primary answered as another process when it started.
-    pub(crate) fn has_seen_restart(&self) -> bool {
+    pub fn has_seen_restart(&self) -> bool {
         self.evidence.iter().any(|evidence| matches!(evidence.finding, Finding::Restarted { .. }))
     }
 
@@ -372,7 +373,7 @@ impl Transition {
 const NAMED_MAX: usize = 5;
 
 /// The first of these transactional ids, and the number of the others.
-pub(crate) fn name_transactions(ids: &[impl AsRef<str>]) -> String {
+pub fn name_transactions(ids: &[impl AsRef<str>]) -> String {
     let first: Vec<_> = ids.iter().take(NAMED_MAX).map(|id| id.as_ref().escape_debug().to_string()).collect();
     match ids.len() - first.len() {
         0 => first.join(", "),

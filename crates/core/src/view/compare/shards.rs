@@ -30,7 +30,8 @@ pub struct ShardComparison {
 }
 
 impl ShardComparison {
-    pub(crate) fn is_current(&self, now: Moment) -> bool {
+    /// Whether the comparison is recent enough to count.
+    pub fn is_current(&self, now: Moment) -> bool {
         now.since(self.at) < READING_VALID
     }
 }

@@ -2,11 +2,11 @@
 
 use primacy_config::{NodeConfig, Problem};
 use primacy_consensus::Consensus;
-use primacy_core::decide::check::{self, forecast};
-use primacy_core::decide::sync_standby;
 use primacy_core::view::SafetyTimes;
 use primacy_core::{Group, GroupName, GroupSpec};
 use primacy_node::observe::ClusterView;
+use primacy_rules::decide::check::{self, forecast};
+use primacy_rules::decide::sync_standby;
 use primacy_runtime::now;
 
 /// For each group whose budget can block the failover of a lost host: that it would now, or from which load.

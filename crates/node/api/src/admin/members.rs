@@ -9,13 +9,13 @@ use crate::Api;
 use futures::StreamExt;
 use futures::stream;
 use primacy_config::{NAME_CERTIFICATE, Problem, RedisAccess};
-use primacy_core::decide::detect::{self, Health};
 use primacy_core::view::BootFence;
 use primacy_core::{
     Address, CollectOrdered, FencePolicy, GroupName, GroupSpec, MemberName, MemberSpec, State,
 };
 use primacy_node::credentials::{access_for, tail_access};
 use primacy_redis::{Access, BootFault, InspectError, Inspection, TailAccess, inspect};
+use primacy_rules::decide::detect::{self, Health};
 use primacy_wire::note::Note;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -4,6 +4,7 @@
 mod access;
 mod apply;
 mod approvals;
+mod assessed;
 mod budgets;
 mod diff;
 mod dry_run;
@@ -345,7 +346,7 @@ impl Api {
     pub(super) fn check_seen(&self, requester: &Requester, operation: &Operation) -> Result<(), Refusal> {
         self.consensus
             .read(|state| {
-                primacy_core::decide::check::unchanged_since(state, &operation.groups, requester.seen)
+                primacy_rules::decide::check::unchanged_since(state, &operation.groups, requester.seen)
             })
             .map_err(|refusal| self.trail.refused(requester, operation, refusal.into()))
     }

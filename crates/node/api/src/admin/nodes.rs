@@ -2,11 +2,11 @@
 
 use crate::{Api, refuse};
 use primacy_consensus::{ChangeError, NodeChange, Peer};
-use primacy_core::decide::check::{WouldStop, removal_needs, would_stop};
-use primacy_core::decide::placement::missed_primary;
-use primacy_core::report::assess::{self, Source, Surroundings};
 use primacy_core::state::findings::Finding;
 use primacy_core::{MemberSpec, NodeId, SiteName};
+use primacy_rules::decide::check::{WouldStop, removal_needs, would_stop};
+use primacy_rules::decide::placement::missed_primary;
+use primacy_rules::report::assess::{self, Source, Surroundings};
 use primacy_runtime::{now, sleep};
 use primacy_wire::v1::admin_client::AdminClient;
 use primacy_wire::{Refusal, WireError, v1};
@@ -52,7 +52,7 @@ impl Api {
             leader: self.leader().filter(|_| around.has_leader),
             own_view_of: (around.source == Source::OwnView).then_some(self.config.node.id.0),
             nodes: nodes.collect(),
-            ..findings.into()
+            ..super::assessed::cluster_status(findings)
         }
     }
 

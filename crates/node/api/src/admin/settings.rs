@@ -3,12 +3,12 @@
 use super::approvals::{Change, ProtectedRequest};
 use crate::Api;
 use crate::trail::{Operation, Requester};
-use primacy_core::decide::approval::{self, Effect};
 use primacy_core::state::findings::shell_word;
 use primacy_core::{
     AccessRole, AdminCommand, CollectOrdered, Grant, Identity, LossBudget, NodeId, Retention, Settings,
     Token, WallTime,
 };
+use primacy_rules::decide::approval::{self, Effect};
 use primacy_runtime::wall;
 use primacy_wire::v1::waiting_request::Request;
 use primacy_wire::{Refusal, v1};
@@ -149,10 +149,8 @@ fn changed(
     if request.prune_drills || !request.drills.is_empty() {
         next.drills = request.drills.iter().cloned().map(TryInto::try_into).collect::<Result<_, _>>()?;
     }
-    if let Some(reason) = next
-        .drills
-        .iter()
-        .find_map(|plan| plan.window.as_ref()?.parse::<primacy_core::report::run::Window>().err())
+    if let Some(reason) =
+        next.drills.iter().find_map(|plan| plan.window.as_ref()?.parse::<primacy_core::Window>().err())
     {
         return Err(invalid("drill.window", reason, "correct it"));
     }

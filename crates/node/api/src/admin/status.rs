@@ -2,12 +2,12 @@
 
 use crate::answer::{self, Freshness};
 use crate::{Api, refuse};
-use primacy_core::decide::detect;
-use primacy_core::decide::plan::{self, Away, Failback, Wait};
-use primacy_core::report::assess::{self, GroupAssessment, Source};
 use primacy_core::state::findings::Remedy;
 use primacy_core::view::{Facts, MemberRole, MemberStatus, View, group_entries};
 use primacy_core::{CollectOrdered, Group, GroupName, MemberSpec, Moment, Primary, Revision, SiteName};
+use primacy_rules::decide::detect;
+use primacy_rules::decide::plan::{self, Away, Failback, Wait};
+use primacy_rules::report::assess::{self, GroupAssessment, Source};
 use primacy_wire::{Refusal, mirror, v1};
 use std::collections::BTreeSet;
 
@@ -117,7 +117,7 @@ impl GroupView<'_> {
                 since_us: b.since.0,
             }),
             fence: group.primary.as_ref().map(|primary| self.fence(primary)),
-            ..assessed.into()
+            ..super::assessed::group_status(assessed)
         }
     }
 

@@ -4,10 +4,10 @@ use super::{Archivist, head_of};
 use futures::future::join_all;
 use primacy_consensus::archive::Volume;
 use primacy_core::state::apply::archive::{digest, horizon};
-use primacy_core::upkeep::archive::{self, DueVolume};
 use primacy_core::{
     AdminCommand, ArchiveCommand, ArchiveSeries, ArchiveState, Moment, NodeId, Seal, State, WallTime,
 };
+use primacy_rules::upkeep::archive::{self, DueVolume};
 use primacy_runtime::{blocking, now, sleep, wall};
 use primacy_wire::archive::{item_of_entry, item_of_record};
 use std::collections::{BTreeMap, BTreeSet};

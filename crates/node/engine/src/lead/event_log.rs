@@ -3,9 +3,9 @@
 
 use super::losses::{self, Losses};
 use metrics::{counter, histogram};
-use primacy_core::decide::plan::Wait;
 use primacy_core::view::View;
 use primacy_core::{Epoch, Event, EventBatch, GroupName, MemberName, Revision, State};
+use primacy_rules::decide::plan::Wait;
 use std::collections::BTreeMap;
 use tracing::{Span, info, info_span, warn};
 

@@ -2,7 +2,7 @@
 
 use crate::observe::ClusterView;
 use primacy_consensus::Consensus;
-use primacy_core::decide::placement::{better_leader, in_its_place};
+use primacy_rules::decide::placement::{better_leader, in_its_place};
 use primacy_runtime::{now, sleep_until, slot_within};
 use std::sync::Arc;
 use std::time::Duration;

@@ -17,13 +17,13 @@ use futures::future::{BoxFuture, FutureExt, join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 use metrics::{counter, gauge, histogram};
 use primacy_consensus::{CommitResult, Consensus, ProposeError};
-use primacy_core::decide::plan::{self, Plan, Step, StepKind};
-use primacy_core::decide::transaction_boundary::Boundary;
 use primacy_core::view::GroupKey;
 use primacy_core::{
     Action, ActionKey, ActionVerb, CollectOrdered, Command, GroupName, Moment, NodeId, Revision, Term,
 };
 use primacy_redis::ActionExecutor;
+use primacy_rules::decide::plan::{self, Plan, Step, StepKind};
+use primacy_rules::decide::transaction_boundary::Boundary;
 use primacy_runtime::{now, slot_within, wall, yield_now};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -6,10 +6,10 @@
 use crate::peers::{Channel, Peers};
 use parking_lot::Mutex;
 use primacy_consensus::{Consensus, SeriesStore};
-use primacy_core::report::record::Outlook;
-use primacy_core::report::series::{Point, STEP_SECONDS, Slot};
 use primacy_core::view::Facts;
+use primacy_core::view::series::{Point, STEP_SECONDS, Slot};
 use primacy_core::{GroupName, NodeId};
+use primacy_rules::report::record::Outlook;
 use primacy_runtime::{blocking, sleep, timeout, wall};
 use primacy_wire::v1::series_client::SeriesClient;
 use std::collections::BTreeMap;
@@ -50,7 +50,9 @@ impl Series {
         let Some((committed, outlook)) = facts.state.groups.get(group).zip(outlook) else { return };
         let mut pending = self.pending.lock();
         let step = pending.entry(Slot::step_at(facts.wall.0 / 1_000_000)).or_default();
-        step.entry(group.clone()).or_default().add(Point::measure(facts, committed, outlook, gate_us));
+        step.entry(group.clone())
+            .or_default()
+            .add(primacy_rules::report::measure::measure(facts, committed, outlook, gate_us));
         if pending.len() > PENDING_MAX {
             pending.pop_first();
         }

@@ -5,7 +5,7 @@
 use futures::future::join_all;
 use metrics::counter;
 use primacy_consensus::Consensus;
-use primacy_core::upkeep::stray_writers::{MISLED_MAX, StrayWriters};
+use primacy_core::servers::stray_writers::{MISLED_MAX, StrayWriters};
 use primacy_core::{Epoch, Group, GroupName, MemberName, MemberSpec, Moment, State};
 use primacy_redis::Links;
 use primacy_runtime::{interval, now, wall};

@@ -1,10 +1,11 @@
 //! While this node leads, it repairs the tables of the servers of each Redis Cluster.
 //!
-//! [`primacy_core::upkeep::tables`] has the rule, and this module the pace. No promotion waits for a repair, so it is no part of the plan.
+//! [`primacy_rules::upkeep::tables`] has the rule, and this module the pace. No promotion waits for a repair, so it is no part of the plan.
 
 use crate::site::SiteServices;
 use futures::stream::{self, StreamExt};
-use primacy_core::upkeep::tables::{self, Table};
+use primacy_core::servers::tables::Table;
+use primacy_rules::upkeep::tables::{self};
 use primacy_runtime::{now, sleep, wall};
 use std::sync::Arc;
 use std::time::Duration;

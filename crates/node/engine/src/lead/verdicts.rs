@@ -1,8 +1,8 @@
 //! Logs a verdict with its evidence, but only when it changes.
 
-use primacy_core::decide::detect::{Health, verdict};
 use primacy_core::view::View;
 use primacy_core::{GroupName, MemberName, Moment, State};
+use primacy_rules::decide::detect::{Health, verdict};
 use std::collections::BTreeMap;
 use tracing::{info, warn};
 

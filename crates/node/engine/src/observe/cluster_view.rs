@@ -12,7 +12,6 @@ use crate::observe::vouches::Vouches;
 use leader_state::LeaderState;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_consensus::{Consensus, Member, Membership};
-use primacy_core::decide::lease;
 use primacy_core::view::compare::Comparison;
 use primacy_core::view::{
     CanaryReport, Facts, Failure, GateReport, MemberStatus, MirrorReport, NODE_SILENCE_MAX, Observation,
@@ -22,6 +21,7 @@ use primacy_core::{
     ActionKey, Address, CollectOrdered, Epoch, GroupName, MemberName, Moment, NodeId, SiteName, State, Term,
     WallTime,
 };
+use primacy_rules::decide::lease;
 use reports::Reports;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -278,7 +278,7 @@ impl ClusterView {
                 for member in &mirrors {
                     leader_state.view.mirror_granted.insert((ask.group.clone(), member.clone()), (to, now));
                 }
-                if primacy_core::decide::transaction_boundary::is_awaited(group, &leader_state.view, now) {
+                if primacy_rules::decide::transaction_boundary::is_awaited(group, &leader_state.view, now) {
                     granted.holding_transactions.insert(ask.group.clone());
                 }
                 granted.leases.push(LeaseAsk { witness, mirrors, ..ask.clone() });

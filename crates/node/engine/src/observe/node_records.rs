@@ -3,8 +3,8 @@
 
 use super::orphan_files;
 use parking_lot::Mutex;
-use primacy_core::report::assess::{OrphanFile, OrphanFileState};
 use primacy_core::{NodeId, Period, Record};
+use primacy_rules::report::assess::{OrphanFile, OrphanFileState};
 use primacy_runtime::{blocking, sleep};
 use primacy_wire::{decode_record, encode_record, v1};
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! Lists the files of lost writes that this node has saved.
 
-use primacy_core::report::assess::OrphanFile;
+use primacy_rules::report::assess::OrphanFile;
 use primacy_wire::v1::{self, OrphanFileState};
 use std::fs::{self, File};
 use std::io::Read;

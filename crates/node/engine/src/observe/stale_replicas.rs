@@ -4,10 +4,10 @@
 //! clock.
 
 use super::Observer;
-use primacy_core::decide::stale_replicas::{Pauses, SILENT_MAX, StaleReplicas};
 use primacy_core::view::{CURRENT_WITHIN, Observation, Reach};
 use primacy_core::{Group, GroupName, MemberName, MemberSpec, Moment, SiteName};
 use primacy_redis::Links;
+use primacy_rules::decide::stale_replicas::{Pauses, SILENT_MAX, StaleReplicas};
 use primacy_runtime::spawn;
 use std::collections::BTreeSet;
 use std::time::Duration;

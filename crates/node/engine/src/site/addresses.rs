@@ -1,4 +1,4 @@
-//! Fills the [address book](primacy_core::upkeep::address_book), and keeps it for the next start.
+//! Fills the [address book](primacy_core::servers::address_book), and keeps it for the next start.
 
 mod file;
 
@@ -6,8 +6,8 @@ pub(crate) use file::SavedAddresses;
 pub use file::saved_ips;
 
 use super::SiteServices;
-use primacy_core::report::assess::AddressProof;
-use primacy_core::upkeep::address_book::{NodeAddresses, ReplicateBy};
+use primacy_core::servers::address_book::{NodeAddresses, ReplicateBy};
+use primacy_core::view::AddressProof;
 use primacy_core::{Action, Address, CollectOrdered, NodeId};
 use primacy_runtime::{Task, blocking, interval, names, spawn, timeout};
 use primacy_wire::v1;

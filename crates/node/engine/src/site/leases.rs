@@ -17,8 +17,8 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use primacy_core::decide::short_leases;
 use primacy_core::{CollectOrdered, Epoch, GroupName, MemberName, Moment, NodeId, Revision, WallTime};
+use primacy_rules::decide::short_leases;
 use primacy_runtime::{now, sleep, timeout};
 use primacy_wire::v1;
 use primacy_wire::v1::site_client::SiteClient;
@@ -74,7 +74,7 @@ pub(super) struct LeaseNeed {
     pub(super) on_witness: bool,
     /// The node whose remote copy releases them otherwise.
     pub(super) copy_node: Option<NodeId>,
-    /// The [terms](primacy_core::decide::lease::terms) that this node knows.
+    /// The [terms](primacy_rules::decide::lease::terms) that this node knows.
     pub(super) sync_since: Revision,
     pub(super) length: LeaseLength,
     /// The members into which this node could run the mirror.

@@ -21,7 +21,6 @@ use crate::telemetry::Gauges;
 use external::ExternalMonitor;
 use figures::report_of;
 use parking_lot::{Mutex, MutexGuard};
-use primacy_core::decide::lease;
 use primacy_core::state::shared_clusters::foreign_patterns;
 use primacy_core::view::{MirrorEnding, MirrorReport};
 use primacy_core::{
@@ -32,6 +31,7 @@ use primacy_core::{
 use primacy_kafka::{ClusterAccess, Continuity, PatternError, Patterns};
 use primacy_kafka_mirror::external::ExternalPlan;
 use primacy_kafka_mirror::{Authority, Deletions, Exports, Gaps, Mirror, MirrorPlan, RateLimit};
+use primacy_rules::decide::lease;
 use primacy_runtime::{Task, now, sleep, spawn, timeout};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -56,13 +56,13 @@ use mirrors::Mirrors;
 use parking_lot::{Mutex, MutexGuard};
 use primacy_config::NodeConfig;
 use primacy_consensus::Consensus;
-use primacy_core::decide::lease;
 use primacy_core::view::{AppliedRevision, EntranceReport, GateReport, GateRequests, View};
 use primacy_core::{
     Durability, Epoch, FencePolicy, Group, GroupName, GroupSpec, HostPort, Moment, NodeId, RepliesOn,
     Revision,
 };
 use primacy_redis::{Links, Tail, TailServer, WitnessOptions};
+use primacy_rules::decide::lease;
 use primacy_runtime::{now, wall, watch};
 use remote_copy::RemoteCopy;
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,8 +6,8 @@
 use super::witness_session::WitnessSession;
 use crate::observe::orphan_files::{FOLDER, INCOMPLETE, NO_DATABASE, READY, UNFINISHED};
 use primacy_core::Group;
-use primacy_core::report::assess::OrphanFile;
 use primacy_redis::Replay;
+use primacy_rules::report::assess::OrphanFile;
 use primacy_runtime::{blocking, spawn};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, BufWriter, Write};

@@ -1,13 +1,13 @@
-//! Collects the gates of all nodes, and [chooses](primacy_core::upkeep::sentinel_gate) those that clients of Sentinel are given.
+//! Collects the gates of all nodes, and [chooses](primacy_rules::upkeep::sentinel_gate) those that clients of Sentinel are given.
 
 use super::SiteServices;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use primacy_config::{GateConfig, SentinelPrimary, SentinelSection};
-use primacy_core::decide::standby_confirmation;
 use primacy_core::state::evacuated;
-use primacy_core::upkeep::sentinel_gate::{self, GateOffer};
 use primacy_core::{Address, CollectOrdered, GroupName, NodeId, SiteName};
+use primacy_rules::decide::standby_confirmation;
+use primacy_rules::upkeep::sentinel_gate::{self, GateOffer};
 use primacy_runtime::{Task, interval, now, sleep, spawn, timeout, watch};
 use primacy_sentinel::NamedGates;
 use primacy_wire::v1;

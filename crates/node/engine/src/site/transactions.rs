@@ -1,16 +1,16 @@
 //! Lists the open transactions of a Kafka group for the leader, while a switchover waits for them.
 //!
-//! The rules are in [`primacy_core::decide::transaction_boundary`].
+//! The rules are in [`primacy_rules::decide::transaction_boundary`].
 
 use super::SiteServices;
 use crate::credentials::cluster_access;
 use parking_lot::Mutex;
-use primacy_core::decide::transaction_boundary::{self, Boundary};
 use primacy_core::state::shared_clusters::foreign_patterns;
 use primacy_core::{Group, GroupName, OpenTransaction, StartTransition, State};
 use primacy_kafka::calls::open_transactions;
 use primacy_kafka::link::TopicSelection;
 use primacy_kafka::{Cluster, LinkError, Patterns};
+use primacy_rules::decide::transaction_boundary::{self, Boundary};
 use primacy_runtime::{Task, now, sleep, spawn, timeout};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! While this node leads, it writes the users of Redis servers: after each reading of a group, and on request.
 //!
-//! [`primacy_core::upkeep::users`] has the rules. The lock of the group's readings lets one write run at a time.
+//! [`primacy_core::servers::users`] has the rules. The lock of the group's readings lets one write run at a time.
 
 mod passwords;
 mod saved;
@@ -13,7 +13,7 @@ use super::SiteServices;
 use super::comparisons::{count_users, work_on_users};
 use crate::credentials::access_for;
 use futures::future::{BoxFuture, join_all};
-use primacy_core::upkeep::users::{self, CopyObstacle, GroupMemory, MemberChanges, Sweep};
+use primacy_core::servers::users::{self, CopyObstacle, GroupMemory, MemberChanges, Sweep};
 use primacy_core::view::compare::{Profile, Profiles};
 use primacy_core::{Epoch, Execution, Group, MemberName, Primary};
 use primacy_redis::{UserWriter, WriteReport};

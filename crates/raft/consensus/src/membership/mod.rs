@@ -4,7 +4,8 @@ pub(crate) mod change;
 
 use crate::context::{Core, Metrics};
 use crate::log_faults::Matched;
-use primacy_core::report::assess::{AddressProof, LogFault};
+use primacy_core::view::AddressProof;
+use primacy_core::view::LogFault;
 use primacy_core::view::NODE_SILENCE_MAX;
 use primacy_core::{Moment, NodeId, SiteName};
 use std::collections::BTreeMap;

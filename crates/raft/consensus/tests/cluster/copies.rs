@@ -4,7 +4,8 @@ use crate::refound::{request, start};
 use crate::support::{ClusterSetup, Node, SOON, all_hold, eventually, leader, propose};
 use primacy_consensus::{ChangeError, Config, HaltReason, Peer, StartError, Survivor};
 use primacy_core::NodeId;
-use primacy_core::report::assess::{AddressProof, LogFault};
+use primacy_core::view::AddressProof;
+use primacy_core::view::LogFault;
 use std::path::Path;
 
 fn copy_directory(from: &Path, to: &Path) {

@@ -1,6 +1,6 @@
 //! A frame as a message: the names of its groups in one text, and their figures in one list.
 
-use primacy_core::report::series::{Figure, Inventory, Point, Slot};
+use primacy_core::view::series::{Figure, Inventory, Point, Slot};
 use primacy_wire::v1;
 use std::collections::BTreeMap;
 

@@ -16,7 +16,7 @@ mod read;
 use crate::StorageError;
 use crate::database::{open_unguarded, wait_closed};
 use crate::files::{Context, remove_tree};
-use primacy_core::report::series::{Inventory, Point, STEP_SECONDS, Slot};
+use primacy_core::view::series::{Inventory, Point, STEP_SECONDS, Slot};
 use primacy_wire::v1;
 use prost::Message;
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 use super::{SeriesStore, frame};
 use crate::StorageError;
 use primacy_core::CollectOrdered;
-use primacy_core::report::series::{Figure, Point};
+use primacy_core::view::series::{Figure, Point};
 use primacy_wire::v1;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -6,7 +6,7 @@
 use crate::Links;
 use crate::link::{NAME_PREFIX, Session, info, reply};
 use futures::future::BoxFuture;
-use primacy_core::upkeep::stray_writers::{ClientConnection, Refusals, StrayWriters};
+use primacy_core::servers::stray_writers::{ClientConnection, Refusals, StrayWriters};
 use primacy_core::{GroupName, MemberSpec};
 use primacy_runtime::now;
 use redis::{Pipeline, Value};

@@ -1,4 +1,4 @@
-//! Repairs the tables of the servers of a Redis Cluster. [`primacy_core::upkeep::tables`] has the rule.
+//! Repairs the tables of the servers of a Redis Cluster. `primacy_rules::upkeep::tables` has the rule.
 //!
 //! The probes have read the tables already. The next probe shows whether a repair has worked.
 
@@ -8,7 +8,10 @@ use crate::link::cluster::{ClusterNode, ShardMember};
 use crate::link::logins::NODE_TIMEOUT;
 use crate::link::{Link, Session, reply};
 use futures::future::BoxFuture;
-use primacy_core::upkeep::tables::{BusAddress, Table, TableEntry, TableRepair};
+use primacy_core::servers::tables::BusAddress;
+use primacy_core::servers::tables::Table;
+use primacy_core::servers::tables::TableEntry;
+use primacy_core::servers::tables::TableRepair;
 use primacy_core::{CollectOrdered, GroupName};
 use primacy_runtime::{names, now, sleep};
 use redis::Value;

@@ -1,4 +1,4 @@
-//! Writes the users that [`primacy_core::upkeep::users`] has chosen, and the functions of another shard.
+//! Writes the users that [`primacy_core::servers::users`] has chosen, and the functions of another shard.
 //!
 //! This process may freeze between its reading and a write. So each write first checks that the server is as it was
 //! read, and then that this node may still act. It goes over the connection of that check, which a promotion closes.
@@ -12,7 +12,7 @@ use crate::link::{Session, info, log_in, reply};
 use crate::probe::profile::{FEW_USERS_MAX, read_list};
 use crate::{Access, Links, Passwords};
 use futures::future::BoxFuture;
-use primacy_core::upkeep::users::{
+use primacy_core::servers::users::{
     Declaration, MemberChanges, OwnPassword, OwnUsers, Repair, UPKEEP_RIGHTS, UserChange,
 };
 use primacy_core::view::compare::{Profile, Profiles, User};

@@ -39,7 +39,7 @@ use crate::{Access, Ticks};
 use futures::future::BoxFuture;
 use naming::Naming;
 use parking_lot::{Mutex, MutexGuard};
-use primacy_core::upkeep::address_book::AddressBook;
+use primacy_core::servers::address_book::AddressBook;
 use primacy_core::{Address, GroupName, GroupSpec, MemberName, Moment};
 use primacy_runtime::{Inbox, Stream, now};
 use redials::Redials;

@@ -1,4 +1,4 @@
-//! Members whose addresses are names: see [`primacy_core::upkeep::address_book`].
+//! Members whose addresses are names: see [`primacy_core::servers::address_book`].
 //!
 //! The problem: the last IP address of a name may belong to another server by now, which accepts the same login. The idea:
 //! each server announces its own name. A node asks for it before it probes the server, acts on it or passes its address on.
@@ -6,7 +6,7 @@
 use super::{DialError, Link, Session};
 use crate::link::reply;
 use parking_lot::Mutex;
-use primacy_core::upkeep::address_book::AddressBook;
+use primacy_core::servers::address_book::AddressBook;
 use primacy_core::view::MemberRole;
 use primacy_core::{Address, GroupName, MemberName};
 use primacy_runtime::{names, now};

@@ -21,7 +21,7 @@ use faults::{Logins, is_nowhere};
 use files::Files;
 use parking_lot::Mutex;
 use primacy_core::Moment;
-use primacy_core::decide::tuning::MIB;
+use primacy_core::servers::tuning::MIB;
 use primacy_core::view::{
     BootFence, FENCED_MIN_REPLICAS, LocalFacts, LogAtStart, MemberRole, MemberStatus, UnsavedUsers,
 };

@@ -4,7 +4,7 @@ use crate::Passwords;
 use crate::link::logins::{DEFAULT_DENIED, replication_password, split_user};
 use crate::link::users::{hash, password_hash};
 use crate::probe::boot::files::Line;
-use primacy_core::upkeep::users::DeclaredUser;
+use primacy_core::servers::users::DeclaredUser;
 use primacy_core::view::compare::PasswordHash;
 use primacy_core::{CollectOrdered, DEFAULT_USER, GroupName, MemberName, REPLICATION_USER_PREFIX};
 use std::collections::BTreeSet;

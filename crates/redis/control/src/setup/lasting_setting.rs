@@ -9,7 +9,7 @@ use crate::link::{info, reply};
 use crate::probe::{self, boot};
 use crate::setup::adoption::{Client, bytes};
 use futures::future::BoxFuture;
-use primacy_core::decide::tuning::own_backlog_bytes;
+use primacy_core::servers::tuning::own_backlog_bytes;
 use primacy_core::view::BootFence;
 use primacy_core::{Address, Execution};
 use primacy_runtime::{blocking, now, sleep};

@@ -8,7 +8,7 @@ use crate::setup::adoption::Client;
 use crate::setup::inspect::inspect;
 use crate::{Access, TailAccess};
 use futures::future::BoxFuture;
-use primacy_core::decide::tuning::MIB;
+use primacy_core::servers::tuning::MIB;
 use primacy_core::view::BootFence;
 use primacy_core::{Address, Execution};
 use primacy_runtime::{now, sleep};

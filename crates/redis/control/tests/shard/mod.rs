@@ -6,7 +6,7 @@ use crate::common::{DEADLINE, LIFT, OPEN, group};
 use crate::witness::rescue::serve;
 use crate::witness::tls::{Party, party};
 use anyhow::ensure;
-use primacy_core::upkeep::tables::TableRepair;
+use primacy_core::servers::tables::TableRepair;
 use primacy_core::view::{BootFence, MemberRole, MemberStatus, ReplicationLogin};
 use primacy_core::{
     ActionKind, Address, Epoch, GroupKind, GroupSpec, Outcome, Position, Promotion, RedisSpec, Slots,

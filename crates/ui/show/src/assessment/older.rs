@@ -1,9 +1,9 @@
 //! Nodes before version 0.5.0 send no assessment. This makes a coarse one of the fields that they do send.
 
 use crate::vocabulary::Health;
-use primacy_core::report::assess::WriteAccess;
 use primacy_core::state::findings::{Finding, FindingKind, Remedy, shell_word};
 use primacy_core::view::NodeVersion;
+use primacy_rules::report::assess::WriteAccess;
 use primacy_wire::v1;
 
 /// Leaves the answer of a later node as it is.

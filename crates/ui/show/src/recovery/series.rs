@@ -2,7 +2,7 @@
 
 use super::words::{rate, time};
 use crate::Stamp;
-use primacy_core::report::series::Figure;
+use primacy_core::view::series::Figure;
 use primacy_wire::v1;
 use serde::Serialize;
 

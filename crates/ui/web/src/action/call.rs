@@ -6,7 +6,7 @@ use crate::params::link;
 use crate::problem::Problem;
 use crate::snapshot::GroupView;
 use primacy_core::AuditAction;
-use primacy_core::decide::check::Rule;
+use primacy_core::state::findings::Rule;
 use primacy_show::run::RunReport;
 use primacy_show::transition::CheckReport;
 use primacy_wire::Refusal;

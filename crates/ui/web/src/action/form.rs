@@ -8,7 +8,7 @@ use crate::params::link;
 use crate::parts::{checks, notice, prose, select};
 use crate::problem::Problem;
 use maud::{Markup, html};
-use primacy_core::decide::check::Rule;
+use primacy_core::state::findings::Rule;
 use primacy_show::screen::table::Tone;
 
 /// The checks that say what would happen.

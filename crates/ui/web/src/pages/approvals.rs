@@ -6,7 +6,7 @@ use crate::parts::{field, is_found, paged};
 use crate::visit::Visit;
 use maud::{Markup, html};
 use primacy_core::Scope;
-use primacy_core::decide::check::Rule;
+use primacy_core::state::findings::Rule;
 use primacy_show::screen::units::millis;
 use primacy_show::{ms, word};
 use primacy_wire::{Refusal, v1};

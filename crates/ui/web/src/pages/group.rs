@@ -10,7 +10,7 @@ use crate::snapshot::GroupView;
 use crate::visit::Visit;
 use maud::{Markup, html};
 use primacy_core::Scope;
-use primacy_core::report::series::STEP_SECONDS;
+use primacy_core::view::series::STEP_SECONDS;
 use primacy_show::Stamp;
 use primacy_show::away::away_words;
 use primacy_show::mirror::Bar;

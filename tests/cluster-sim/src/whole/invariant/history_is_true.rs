@@ -4,8 +4,8 @@
 use super::SECOND_US;
 use crate::executor::WALL_START_US;
 use crate::whole::Scene;
-use primacy_core::report::record::{Availability, Outage};
 use primacy_core::{Period, Transition, WallTime};
+use primacy_rules::report::record::{Availability, Outage};
 use primacy_runtime::sleep;
 use std::time::Duration;
 

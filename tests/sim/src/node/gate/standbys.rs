@@ -5,7 +5,7 @@ use crate::message::{Answer, Control};
 use crate::setup::member_number;
 use crate::world::World;
 use primacy_core::Moment;
-use primacy_core::decide::standby_confirmation;
+use primacy_rules::decide::standby_confirmation;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -51,20 +51,24 @@ impl Draft {
         })
     }
 
-    pub(crate) fn has_changes(&self) -> bool {
+    /// Whether the draft differs from the journal.
+    pub fn has_changes(&self) -> bool {
         !self.records.is_empty() || self.progress != *self.before
     }
 
-    pub(crate) fn next_number(&mut self) -> u64 {
+    /// Draws a number that no record or alert has had.
+    pub fn next_number(&mut self) -> u64 {
         self.progress.last_number += 1;
         self.progress.last_number
     }
 
-    pub(crate) fn put(&mut self, key: u64, at: WallTime, record: Record) {
+    /// Adds a record, or replaces the one with that key.
+    pub fn put(&mut self, key: u64, at: WallTime, record: Record) {
         self.records.push((key, at, record));
     }
 
-    pub(crate) fn alert(
+    /// Queues an alert for the webhooks.
+    pub fn alert(
         &mut self,
         name: &str,
         group: Option<&GroupName>,

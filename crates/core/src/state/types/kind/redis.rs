@@ -23,7 +23,7 @@ pub struct RedisSpec {
     pub durability: Durability,
     /// What gates do while no other site can keep the stream.
     pub on_no_site: OnNoSite,
-    /// Whether all its clients use gates: see [`crate::decide::short_leases`].
+    /// Whether all its clients use gates: see `primacy_rules::decide::short_leases`.
     pub entrance: Entrance,
     /// The addresses that clients of Sentinel are told, where those differ from the members' own.
     pub announced: BTreeMap<MemberName, Address>,
@@ -33,7 +33,7 @@ pub struct RedisSpec {
     pub users: UserPolicy,
     /// The backup of the group, if it has one.
     pub backup: Option<BackupSpec>,
-    /// Set if the members are one shard of a Redis Cluster: see [`crate::decide::shards`].
+    /// Set if the members are one shard of a Redis Cluster: see `primacy_rules::decide::shards`.
     pub shard: Option<Shard>,
 }
 
@@ -84,7 +84,7 @@ impl Default for RedisSpec {
 pub enum UserPolicy {
     /// The leader reports where the users of the members differ.
     Compare,
-    /// The leader also keeps the users equal to those of the primary: see [`crate::upkeep::users`].
+    /// The leader also keeps the users equal to those of the primary: see [`crate::servers::users`].
     Copy,
 }
 

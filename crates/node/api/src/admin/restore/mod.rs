@@ -1,6 +1,6 @@
 //! `primacy.v1.Restores`: the leader commits restores in place, and hears how they go.
 //!
-//! [`primacy_core::upkeep::restore`] has the rules. A node with the backup and a scratch server plans a restore and carries it out.
+//! [`primacy_rules::upkeep::restore`] has the rules. A node with the backup and a scratch server plans a restore and carries it out.
 
 mod plan;
 mod work;
@@ -14,13 +14,13 @@ use crate::trail::{Operation, Requester};
 use crate::{Api, refuse};
 use parking_lot::Mutex;
 use primacy_backup_restore::Check;
-use primacy_core::decide::approval::Effect;
-use primacy_core::decide::check::Rule;
-use primacy_core::upkeep::restore::{self, Repetition};
+use primacy_core::state::findings::Rule;
 use primacy_core::{
     AccessRole, ActOutcome, GroupName, GroupSpec, Moment, NodeId, Restore, RestoreRequest, RestoreSource,
     RestoreStage, Shard,
 };
+use primacy_rules::decide::approval::Effect;
+use primacy_rules::upkeep::restore::{self, Repetition};
 use primacy_runtime::now;
 use primacy_wire::v1::restores_client::RestoresClient;
 use primacy_wire::v1::restores_server::Restores;

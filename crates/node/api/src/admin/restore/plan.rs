@@ -11,7 +11,7 @@ use primacy_backup_restore::{
     later_writes,
 };
 use primacy_backup_store::{Backup, Error as StoreError, Fault, OtherHistory, Versions};
-use primacy_core::decide::check::Rule;
+use primacy_core::state::findings::Rule;
 use primacy_core::{
     AccessRole, Anchor, GroupName, GroupSpec, LaterWrites, MemberSpec, NodeId, RestoreRequest, RestoreSource,
 };

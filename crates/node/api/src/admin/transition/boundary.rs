@@ -1,10 +1,11 @@
-//! The wait of an operator's Kafka switchover for open transactions. The rules are in [`primacy_core::decide::transaction_boundary`].
+//! The wait of an operator's Kafka switchover for open transactions. The rules are in [`primacy_rules::decide::transaction_boundary`].
 
 use super::{CHECK_EVERY, Kind, TransitionCall};
 use primacy_core::StartTransition;
-use primacy_core::decide::approval;
-use primacy_core::decide::check::{self, Request, Rule};
-use primacy_core::decide::transaction_boundary::Boundary;
+use primacy_core::state::findings::Rule;
+use primacy_rules::decide::approval;
+use primacy_rules::decide::check::{self, Request};
+use primacy_rules::decide::transaction_boundary::Boundary;
 use primacy_runtime::{now, sleep};
 use primacy_wire::v1::transition_progress::News;
 use primacy_wire::{Refusal, v1};

@@ -2,10 +2,10 @@
 
 use crate::Api;
 use futures::future::{join, join_all};
-use primacy_core::decide::check::host_off;
-use primacy_core::decide::detect::host::SignOfLife;
 use primacy_core::{Address, Command, GroupName, MemberName, MemberSpec, NodeId};
 use primacy_node::ports::{PortState, state_of};
+use primacy_rules::decide::check::host_off;
+use primacy_rules::decide::detect::host::SignOfLife;
 use primacy_runtime::{addresses_of, blocking, now, wall};
 
 /// Connects to each member, and to the nodes on its host.

@@ -2,7 +2,7 @@
 
 use crate::telemetry::Gauges;
 use primacy_core::GroupName;
-use primacy_core::report::record::Outlook;
+use primacy_rules::report::record::Outlook;
 
 /// The gauges of one group. They become 0 when this is dropped.
 #[derive(Default)]

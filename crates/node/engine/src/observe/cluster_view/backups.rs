@@ -2,10 +2,10 @@
 
 use super::ClusterView;
 use primacy_consensus::Consensus;
-use primacy_core::decide::lease;
-use primacy_core::upkeep::backup::{self, Order};
 use primacy_core::view::BackupReport;
 use primacy_core::{GroupName, NodeId};
+use primacy_rules::decide::lease;
+use primacy_rules::upkeep::backup::{self, Order};
 use primacy_runtime::now;
 use primacy_wire::v1;
 

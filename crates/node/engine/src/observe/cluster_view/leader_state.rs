@@ -4,6 +4,7 @@ use super::{MemberObservation, StateReader, ViewState};
 use crate::changes::Changes;
 use primacy_core::view::{GateReport, Observation, SafetyTimes, View, WitnessReport, retain_in_group};
 use primacy_core::{Epoch, Group, GroupName, MemberName, Moment, NodeId, Phase, State, Term};
+use primacy_rules::decide::detect::observe;
 use primacy_runtime::wall;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -110,7 +111,7 @@ impl LeaderState {
             return false;
         }
         let news = before.is_none_or(|b| observation.reach.is_news_after(&b.reach));
-        self.view.record(group, member, from, observation);
+        observe(&mut self.view, group, member, from, observation);
         self.due_if(news, name)
     }
 

@@ -2,7 +2,7 @@
 
 use super::host_of;
 use primacy_config::NodeSection;
-use primacy_core::upkeep::address_book::{AddressBook, NodeAddresses, ReplicateBy};
+use primacy_core::servers::address_book::{AddressBook, NodeAddresses, ReplicateBy};
 use primacy_core::{CollectOrdered, NodeId};
 use primacy_runtime::names;
 use serde::{Deserialize, Serialize};

@@ -8,11 +8,11 @@ use futures::FutureExt;
 use primacy_backup_recorder::{self as recorder, Connection, Options, Recorder, Source, Standby, Status};
 use primacy_backup_store::{Branch, FamilyKey, KeyId, ShardSlots};
 use primacy_config::NodeConfig;
-use primacy_core::upkeep::backup::{self, Order};
 use primacy_core::view::{
     AbandonedBranch, BackupReport, Recording, ShardStatus, StoreAccess, StoreView, Trouble,
 };
 use primacy_core::{BackupSpec, Group, MemberName, MemberSpec, Moment, MoveDirection, Slots};
+use primacy_rules::upkeep::backup::{self, Order};
 use primacy_runtime::{now, spawn, timeout, wall};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Records, prunes and tests the backups that the leader gives to this node.
 //!
 //! The node reports on every group that has a backup, and the answer has its orders. Without an answer it goes on
-//! recording: a backup must not end with the majority of the nodes. The rules are in [`primacy_core::upkeep::backup`].
+//! recording: a backup must not end with the majority of the nodes. The rules are in [`primacy_rules::upkeep::backup`].
 //!
 //! Nothing else in the node waits for this module.
 
@@ -19,9 +19,9 @@ use group::GroupWork;
 use parking_lot::Mutex;
 use primacy_backup_recorder::{Recorder, Status, Trouble};
 use primacy_backup_store::FamilyKey;
-use primacy_core::upkeep::backup::Order;
 use primacy_core::view::BackupReport;
 use primacy_core::{GroupName, Lineage, Moment};
+use primacy_rules::upkeep::backup::Order;
 use primacy_runtime::{Cancelled, Task, interval, now, spawn, timeout, wall};
 use primacy_wire::v1;
 use primacy_wire::v1::site_client::SiteClient;
@@ -90,7 +90,7 @@ impl SiteServices {
     /// What finds the history of a group in its store.
     pub fn backup_family(&self, group: &GroupName) -> FamilyKey {
         let lineages =
-            self.consensus.read(|state| state.groups.get(group).map(primacy_core::upkeep::backup::lineages));
+            self.consensus.read(|state| state.groups.get(group).map(primacy_rules::upkeep::backup::lineages));
         // A cluster that was founded anew has another id, and has forgotten its last primary.
         let is_refounded = self.consensus.read(|state| state.refounding.is_some());
         let ids = |lineage: Lineage| {

@@ -4,7 +4,7 @@
 //! would pass. But their clients would be closed, and the old primary would need a full copy.
 
 use primacy_core::Moment;
-use primacy_core::decide::short_leases::TTL;
+use primacy_rules::decide::short_leases::TTL;
 
 /// When this node has looked at a group with short leases. It does so several times within [`TTL`].
 #[derive(Default)]

@@ -1,6 +1,6 @@
 //! Asks all standbys of a Redis primary whether they follow it, and how far they have applied its stream.
 //!
-//! [`primacy_core::decide::standby_confirmation`] has the rules, and ADR 0065 the reason why they are safe.
+//! [`primacy_rules::decide::standby_confirmation`] has the rules, and ADR 0065 the reason why they are safe.
 
 use crate::site::SiteServices;
 use crate::site::covered::DurableOffset;
@@ -8,9 +8,9 @@ use futures::StreamExt;
 use futures::future::try_join_all;
 use futures::stream::FuturesUnordered;
 use metrics::{Counter, counter};
-use primacy_core::decide::standby_confirmation::{self, StandbyAnswer};
 use primacy_core::{Group, GroupName, MemberName, MemberSpec, Primary};
 use primacy_redis::Server;
+use primacy_rules::decide::standby_confirmation::{self, StandbyAnswer};
 use primacy_runtime::{sleep, timeout};
 use std::io;
 use std::sync::{Arc, Weak};

@@ -3,7 +3,7 @@
 use super::withdrawn::WithdrawnPasswords;
 use crate::observe::Neighbours;
 use crate::site::SiteServices;
-use primacy_core::upkeep::users::{Declaration, DeclaredUser, PasswordRound, Repair};
+use primacy_core::servers::users::{Declaration, DeclaredUser, PasswordRound, Repair};
 use primacy_core::view::compare::{PasswordHash, Profiles};
 use primacy_core::{CollectOrdered, Group, GroupName, MemberName, Moment, NodeId};
 use primacy_redis::UserWriter;

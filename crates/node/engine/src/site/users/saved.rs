@@ -4,7 +4,7 @@
 
 use crate::credentials::access_for;
 use crate::site::SiteServices;
-use primacy_core::upkeep::users;
+use primacy_core::servers::users;
 use primacy_core::view::compare::Profiles;
 use primacy_core::{Group, GroupName, Moment};
 use primacy_redis::ApplicationUsers;

@@ -4,7 +4,7 @@
 //! with older files would make its passwords valid again.
 
 use super::saved::replace;
-use primacy_core::upkeep::users::{Declaration, Repair};
+use primacy_core::servers::users::{Declaration, Repair};
 use primacy_core::view::compare::PasswordHash;
 use primacy_core::{CollectOrdered, GroupName};
 use primacy_runtime::blocking;

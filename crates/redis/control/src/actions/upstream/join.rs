@@ -3,7 +3,7 @@
 //!
 //! No command demotes a server that claims slots. It gives them up when it hears a claim with a higher epoch, which
 //! gossip may take long to bring. `CLUSTER MEET` makes two servers speak at once, over a new connection.
-//! Other faults of a table are left to [`primacy_core::upkeep::tables`].
+//! Other faults of a table are left to `primacy_rules::upkeep::tables`.
 
 use super::gossip::{self, NODES};
 use super::login::{self, ROLE};

@@ -1,9 +1,0 @@
-//! What people are told and shown: the assessment, the record of recoveries, drills and the canary.
-//!
-//! A drill or an evacuation only asks for switchovers, as an operator would.
-
-pub mod assess;
-pub mod canary;
-pub mod record;
-pub mod run;
-pub mod series;
