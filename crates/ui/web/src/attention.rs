@@ -5,7 +5,7 @@ use crate::params::link;
 use crate::parts::{notice, prose};
 use crate::snapshot::GroupView;
 use crate::visit::Visit;
-use maud::{Markup, html};
+use maud::{Html, html};
 use primacy_core::Scope;
 use primacy_core::state::findings::FindingKind;
 use primacy_show::assessment::{Condition, FindingReport, RemedyReport, Severity, remedy_words};
@@ -25,7 +25,7 @@ pub(crate) enum Buttons {
 }
 
 /// Empty for a group that needs nothing.
-pub(crate) fn group_notice(visit: &Visit, group: &GroupView, buttons: Buttons) -> Markup {
+pub(crate) fn group_notice(visit: &Visit, group: &GroupView, buttons: Buttons) -> Html {
     let Some(severity) = group.concern() else { return html! {} };
     let (name, status) = (group.name().as_str(), &group.status);
     let waits = severity == Severity::Outage && (status.blocked.is_some() || status.paused.is_some());
@@ -68,7 +68,7 @@ pub(crate) fn headline(visit: &Visit) -> (String, Tone) {
 }
 
 /// The notices below that headline.
-pub(crate) fn notices(visit: &Visit) -> Markup {
+pub(crate) fn notices(visit: &Visit) -> Html {
     let groups: Vec<_> = visit.groups().collect();
     let approvals = visit.committed.access.approvals.len();
     html! {
@@ -84,7 +84,7 @@ pub(crate) fn notices(visit: &Visit) -> Markup {
 }
 
 /// What all shards of a Redis Cluster have in common is shown once.
-pub(crate) fn group_notices(visit: &Visit, all: &[&GroupView]) -> Markup {
+pub(crate) fn group_notices(visit: &Visit, all: &[&GroupView]) -> Html {
     let clusters = RedisClusterReport::all(all.iter().map(|group| &group.status));
     let mut groups = all.to_vec();
     groups.retain(|group| !group.status.assessment.concerns().all(FindingReport::is_of_all_shards));
@@ -108,7 +108,7 @@ pub(crate) fn group_notices(visit: &Visit, all: &[&GroupView]) -> Markup {
 }
 
 /// The findings about the cluster, except the one that each page has at its top.
-pub(crate) fn cluster_notices(visit: &Visit) -> Markup {
+pub(crate) fn cluster_notices(visit: &Visit) -> Html {
     let others =
         visit.snapshot.cluster.findings.iter().filter(|finding| Some(*finding) != lack_of_leader(visit));
     let (risks, warnings): (Vec<_>, Vec<_>) =
@@ -122,7 +122,7 @@ pub(crate) fn cluster_notices(visit: &Visit) -> Markup {
 }
 
 /// The top of each page while no leader answers.
-pub(crate) fn without_leader(visit: &Visit) -> Markup {
+pub(crate) fn without_leader(visit: &Visit) -> Html {
     let body = html! {
         p { "This is what one node knows and sees by itself, and it may be out of date. The page of another node may know more." }
         (findings(lack_of_leader(visit), None))
@@ -153,7 +153,7 @@ fn summary(GroupView { status, .. }: &GroupView) -> String {
 }
 
 /// Leaves out remedies that the page has `above`.
-fn findings<'a>(all: impl IntoIterator<Item = &'a FindingReport>, above: Option<&[RemedyReport]>) -> Markup {
+fn findings<'a>(all: impl IntoIterator<Item = &'a FindingReport>, above: Option<&[RemedyReport]>) -> Html {
     html! {
         ul.evidence {
             @for finding in all {

@@ -3,8 +3,8 @@
 use crate::attention;
 use crate::pages::Screen;
 use crate::visit::Visit;
-use axum::response::Html;
-use maud::{DOCTYPE, Markup, html};
+use axum::response::Html as HtmlResponse;
+use maud::{DOCTYPE, Html, html};
 use primacy_core::{AccessRole, Scope};
 use primacy_runtime::now;
 use primacy_show::Stamp;
@@ -12,7 +12,7 @@ use primacy_show::recovery::date;
 
 pub(crate) struct Page {
     pub(crate) title: String,
-    pub(crate) body: Markup,
+    pub(crate) body: Html,
 }
 
 const NAVIGATION: [(&str, &str, &[Screen]); 5] = [
@@ -24,7 +24,7 @@ const NAVIGATION: [(&str, &str, &[Screen]); 5] = [
 ];
 
 /// A page that tells nothing about the cluster.
-pub(crate) fn plain(page: &Page) -> Html<String> {
+pub(crate) fn plain(page: &Page) -> HtmlResponse<String> {
     let body = html! {
         header { div.bar { a.brand href="./" { img src="icon.svg" alt=""; "Primacy" } } }
         main.narrow { (page.body) }
@@ -33,7 +33,7 @@ pub(crate) fn plain(page: &Page) -> Html<String> {
 }
 
 /// Only a page with a `screen` is updated. The script owns the elements with `data-script`.
-pub(crate) fn document(visit: &Visit, page: &Page, screen: Option<Screen>) -> Html<String> {
+pub(crate) fn document(visit: &Visit, page: &Page, screen: Option<Screen>) -> HtmlResponse<String> {
     let (cluster, me) = (&visit.snapshot.cluster, visit.web.options.node.0);
     let age = now().since(visit.snapshot.at);
     let others = cluster
@@ -67,7 +67,7 @@ pub(crate) fn document(visit: &Visit, page: &Page, screen: Option<Screen>) -> Ht
     frame(&format!("{} · {}", page.title, cluster.cluster), &body)
 }
 
-fn navigation(visit: &Visit, screen: Option<Screen>) -> Markup {
+fn navigation(visit: &Visit, screen: Option<Screen>) -> Html {
     let waiting = visit.committed.access.approvals.len();
     html! {
         nav aria-label="Pages" {
@@ -81,7 +81,7 @@ fn navigation(visit: &Visit, screen: Option<Screen>) -> Markup {
     }
 }
 
-fn who(visit: &Visit) -> Markup {
+fn who(visit: &Visit) -> Html {
     let role = AccessRole::ALL.into_iter().rfind(|role| visit.visitor.may(*role, Scope::Some));
     html! {
         div.who {
@@ -96,7 +96,7 @@ fn who(visit: &Visit) -> Markup {
     }
 }
 
-fn frame(title: &str, body: &Markup) -> Html<String> {
+fn frame(title: &str, body: &Html) -> HtmlResponse<String> {
     let document = html! {
         (DOCTYPE)
         html lang="en" {
@@ -112,5 +112,9 @@ fn frame(title: &str, body: &Markup) -> Html<String> {
         }
     };
     // These characters would let a reason reverse the text around it.
-    Html(document.0.replace(|c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'), "\u{fffd}"))
+    HtmlResponse(
+        document
+            .into_string()
+            .replace(|c| matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'), "\u{fffd}"),
+    )
 }

@@ -45,7 +45,7 @@ struct Web {
     sessions: login::Sessions,
     snapshots: snapshot::Snapshots,
     reports: cache::Cache<Arc<RecoveryReport>>,
-    fragments: cache::Cache<maud::Markup>,
+    fragments: cache::Cache<maud::Html>,
     streams: Arc<Semaphore>,
 }
 

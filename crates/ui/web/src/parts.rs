@@ -1,7 +1,7 @@
 //! The elements that several pages use.
 
 use crate::params::{Params, link};
-use maud::{Markup, html};
+use maud::{Html, html};
 use primacy_show::Stamp;
 use primacy_show::recovery::date;
 use primacy_show::screen::table::Tone;
@@ -20,20 +20,20 @@ pub(crate) fn class(tone: Tone) -> &'static str {
 }
 
 /// A state by its word, a shape and a colour.
-pub(crate) fn badge(tone: Tone, word: &str) -> Markup {
+pub(crate) fn badge(tone: Tone, word: &str) -> Html {
     html! { span.badge.(class(tone)) { (word.replace('_', " ")) } }
 }
 
-pub(crate) fn either(is_good: bool, good: &str, bad: &str) -> Markup {
+pub(crate) fn either(is_good: bool, good: &str, bad: &str) -> Html {
     if is_good { badge(Tone::Good, good) } else { badge(Tone::Bad, bad) }
 }
 
-pub(crate) fn notice(tone: Tone, title: &str, body: &Markup) -> Markup {
+pub(crate) fn notice(tone: Tone, title: &str, body: &Html) -> Html {
     html! { div.notice.(class(tone)) { strong.badge { (title) } div { (body) } } }
 }
 
 /// A message of a node, in which commands and sections are set as code. Other backticks may be those of a user, and stay.
-pub(crate) fn prose(text: &str) -> Markup {
+pub(crate) fn prose(text: &str) -> Html {
     let is_code = |part: &str| part.starts_with("primacy ") || part.starts_with('[');
     let parts: Vec<_> = text.split('`').collect();
     html! {
@@ -51,17 +51,17 @@ pub(crate) fn or_dash(text: Option<String>) -> String {
     text.unwrap_or_else(|| "–".to_owned())
 }
 
-pub(crate) fn when(now_us: u64, at: Stamp) -> Markup {
+pub(crate) fn when(now_us: u64, at: Stamp) -> Html {
     html! { time datetime=(at) title={ (date(at)) " UTC" } { (ago(now_us, at.0)) } }
 }
 
 /// A link to the page of a group or of a site.
-pub(crate) fn named(page: &str, name: &str) -> Markup {
+pub(crate) fn named(page: &str, name: &str) -> Html {
     html! { a.name href=(link(page, &[("name", name)])) { (name) } }
 }
 
 /// `empty` stands in the place of no rows. A wide table scrolls by itself, also by keyboard.
-pub(crate) fn table(label: &str, columns: &[&str], empty: &str, rows: &Markup) -> Markup {
+pub(crate) fn table(label: &str, columns: &[&str], empty: &str, rows: &Html) -> Html {
     html! {
         @if rows.0.is_empty() { p.card.empty { (prose(empty)) } } @else {
             div.table role="group" aria-label=(label) tabindex="0" {
@@ -75,7 +75,7 @@ pub(crate) fn table(label: &str, columns: &[&str], empty: &str, rows: &Markup) -
 }
 
 /// The failed ones first.
-pub(crate) fn checks(checks: &[CheckReport]) -> Markup {
+pub(crate) fn checks(checks: &[CheckReport]) -> Html {
     let (passed, failed): (Vec<_>, Vec<_>) = checks.iter().partition(|check| check.passed);
     let rows = html! {
         @for check in failed.iter().chain(&passed) {
@@ -90,7 +90,7 @@ pub(crate) fn checks(checks: &[CheckReport]) -> Markup {
 }
 
 /// The page of `all` that the field `key` names, and the links to its neighbours. These lead to the element `key`.
-pub(crate) fn paged<'a, T>(all: &'a [T], params: &Params, key: &str) -> (&'a [T], Markup) {
+pub(crate) fn paged<'a, T>(all: &'a [T], params: &Params, key: &str) -> (&'a [T], Html) {
     let pages = all.len().div_ceil(ROWS_MAX).max(1);
     let page = (params.number(key).unwrap_or(1) as usize).clamp(1, pages);
     let (from, to) = ((page - 1) * ROWS_MAX, all.len().min(page * ROWS_MAX));
@@ -107,12 +107,12 @@ pub(crate) fn paged<'a, T>(all: &'a [T], params: &Params, key: &str) -> (&'a [T]
     (&all[from..to], links)
 }
 
-pub(crate) fn field(params: &Params, label: &str, key: &str, kind: &str) -> Markup {
+pub(crate) fn field(params: &Params, label: &str, key: &str, kind: &str) -> Html {
     html! { label { (label) input type=(kind) name=(key) value=(params.text(key)); } }
 }
 
 /// `unset` names the choice of no value.
-pub(crate) fn select(params: &Params, label: &str, key: &str, unset: &str, values: &[&str]) -> Markup {
+pub(crate) fn select(params: &Params, label: &str, key: &str, unset: &str, values: &[&str]) -> Html {
     html! {
         label { (label) select name=(key) {
             option value="" { (unset) }

@@ -4,7 +4,7 @@ use crate::layout;
 use crate::parts::{notice, prose};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use primacy_show::screen::table::Tone;
 use primacy_wire::{Refusal, WireError};
 use tonic::{Code, Status};
@@ -45,7 +45,7 @@ impl Problem {
         }
     }
 
-    pub(crate) fn notice(&self) -> Markup {
+    pub(crate) fn notice(&self) -> Html {
         html! { div role="alert" { (notice(Tone::Bad, self.title(), &prose(&self.message))) } }
     }
 

@@ -10,7 +10,7 @@ use super::{GroupRecoveryReport, IncidentReport, RecoveryReport, verdict};
 use crate::Stamp;
 use crate::transition::TransitionReport;
 use crate::vocabulary::TransitionState;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::fmt::Write;
 
 /// The tables have all recoveries and all series.
@@ -37,7 +37,7 @@ pub fn charted(report: &RecoveryReport) -> Vec<String> {
     measured.take(SERIES_MAX).map(str::to_owned).collect()
 }
 
-pub(super) fn timelines(report: &RecoveryReport) -> Markup {
+pub(super) fn timelines(report: &RecoveryReport) -> Html {
     let axis = TimeAxis { from: report.since, to: report.until };
     let span =
         |class, from, to: Option<Stamp>| bar(class, axis.place(from), to.map_or(1.0, |to| axis.place(to)));
@@ -64,7 +64,7 @@ pub(super) fn timelines(report: &RecoveryReport) -> Markup {
     }
 }
 
-pub(super) fn longest_recoveries(report: &RecoveryReport) -> Markup {
+pub(super) fn longest_recoveries(report: &RecoveryReport) -> Html {
     let mut all: Vec<&IncidentReport> = report.groups.iter().flat_map(|group| &group.incidents).collect();
     let count = all.len();
     all.sort_by(|a, b| b.recovery_ms.total_cmp(&a.recovery_ms));
@@ -89,7 +89,7 @@ pub(super) fn longest_recoveries(report: &RecoveryReport) -> Markup {
     }
 }
 
-pub(super) fn series(report: &RecoveryReport) -> Markup {
+pub(super) fn series(report: &RecoveryReport) -> Html {
     let of_group = |group: &String| report.series.iter().find(|series| series.group == *group);
     let shown: Vec<&SeriesReport> = charted(report).iter().filter_map(of_group).collect();
     let from = shown.iter().map(|series| series.from).min().unwrap_or(report.since).max(report.since);
@@ -117,26 +117,26 @@ fn share(place: f64) -> String {
     format!("{:.2}%", 100.0 * place)
 }
 
-fn bar(class: &str, from: f64, to: f64) -> Markup {
+fn bar(class: &str, from: f64, to: f64) -> Html {
     let width = (to - from).max(BAR_MIN);
     html! { rect class=(class) x=(share(from.min(1.0 - width))) y="18%" width=(share(width)) height="64%" {} }
 }
 
-fn rule(class: &str, place: f64) -> Markup {
+fn rule(class: &str, place: f64) -> Html {
     html! { line class=(class) x1=(share(place)) x2=(share(place)) y2="100%" {} }
 }
 
-fn legend(keys: &[(&str, &str)]) -> Markup {
+fn legend(keys: &[(&str, &str)]) -> Html {
     html! { @for (class, meaning) in keys { span.key { svg { rect class=(class) width="100%" height="100%" {} } (meaning) } " " } }
 }
 
 struct BarRow {
     label: String,
-    bars: Markup,
+    bars: Html,
     value: String,
 }
 
-fn bar_chart(titles: [&str; 2], ticks: &[Tick], rows: impl Iterator<Item = BarRow>) -> Markup {
+fn bar_chart(titles: [&str; 2], ticks: &[Tick], rows: impl Iterator<Item = BarRow>) -> Html {
     html! {
         table.bars {
             thead { tr {
@@ -159,7 +159,7 @@ fn bar_chart(titles: [&str; 2], ticks: &[Tick], rows: impl Iterator<Item = BarRo
 }
 
 /// Explains the marks of [`line_chart`].
-pub fn marks_legend() -> Markup {
+pub fn marks_legend() -> Html {
     html! {
         @for (class, meaning) in [FAILOVER, SWITCHOVER, ROLLED_BACK] {
             span.key { svg aria-hidden="true" { line.mark.(class) x1="50%" x2="50%" y2="100%" {} } (meaning) } " "
@@ -167,7 +167,7 @@ pub fn marks_legend() -> Markup {
     }
 }
 
-fn marks(transitions: &[&TransitionReport], time: TimeAxis) -> Markup {
+fn marks(transitions: &[&TransitionReport], time: TimeAxis) -> Html {
     let mark = |t: &TransitionReport| {
         let from = t.from.as_ref().filter(|_| (time.from..=time.to).contains(&t.started_at))?;
         let settled = if t.planned { SWITCHOVER } else { FAILOVER };
@@ -189,7 +189,7 @@ pub fn line_chart(
     quantity: Quantity,
     time: TimeAxis,
     transitions: &[&TransitionReport],
-) -> Markup {
+) -> Html {
     let whole = quantity.of(&series.points);
     let units = if quantity == Quantity::WriteRate { axis::OF_BYTES_PER_SECOND } else { axis::OF_MS };
     let (top, ticks) = axis::linear(whole.map_or(0.0, |figure| figure.max), units);

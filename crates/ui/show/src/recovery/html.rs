@@ -6,7 +6,7 @@ use super::verdict::{self, Standing, Verdict};
 use super::words::{date, unbreakable};
 use super::{RecoveryReport, charts};
 use crate::screen::table::Tone;
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 /// How many verdicts fit in a table on the first page. With more, that page names the groups and the table follows.
 const FIRST_PAGE_ROWS: usize = 12;
@@ -29,7 +29,7 @@ pub fn html(report: &RecoveryReport) -> String {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (title) }
-                style { (PreEscaped(STYLE)) }
+                style { (Html::from_already_escaped_const(STYLE)) }
             }
             body {
                 header {
@@ -48,7 +48,7 @@ pub fn html(report: &RecoveryReport) -> String {
 }
 
 /// Text that breaks neither within a date nor before a unit. What stands between backticks is a command.
-pub(super) fn prose(text: &str) -> Markup {
+pub(super) fn prose(text: &str) -> Html {
     let words = |text: &str| {
         html! { @for (number, part) in unbreakable(text).iter().enumerate() {
             @if number > 0 { " " }
@@ -65,7 +65,7 @@ pub(super) fn prose(text: &str) -> Markup {
     } }
 }
 
-fn first_page(report: &RecoveryReport, verdicts: &[Verdict<'_>]) -> Markup {
+fn first_page(report: &RecoveryReport, verdicts: &[Verdict<'_>]) -> Html {
     let (headline, tone) = verdict::headline(verdicts);
     let actions = sections::actions_section(verdicts);
     let count = |standing| verdicts.iter().filter(|one| one.standing == standing).count();
@@ -93,7 +93,7 @@ fn names(verdicts: &[Verdict<'_>], standing: Standing) -> String {
     names.join(", ")
 }
 
-fn chart(report: &RecoveryReport, section: &Section) -> Option<Markup> {
+fn chart(report: &RecoveryReport, section: &Section) -> Option<Html> {
     match section.title {
         AVAILABILITY => Some(charts::timelines(report)),
         RECOVERIES => Some(charts::longest_recoveries(report)),
@@ -102,7 +102,7 @@ fn chart(report: &RecoveryReport, section: &Section) -> Option<Markup> {
     }
 }
 
-fn section(section: &Section, chart: Option<Markup>) -> Markup {
+fn section(section: &Section, chart: Option<Html>) -> Html {
     // A row whose first cell is empty continues the one before, and stays on its page.
     let entries = section.rows.chunk_by(|_, next| next.cells[0].text.is_empty());
     html! {
@@ -118,7 +118,7 @@ fn section(section: &Section, chart: Option<Markup>) -> Markup {
     }
 }
 
-fn row(row: &Row) -> Markup {
+fn row(row: &Row) -> Html {
     html! {
         tr { @for cell in &row.cells {
             td class=[class(cell.tone)] {

@@ -7,7 +7,7 @@ use crate::pages::{approvals, run};
 use crate::params::link;
 use crate::parts::{checks, notice, prose, select};
 use crate::problem::Problem;
-use maud::{Markup, html};
+use maud::{Html, html};
 use primacy_core::state::findings::Rule;
 use primacy_show::screen::table::Tone;
 
@@ -46,14 +46,14 @@ pub(super) fn page(action: &Action<'_>, dry: &DryRun, refusal: Option<&Problem>)
     Page { title, body }
 }
 
-fn subject(action: &Action<'_>) -> Markup {
+fn subject(action: &Action<'_>) -> Html {
     html! {
         input type="hidden" name="do" value=(action.verb.word());
         input type="hidden" name="name" value=(action.name);
     }
 }
 
-fn options(action: &Action<'_>) -> Markup {
+fn options(action: &Action<'_>) -> Html {
     html! {
         form.card.filter #options action="act" autocomplete="off" {
             (subject(action))
@@ -73,7 +73,7 @@ fn options(action: &Action<'_>) -> Markup {
     }
 }
 
-fn result(dry: &DryRun) -> Markup {
+fn result(dry: &DryRun) -> Html {
     let (tone, title) = if dry.refusal.is_some() {
         (Tone::Bad, "The dry run is refused")
     } else {
@@ -95,7 +95,7 @@ fn result(dry: &DryRun) -> Markup {
 }
 
 /// `is_repeated`: the fields are those that the visitor has sent. A link fills in neither the reason nor the name.
-fn confirmation(action: &Action<'_>, dry: &DryRun, is_repeated: bool) -> Markup {
+fn confirmation(action: &Action<'_>, dry: &DryRun, is_repeated: bool) -> Html {
     let back = match action.subject {
         Subject::Group(_) => link("group", &[("name", action.name)]),
         Subject::Site => link("site", &[("name", action.name)]),

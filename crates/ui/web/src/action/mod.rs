@@ -13,7 +13,7 @@ use crate::problem::Problem;
 use crate::visit::Visit;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use primacy_core::Scope;
 use request::Action;
 
@@ -37,7 +37,7 @@ pub(crate) async fn perform(visit: Visit, body: String) -> Response {
 }
 
 /// A link to the dry run, or a disabled button.
-pub(crate) fn button(visit: &Visit, verb: Verb, subject: &str, scope: Scope<'_>) -> Markup {
+pub(crate) fn button(visit: &Visit, verb: Verb, subject: &str, scope: Scope<'_>) -> Html {
     html! {
         @match visit.check_may_act(scope) {
             Ok(()) => {
@@ -49,7 +49,7 @@ pub(crate) fn button(visit: &Visit, verb: Verb, subject: &str, scope: Scope<'_>)
 }
 
 /// Says why they are disabled.
-pub(crate) fn buttons(visit: &Visit, verbs: &[Verb], subject: &str, scope: Scope<'_>) -> Markup {
+pub(crate) fn buttons(visit: &Visit, verbs: &[Verb], subject: &str, scope: Scope<'_>) -> Html {
     html! {
         div.buttons { @for verb in verbs { (button(visit, *verb, subject, scope)) } }
         @if let Err(problem) = visit.check_may_act(scope) {

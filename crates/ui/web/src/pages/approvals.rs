@@ -4,7 +4,7 @@ use crate::action::{self, Verb};
 use crate::layout::Page;
 use crate::parts::{field, is_found, paged};
 use crate::visit::Visit;
-use maud::{Markup, html};
+use maud::{Html, html};
 use primacy_core::Scope;
 use primacy_core::state::findings::Rule;
 use primacy_show::screen::units::millis;
@@ -65,7 +65,7 @@ pub(super) fn page(visit: &Visit) -> Page {
     Page { title: "Approvals".to_owned(), body }
 }
 
-pub(crate) fn request(visit: &Visit, approval: &v1::Approval) -> Markup {
+pub(crate) fn request(visit: &Visit, approval: &v1::Approval) -> Html {
     html! {
         h2 { (approval.requested_by) " requests: " (approval.action) " " (approval.groups.join(", ")) }
         p { (approval.detail) }

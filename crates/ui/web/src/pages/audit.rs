@@ -7,7 +7,7 @@ use crate::params::{Params, Period};
 use crate::parts::{badge, field, is_found, named, notice, select, table};
 use crate::problem::Problem;
 use crate::visit::Visit;
-use maud::{Markup, html};
+use maud::{Html, html};
 use primacy_core::{AccessRole, ActOutcome, AuditEntry, Scope};
 use primacy_show::Stamp;
 use primacy_show::recovery::date;
@@ -49,7 +49,7 @@ struct Search {
     missing_until_us: Option<u64>,
 }
 
-async fn list(visit: &Visit, mut before: u64) -> Result<Markup, Problem> {
+async fn list(visit: &Visit, mut before: u64) -> Result<Html, Problem> {
     let (params, mut search, mut window) = (&visit.params, Search::default(), ROWS_MAX as u64);
     while before > 1 && search.found.len() < ROWS_MAX && search.read < READ_MAX {
         let from = before.saturating_sub(window).max(1);
@@ -73,7 +73,7 @@ async fn list(visit: &Visit, mut before: u64) -> Result<Markup, Problem> {
     })
 }
 
-pub(super) fn entries(entries: &[AuditEntry], empty: &str) -> Markup {
+pub(super) fn entries(entries: &[AuditEntry], empty: &str) -> Html {
     let columns = ["Entry", "Time", "Person", "Action", "Groups", "Outcome", "Detail"];
     table("Audit trail", &columns, empty, &html! { @for entry in entries { (row(entry)) } })
 }
@@ -105,7 +105,7 @@ fn is_wanted(params: &Params, AuditEntry { act, .. }: &AuditEntry) -> bool {
         && [&act.action, &act.detail].into_iter().chain(&act.emergency).any(|text| is_found(params, text))
 }
 
-fn row(AuditEntry { number, act, .. }: &AuditEntry) -> Markup {
+fn row(AuditEntry { number, act, .. }: &AuditEntry) -> Html {
     let tone = match act.outcome {
         ActOutcome::Done => Tone::Good,
         ActOutcome::Begun | ActOutcome::Waiting => Tone::Plain,

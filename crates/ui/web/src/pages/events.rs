@@ -3,7 +3,7 @@
 use crate::params::link;
 use crate::parts::{named, prose, table, when};
 use crate::visit::Visit;
-use maud::{Markup, html};
+use maud::{Html, html};
 use primacy_core::{Cause, Event, Transition, TransitionOutcome};
 use primacy_show::Stamp;
 use primacy_show::screen::units::{bytes, millis};
@@ -13,7 +13,7 @@ const EVENTS_MAX: usize = 10;
 /// Most commits are steps of a transition.
 const BATCHES_MAX: usize = 200;
 
-pub(super) fn recent(visit: &Visit) -> Markup {
+pub(super) fn recent(visit: &Visit) -> Html {
     let batches = visit.visitor.events(BATCHES_MAX);
     let all = batches.iter().flat_map(|batch| batch.events.iter().rev().map(|event| (batch.at, event)));
     let mut last = None;
@@ -35,7 +35,7 @@ pub(super) fn recent(visit: &Visit) -> Markup {
     table("Recent events", &["When", "Group", "Event"], "Nothing has happened lately.", &rows)
 }
 
-fn sentence(visit: &Visit, event: &Event) -> Option<Markup> {
+fn sentence(visit: &Visit, event: &Event) -> Option<Html> {
     let words = match event {
         Event::TransitionStarted { group, epoch, .. } | Event::TransitionEnded { group, epoch, .. } => {
             let transition = visit.visitor.transition(group, *epoch)?;

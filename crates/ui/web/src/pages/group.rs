@@ -8,7 +8,7 @@ use crate::parts::{badge, either, or_dash, prose, table};
 use crate::problem::Problem;
 use crate::snapshot::GroupView;
 use crate::visit::Visit;
-use maud::{Markup, html};
+use maud::{Html, html};
 use primacy_core::Scope;
 use primacy_core::view::series::STEP_SECONDS;
 use primacy_show::Stamp;
@@ -79,7 +79,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     Ok(Page { title: name.to_owned(), body })
 }
 
-fn members(visit: &Visit, group: &GroupView) -> Markup {
+fn members(visit: &Visit, group: &GroupView) -> Html {
     let sites = visit.sites().len();
     let rows = html! {
         @for member in &group.status.members {
@@ -104,7 +104,7 @@ fn members(visit: &Visit, group: &GroupView) -> Markup {
 }
 
 /// The lines of `primacy status`.
-fn remarks(visit: &Visit, group: &GroupView) -> Markup {
+fn remarks(visit: &Visit, group: &GroupView) -> Html {
     let status = &group.status;
     html! {
         ul.card.facts {
@@ -120,7 +120,7 @@ fn remarks(visit: &Visit, group: &GroupView) -> Markup {
     }
 }
 
-fn gates(group: &GroupView) -> Markup {
+fn gates(group: &GroupView) -> Html {
     let rows = html! {
         @for gate in &group.gates {
             tr {
@@ -138,7 +138,7 @@ fn gates(group: &GroupView) -> Markup {
     )
 }
 
-fn mirrored(title: &str, items: &[MirrorItemReport], count: u64) -> Markup {
+fn mirrored(title: &str, items: &[MirrorItemReport], count: u64) -> Html {
     let rows = html! {
         @for item in items {
             tr {
@@ -165,7 +165,7 @@ fn mirrored(title: &str, items: &[MirrorItemReport], count: u64) -> Markup {
     }
 }
 
-async fn charts(visit: &Visit, group: &GroupView, hours: u64) -> Result<Markup, Problem> {
+async fn charts(visit: &Visit, group: &GroupView, hours: u64) -> Result<Html, Problem> {
     let axis =
         TimeAxis { from: Stamp(visit.now_us.saturating_sub(hours * 3_600_000_000)), to: Stamp(visit.now_us) };
     let request = v1::ReadSeriesRequest {

@@ -5,7 +5,7 @@ use crate::parts::{badge, paged, when};
 use crate::problem::Problem;
 use crate::snapshot::GroupView;
 use crate::visit::Visit;
-use maud::{Markup, html};
+use maud::{Html, html};
 use primacy_core::{Group, Transition};
 use primacy_show::recovery::date;
 use primacy_show::screen::units::millis;
@@ -14,7 +14,7 @@ use primacy_show::vocabulary::TransitionState;
 use primacy_show::{Stamp, ms};
 
 /// The transition under way, or else the one that the URL names.
-pub(super) fn in_focus(visit: &Visit, group: &GroupView) -> Result<Markup, Problem> {
+pub(super) fn in_focus(visit: &Visit, group: &GroupView) -> Result<Html, Problem> {
     let is_meant = |t: &Transition| t.outcome.is_none() || Some(t.epoch.0) == visit.params.number("epoch");
     Ok(html! {
         @if let Some(transition) = transitions(visit, group)?.into_iter().find(is_meant) {
@@ -30,7 +30,7 @@ pub(super) fn in_focus(visit: &Visit, group: &GroupView) -> Result<Markup, Probl
     })
 }
 
-pub(super) fn list(visit: &Visit, group: &GroupView) -> Result<Markup, Problem> {
+pub(super) fn list(visit: &Visit, group: &GroupView) -> Result<Html, Problem> {
     let (all, name) = (transitions(visit, group)?, group.name().as_str());
     let (shown, pager) = paged(&all, &visit.params, "history");
     Ok(html! {
@@ -58,7 +58,7 @@ pub(super) fn transitions(visit: &Visit, group: &GroupView) -> Result<Vec<Transi
     Ok(kept.into_iter().rev().map(Transition::try_from).collect::<Result<_, _>>()?)
 }
 
-fn summary(visit: &Visit, t: &TransitionReport) -> Markup {
+fn summary(visit: &Visit, t: &TransitionReport) -> Html {
     html! {
         strong { @if let Some(from) = &t.from { (from) " " } "→ " (t.to) }
         (badge(outcome_tone(&t.outcome), if t.outcome == TransitionState::Waiting { "under way" } else { t.outcome.word() }))
@@ -80,7 +80,7 @@ fn summary(visit: &Visit, t: &TransitionReport) -> Markup {
     }
 }
 
-fn timeline(visit: &Visit, transition: &Transition) -> Markup {
+fn timeline(visit: &Visit, transition: &Transition) -> Html {
     let mut report = TransitionReport::from(transition);
     let phase = |name: &str, started_at, ms, note: &str| PhaseReport {
         name: name.to_owned(),

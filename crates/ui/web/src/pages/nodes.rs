@@ -4,7 +4,7 @@ use crate::attention;
 use crate::layout::Page;
 use crate::parts::{badge, either, named, or_dash, table};
 use crate::visit::Visit;
-use maud::{Markup, html};
+use maud::{Html, html};
 use primacy_show::cluster::NodeReport;
 use primacy_show::recovery::date;
 use primacy_show::screen::table::Tone;
@@ -61,6 +61,6 @@ pub(super) fn page(visit: &Visit) -> Page {
     Page { title: "Nodes".to_owned(), body }
 }
 
-pub(super) fn state(node: &NodeReport) -> Markup {
+pub(super) fn state(node: &NodeReport) -> Html {
     either(node.reachable, "up", "unreachable")
 }

@@ -6,7 +6,7 @@ use crate::layout::Page;
 use crate::params::Period;
 use crate::parts::{badge, field, is_found, named, notice, or_dash, paged, prose, table, when};
 use crate::visit::Visit;
-use maud::{Markup, html};
+use maud::{Html, html};
 use primacy_core::Scope;
 use primacy_show::recovery::{self, LastDrill, RecoveryReport, Verdict, date, percent};
 use primacy_show::screen::table::Tone;
@@ -51,7 +51,7 @@ pub(super) async fn page(visit: &Visit) -> Page {
     Page { title: "Recovery".to_owned(), body }
 }
 
-fn objectives(visit: &Visit, report: &RecoveryReport) -> Markup {
+fn objectives(visit: &Visit, report: &RecoveryReport) -> Html {
     let mut verdicts = recovery::verdicts(report);
     let (headline, tone) = recovery::headline(&verdicts);
     verdicts.retain(|verdict| is_found(&visit.params, verdict.group));
@@ -77,7 +77,7 @@ fn objectives(visit: &Visit, report: &RecoveryReport) -> Markup {
     }
 }
 
-fn objective(visit: &Visit, verdict: &Verdict<'_>) -> Markup {
+fn objective(visit: &Visit, verdict: &Verdict<'_>) -> Html {
     let (record, outlook) = (verdict.record, verdict.record.outlook.as_ref());
     html! {
         tr {
@@ -107,7 +107,7 @@ fn objective(visit: &Visit, verdict: &Verdict<'_>) -> Markup {
     }
 }
 
-fn runs(visit: &Visit, report: &RecoveryReport) -> Markup {
+fn runs(visit: &Visit, report: &RecoveryReport) -> Html {
     let found: Vec<_> =
         report.runs.iter().rev().filter(|run| is_found(&visit.params, &run.subject)).collect();
     let (shown, pager) = paged(&found, &visit.params, "runs");
@@ -130,7 +130,7 @@ fn runs(visit: &Visit, report: &RecoveryReport) -> Markup {
     }
 }
 
-fn schedule(visit: &Visit) -> Markup {
+fn schedule(visit: &Visit) -> Html {
     let rows = html! {
         @for plan in visit.committed.access.settings.iter().flat_map(|settings| &settings.drills) {
             tr {
@@ -148,7 +148,7 @@ fn schedule(visit: &Visit) -> Markup {
     )
 }
 
-fn sites(visit: &Visit) -> Markup {
+fn sites(visit: &Visit) -> Html {
     let rows = html! {
         @for name in visit.sites() {
             tr {

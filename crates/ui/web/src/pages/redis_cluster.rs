@@ -5,14 +5,14 @@ use crate::attention;
 use crate::layout::Page;
 use crate::parts::{badge, named, paged, table};
 use crate::visit::Visit;
-use maud::{Markup, html};
+use maud::{Html, html};
 use primacy_show::assessment::Condition;
 use primacy_show::screen::table::Tone;
 use primacy_show::screen::units::{count, plural};
 use primacy_show::shards::RedisClusterReport;
 
 /// The section of the overview that lists the Redis Clusters. Empty if there is none.
-pub(super) fn section(visit: &Visit) -> Markup {
+pub(super) fn section(visit: &Visit) -> Html {
     let all = all(visit);
     html! { @if !all.is_empty() { section #redis-clusters { h2 { "Redis Clusters" } (sums(visit, &all)) } } }
 }
@@ -38,7 +38,7 @@ fn all(visit: &Visit) -> Vec<RedisClusterReport> {
         .collect()
 }
 
-fn sums(visit: &Visit, clusters: &[RedisClusterReport]) -> Markup {
+fn sums(visit: &Visit, clusters: &[RedisClusterReport]) -> Html {
     let sites = visit.sites();
     let rows = html! {
         @for cluster in clusters {
@@ -60,7 +60,7 @@ fn sums(visit: &Visit, clusters: &[RedisClusterReport]) -> Markup {
     table("Slots by site", &[&["Name", "State", "Shards", "Slots served"], &sites[..]].concat(), "", &rows)
 }
 
-fn state(condition: Condition) -> Markup {
+fn state(condition: Condition) -> Html {
     match condition {
         Condition::Ok => badge(Tone::Good, "serving"),
         Condition::AtRisk => badge(Tone::Busy, "at risk"),

@@ -4,7 +4,7 @@ use crate::params::Period;
 use crate::problem::Problem;
 use crate::visit::Visit;
 use axum::http::header;
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{Html as HtmlResponse, IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use primacy_core::{GroupName, WallTime};
 use primacy_show::pages;
@@ -40,7 +40,7 @@ pub(crate) async fn serve(visit: Visit) -> Result<Response, Problem> {
     let policy = format!(
         "default-src 'none'; style-src 'sha256-{style}'; form-action 'none'; base-uri 'none'; frame-ancestors 'none'"
     );
-    Ok(([(header::CONTENT_SECURITY_POLICY, policy)], Html(recovery::html(&report))).into_response())
+    Ok(([(header::CONTENT_SECURITY_POLICY, policy)], HtmlResponse(recovery::html(&report))).into_response())
 }
 
 pub(super) async fn read(

@@ -5,7 +5,7 @@ use crate::params::Params;
 use crate::parts::{badge, checks, named, notice, paged, prose, table, when};
 use crate::problem::Problem;
 use crate::visit::Visit;
-use maud::{Markup, html};
+use maud::{Html, html};
 use primacy_show::run::RunReport;
 use primacy_show::screen::table::Tone;
 use primacy_show::screen::units::millis;
@@ -36,7 +36,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
 }
 
 /// Empty while nothing runs.
-pub(crate) fn under_way(visit: &Visit) -> Markup {
+pub(crate) fn under_way(visit: &Visit) -> Html {
     html! {
         @if let Some(run) = visit.committed.run.clone().map(RunReport::from) {
             (notice(Tone::Busy, &format!("{} is under way", title(&run)), &html! {
@@ -46,7 +46,7 @@ pub(crate) fn under_way(visit: &Visit) -> Markup {
     }
 }
 
-pub(crate) fn steps(run: &RunReport, params: &Params) -> Markup {
+pub(crate) fn steps(run: &RunReport, params: &Params) -> Html {
     let (shown, pager) = paged(&run.steps, params, "steps");
     let rows = html! {
         @for step in shown {
@@ -80,7 +80,7 @@ pub(super) fn title(run: &RunReport) -> String {
     format!("{}{rest} of {}", first.to_uppercase(), run.subject)
 }
 
-pub(super) fn outcome(outcome: &RunOutcome) -> Markup {
+pub(super) fn outcome(outcome: &RunOutcome) -> Html {
     let tone = match outcome {
         RunOutcome::Passed => Tone::Good,
         RunOutcome::Failed => Tone::Bad,
@@ -90,7 +90,7 @@ pub(super) fn outcome(outcome: &RunOutcome) -> Markup {
     badge(tone, outcome.word())
 }
 
-fn state(state: &StepState) -> Markup {
+fn state(state: &StepState) -> Html {
     let tone = match state {
         StepState::Done => Tone::Good,
         StepState::Failed => Tone::Bad,
@@ -100,7 +100,7 @@ fn state(state: &StepState) -> Markup {
     badge(tone, state.word())
 }
 
-fn progress(run: &RunReport) -> Markup {
+fn progress(run: &RunReport) -> Html {
     let (done, all) =
         (run.steps.iter().filter(|step| step.state == StepState::Done).count(), run.steps.len());
     html! { p { progress aria-label="Steps done" value=(done) max=(all) {} " " (done) " of " (all) " done" } }

@@ -8,7 +8,7 @@ use crate::parts::{badge, field, is_found, named, paged, prose, table};
 use crate::problem::Problem;
 use crate::snapshot::GroupView;
 use crate::visit::Visit;
-use maud::{Markup, html};
+use maud::{Html, html};
 use primacy_core::Scope;
 use primacy_show::assessment::{Condition, SiteLossReport};
 use primacy_show::outlook::ForecastReport;
@@ -20,7 +20,7 @@ use std::cmp::Reverse;
 /// A card names so many groups.
 const WORST_MAX: usize = 3;
 
-pub(super) fn card(visit: &Visit, site: &str) -> Markup {
+pub(super) fn card(visit: &Visit, site: &str) -> Html {
     let groups = affected(visit, site);
     html! {
         article.card.site {
@@ -93,7 +93,7 @@ pub(crate) fn is_evacuated(visit: &Visit, site: &str) -> bool {
     visit.committed.evacuated.contains(site)
 }
 
-fn nodes_at(visit: &Visit, site: &str) -> Markup {
+fn nodes_at(visit: &Visit, site: &str) -> Html {
     // The last round trip of a node that is gone stays in the status.
     let answers =
         |site: &str| visit.snapshot.cluster.nodes.iter().any(|node| node.site == site && node.reachable);
@@ -122,7 +122,7 @@ fn nodes_at(visit: &Visit, site: &str) -> Markup {
     }
 }
 
-fn summary(visit: &Visit, site: &str) -> Markup {
+fn summary(visit: &Visit, site: &str) -> Html {
     let count = |wanted: Option<&SiteEffect>| {
         let count = visit.groups().filter(|group| effect(group, site) == wanted).count();
         (count > 0).then(|| plural(count as u64, "group"))
@@ -174,7 +174,7 @@ fn outage_ms(group: &GroupView, site: &str) -> Option<u64> {
     forecast(group)?.ms.filter(|_| effect(group, site) == Some(&SiteEffect::FailsOver))
 }
 
-fn outage(group: &GroupView, site: &str) -> Markup {
+fn outage(group: &GroupView, site: &str) -> Html {
     match outage_ms(group, site) {
         Some(ms) => html! { "about " (millis(ms as f64)) },
         None if effect(group, site) == Some(&SiteEffect::Stops) => badge(Tone::Busy, "until you act"),

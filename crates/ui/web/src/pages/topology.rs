@@ -6,7 +6,7 @@
 use crate::parts::{badge, class, named, table};
 use crate::snapshot::GroupView;
 use crate::visit::Visit;
-use maud::{Markup, html};
+use maud::{Html, html};
 use primacy_show::assessment::{Condition, Severity};
 use primacy_show::member::{MemberReport, health_tone};
 use primacy_show::primary::state_tone;
@@ -14,12 +14,12 @@ use primacy_show::screen::table::Tone;
 use primacy_show::screen::units::{millis, plural};
 use primacy_show::vocabulary::{GroupState, Health, Role};
 
-pub(super) fn picture(visit: &Visit, sites: &[&str], groups: &[&GroupView], empty: &str) -> Markup {
+pub(super) fn picture(visit: &Visit, sites: &[&str], groups: &[&GroupView], empty: &str) -> Html {
     let rows = html! { @for group in groups { (row(visit, sites, group)) } };
     html! { div.topology { (table("Members by site", &[&["Group"], sites].concat(), empty, &rows)) } }
 }
 
-fn row(visit: &Visit, sites: &[&str], group: &GroupView) -> Markup {
+fn row(visit: &Visit, sites: &[&str], group: &GroupView) -> Html {
     let (summary, members) = (&group.status.group, &group.status.members);
     let has_member = |site: &&str| members.iter().any(|member| member.site == *site);
     let (first, last) = (sites.iter().position(has_member), sites.iter().rposition(has_member));
@@ -70,7 +70,7 @@ fn follows(group: &GroupView, member: &MemberReport) -> bool {
             .unwrap_or_else(|| links.any(|link| link.member == member.member && link.at_risk.is_some()))
 }
 
-fn member(group: &GroupView, member: &MemberReport) -> Markup {
+fn member(group: &GroupView, member: &MemberReport) -> Html {
     let link = group
         .status
         .outlook
@@ -98,7 +98,7 @@ fn member(group: &GroupView, member: &MemberReport) -> Markup {
     }
 }
 
-fn gates(visit: &Visit, group: &GroupView, site: &str) -> Markup {
+fn gates(visit: &Visit, group: &GroupView, site: &str) -> Html {
     let is_here = |id| visit.snapshot.cluster.nodes.iter().any(|node| node.id == id && node.site == site);
     html! {
         @for gate in group.gates.iter().filter(|gate| is_here(gate.node_id)) {
