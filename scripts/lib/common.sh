@@ -50,6 +50,11 @@ target_directory() {
     cargo metadata --format-version 1 --no-deps --offline | sed 's/.*"target_directory":"\([^"]*\)".*/\1/'
 }
 
+# optimised COMMAND...: runs a command of cargo that builds with the profile `long`.
+optimised() {
+    RUSTC_WORKSPACE_WRAPPER=$ROOT/scripts/lib/unoptimised-tests "$@"
+}
+
 # with_signals COMMAND...
 # Runs a command and returns its exit status. Passes signals on to all processes that the command started. If the
 # command fails after a signal, the status is 130.

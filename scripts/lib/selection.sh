@@ -7,7 +7,7 @@ crate_of() {
     case $1 in
     tests/e2e/* | deploy/* | README.md) folder=crates/cli ;;
     proto/*) folder=crates/wire ;;
-    tests/scenarios/*) folder=crates/core ;;
+    tests/scenarios/*) folder=crates/rules ;;
     tests/conformance/*) folder=tests/sim ;;
     tests/fuzz/*) folder=tests/fuzz ;;
     esac
@@ -79,7 +79,7 @@ packages_of() {
         [[ $file != deploy/example/* ]] || echo --package=primacy-fuzz
         # Most tests of these crates are in a crate above them.
         case $crate in
-        crates/base) echo --package=primacy-core ;;
+        crates/base | crates/core) printf '%s\n' --package=primacy-{core,rules} ;;
         crates/canary/protocol) echo --package=primacy-canary ;;
         crates/kafka/link) echo --package=primacy-kafka-mirror ;;
         crates/node/*) echo --package=primacy-node-api ;;

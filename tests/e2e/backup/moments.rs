@@ -197,19 +197,21 @@ async fn run(program: Option<PathBuf>, rounds: u64) {
     assert!(2 * timed >= trial.calm.len(), "only {timed} calm stretches have exact times");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn heavy_each_moment_has_the_writes_before_it_and_no_fault_leaves_a_gap() {
-    run(None, 1).await;
-}
+mod heavy_each_moment_has_the_writes_before_it_and_no_fault_leaves_a_gap {
+    use super::{Tool, run};
 
-#[tokio::test(flavor = "multi_thread")]
-async fn heavy_the_same_on_redis_8() {
-    let program = Tool::Redis8.require();
-    run(Some(program), 2).await;
-}
+    #[tokio::test(flavor = "multi_thread")]
+    async fn installed() {
+        run(None, 1).await;
+    }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn heavy_the_same_on_valkey() {
-    let program = Tool::Valkey.require();
-    run(Some(program), 2).await;
+    #[tokio::test(flavor = "multi_thread")]
+    async fn redis_8() {
+        run(Some(Tool::Redis8.require()), 2).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn valkey() {
+        run(Some(Tool::Valkey.require()), 2).await;
+    }
 }

@@ -7,10 +7,12 @@ use primacy_sim::{Family, RulesSimulator};
 
 const FEW_SEEDS: u64 = 3;
 
+/// `PRIMACY_TEST_SEEDS` asks for so many random seeds, and a twentieth of that of each other family.
 #[test]
 fn a_few_seeds_of_each_family_pass() {
+    let asked: u64 = std::env::var("PRIMACY_TEST_SEEDS").map_or(0, |seeds| seeds.parse().unwrap());
     for family in Family::value_variants() {
-        passes(*family, FEW_SEEDS);
+        passes(*family, FEW_SEEDS.max(if *family == Family::Random { asked } else { asked / 20 }));
     }
 }
 

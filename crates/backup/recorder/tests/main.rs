@@ -15,26 +15,24 @@ use std::time::Duration;
 
 const EXPIRING_FIELD: &str = "HSET h f 1; HEXPIRE h 9000 FIELDS 1 f";
 
-#[tokio::test]
-async fn long_redis_7_is_recorded_through_promotions_and_changes_of_node() {
-    promotions_and_changes_of_node(None, "HSET h f 1", "redis").await;
-}
+mod long_a_server_is_recorded_through_promotions_and_changes_of_node {
+    use super::{EXPIRING_FIELD, Tool, promotions_and_changes_of_node};
 
-#[tokio::test]
-async fn long_redis_8_is_recorded_through_promotions_and_changes_of_node() {
-    let program = Tool::Redis8.require();
-    promotions_and_changes_of_node(
-        Some(program),
-        &format!("{EXPIRING_FIELD}; VADD v VALUES 2 1 2 a"),
-        "redis",
-    )
-    .await;
-}
+    #[tokio::test]
+    async fn installed() {
+        promotions_and_changes_of_node(None, "HSET h f 1", "redis").await;
+    }
 
-#[tokio::test]
-async fn long_valkey_is_recorded_through_promotions_and_changes_of_node() {
-    let program = Tool::Valkey.require();
-    promotions_and_changes_of_node(Some(program), EXPIRING_FIELD, "valkey").await;
+    #[tokio::test]
+    async fn redis_8() {
+        let data = format!("{EXPIRING_FIELD}; VADD v VALUES 2 1 2 a");
+        promotions_and_changes_of_node(Some(Tool::Redis8.require()), &data, "redis").await;
+    }
+
+    #[tokio::test]
+    async fn valkey() {
+        promotions_and_changes_of_node(Some(Tool::Valkey.require()), EXPIRING_FIELD, "valkey").await;
+    }
 }
 
 async fn promotions_and_changes_of_node(program: Option<PathBuf>, data: &str, server: &str) {

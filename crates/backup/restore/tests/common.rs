@@ -43,9 +43,14 @@ pub struct Recorded {
     pub directory: Workdir,
 }
 
-/// Runs a test on each kind of server that is installed, all at once.
+/// Runs a test on each of these kinds of server, all at once. If `PRIMACY_TEST_SERVER` names one of them, only on that.
 pub async fn on_each(kinds: &[Kind], test: impl AsyncFn(Recorded)) {
-    let tests = kinds.iter().map(async |kind| test(Recorded::start(*kind).await).await);
+    let named = std::env::var("PRIMACY_TEST_SERVER").ok();
+    let chosen = kinds.iter().find(|kind| named.as_deref() == Some(kind.name_in_tests()));
+    let tests = chosen
+        .map_or(kinds, std::slice::from_ref)
+        .iter()
+        .map(async |kind| test(Recorded::start(*kind).await).await);
     futures::future::join_all(tests).await;
 }
 
@@ -66,6 +71,15 @@ pub fn library(name: &str, value: u32) -> String {
 
 impl Kind {
     pub const ALL: [Kind; 3] = [Kind::Redis7, Kind::Redis8, Kind::Valkey9];
+
+    /// The last part of the name of a test that runs on this server alone.
+    fn name_in_tests(self) -> &'static str {
+        match self {
+            Kind::Redis7 => "installed",
+            Kind::Redis8 => "redis_8",
+            Kind::Valkey9 => "valkey",
+        }
+    }
 
     fn program(self) -> Option<PathBuf> {
         match self {
