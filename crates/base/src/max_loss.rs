@@ -86,7 +86,7 @@ pub enum MaxLoss {
 pub struct MaxLossError(String);
 
 impl MaxLoss {
-    /// The default before version 0.4.0. Nodes of those versions take it for a budget in time.
+    /// The default before version 0.4.0. A stored group has it beside each budget in time.
     pub const FORMER_DEFAULT_BYTES: u64 = 1 << 20;
 
     /// Whether the estimate is within the budget. What is unknown in the unit of the budget is not.

@@ -73,7 +73,7 @@ unary! {
 
 unary! {
     DryRunsClient:
-    /// Says what a request would do, and changes nothing. The node and its leader need version 0.5.0.
+    /// Says what a request would do, and changes nothing.
     dry_run(DryRunRequest) -> ChangeResponse, Download, "dry run";
 }
 

@@ -28,8 +28,6 @@ pub enum ClientName {
 pub struct Certificate {
     /// The most specific common name. Without one, the first alternative name that is an email address, a URI or a host.
     pub name: Option<String>,
-    /// The first of several common names, if that is not `name`. Version 0.3.0 takes it for the identity.
-    pub former_name: Option<String>,
     /// The whole subject in the notation of LDAP. A common name that stands alone has no `CN=`.
     pub subject: String,
     /// The issuing authority in the notation of LDAP. A common name that stands alone has no `CN=`.
@@ -71,13 +69,11 @@ impl Certificate {
         let subject = Subject::read(certificate.subject());
         let common = subject.values("CN").next().map(str::to_owned);
         let name = common.or_else(|| others.iter().chain(&hosts).next().cloned());
-        let first = certificate.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
         let at = |time: x509_parser::time::ASN1Time| {
             WallTime(u64::try_from(time.timestamp()).unwrap_or(0) * 1_000_000)
         };
         let (extended, usage) = (certificate.extended_key_usage(), certificate.key_usage());
         Some(Certificate {
-            former_name: first.filter(|first| Some(*first) != name.as_deref()).map(str::to_owned),
             name,
             subject: subject.text(),
             issuer: Subject::read(certificate.issuer()).text(),

@@ -209,7 +209,7 @@ pub fn to_wire(
         ending: report.ending.clone().map(|e| v1::MirrorEnding {
             epoch: e.epoch.0,
             failure: e.failure,
-            aborted: e.aborted.map(|ids| v1::TransactionalIds { ids }),
+            aborted: Some(v1::TransactionalIds { ids: e.aborted }),
         }),
         exported: report.exported.as_ref().map(Into::into),
         left_out_records: report.left_out_records,
@@ -258,7 +258,7 @@ pub fn from_wire(
         ending: report.ending.map(|e| MirrorEnding {
             epoch: Epoch(e.epoch),
             failure: e.failure,
-            aborted: e.aborted.map(|aborted| aborted.ids),
+            aborted: e.aborted.unwrap_or_default().ids,
         }),
         exported: report.exported.map(Into::into),
         left_out_records: report.left_out_records,
@@ -357,7 +357,7 @@ mod tests {
             ending: Some(MirrorEnding {
                 epoch: Epoch(9),
                 failure: Some("why".into()),
-                aborted: Some(vec!["job".into()]),
+                aborted: vec!["job".into()],
             }),
             exported: Some(OrphanExport {
                 records: 4,

@@ -123,3 +123,13 @@ fn an_empty_message_is_refused() {
     let fresh = State::default();
     assert_eq!(decode_state(&encode_state(&fresh)).unwrap(), fresh);
 }
+
+/// A node of 0.6.0 reads up to format 4.
+#[test]
+fn only_what_has_a_cluster_version_has_the_newest_format() {
+    use primacy_core::{AdminCommand, Command, State, Version, WallTime};
+    let commands = [AdminCommand::Begin { at: WallTime(1) }, AdminCommand::RaiseVersion(Version::own())];
+    assert_eq!(commands.map(|command| v1::Command::from(&Command::from(command)).format), [4, 5]);
+    let states = [Version::default(), Version::own()].map(|version| State { version, ..State::default() });
+    assert_eq!(states.map(|state| v1::State::from(&state).format), [4, 5]);
+}

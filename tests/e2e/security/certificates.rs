@@ -93,7 +93,7 @@ async fn a_foreign_expired_misnamed_or_revoked_certificate_gets_nothing() {
     is_refused().await.unwrap();
 }
 
-/// The grant for `Users` is one that version 0.3.0 has advised.
+/// A grant for the outer name `Users` gives no person a role.
 async fn persons_of_a_directory_are_told_apart(d: &Deployment) {
     let (ours, admin) = (certificates(d), d.cluster.cli());
     let read = |name| std::fs::read_to_string(ours.path(name)).unwrap();
@@ -113,21 +113,16 @@ async fn persons_of_a_directory_are_told_apart(d: &Deployment) {
         Cli { login: ours.login(container), endpoints: vec![leader.clone()], ..d.cluster.cli() }
     };
     ok(&admin, "access grant Users viewer").await;
-    let refusal = refused(&below("Users"), "groups", "the grant for Users does not count").await;
+    let refusal = refused(&below("Users"), "groups", "Jo Smith lacks the role viewer").await;
     assert!(refusal.contains("primacy access grant 'Jo Smith' viewer"), "{refusal}");
     remedy::follow_hint(d, &refusal, "primacy access grant").await;
     ok(&below("Guests"), "groups").await;
-    let status = eventually("the warnings of `status`", async || {
+    eventually("the warning of `status`", async || {
         let status = ok(&admin, "status -o json").await;
-        ensure!(
-            status.contains("share the identity Jo Smith") && status.contains("access revoke Users"),
-            "{status}"
-        );
-        Ok(status)
+        ensure!(status.contains("share the identity Jo Smith"), "{status}");
+        Ok(())
     })
     .await;
-    remedy::follow_hint(d, &status, "primacy access revoke Users").await;
-    status_drops(&admin, "access revoke Users").await;
 }
 
 async fn status_drops(cli: &Cli, words: &str) {

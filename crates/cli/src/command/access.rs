@@ -177,7 +177,7 @@ async fn check_revokes_something(
 }
 
 /// The changes of a request. Every version with settings knows this field.
-pub(super) async fn planned(request: v1::ChangeSettingsRequest, ask: &Ask) -> Result<Vec<String>, Failure> {
+async fn planned(request: v1::ChangeSettingsRequest, ask: &Ask) -> Result<Vec<String>, Failure> {
     let answer =
         ask.client.admin().change_settings(v1::ChangeSettingsRequest { dry_run: true, ..request }).await;
     Ok(answer.map_err(|error| failure_of(&error))?.lines)

@@ -114,7 +114,6 @@ async fn plan(
         ))
         .remedy("set username = \"primacy\" and password_file under [redis.default], on every node"));
     }
-    super::apply::check_versions(specs, &ask.client).await?;
     let checked = adoption::apply(
         ask,
         specs.iter().map(Into::into).collect(),

@@ -1,13 +1,11 @@
-use super::rejoin::{is_before, status};
 use super::{Ask, Emergency, failure_of, invalid_file, requested_by};
 use crate::exit::{Exit, Failure};
 use crate::show::apply::{ApplyReport, problems_text};
 use clap::Args;
 use primacy_client::Client;
 use primacy_config::{FileSettings, GroupsFile};
-use primacy_core::{CanaryMode, GroupSpec, KafkaSpec, MaxLoss, MirrorSpec};
+use primacy_core::GroupSpec;
 use primacy_wire::v1;
-use std::cmp::Reverse;
 use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
@@ -108,7 +106,6 @@ pub(super) async fn apply_loaded(
     ApplyOptions { prune, dry_run }: ApplyOptions,
     client: &Client,
 ) -> Result<(v1::ApplyGroupsResponse, Vec<String>), Failure> {
-    check_versions(groups, client).await?;
     let groups = groups.iter().map(v1::GroupSpec::from).collect();
     let request =
         v1::ApplyGroupsRequest { groups, prune, dry_run, requested_by: requested_by(), expected: vec![] };
@@ -130,45 +127,6 @@ pub(super) async fn apply_loaded(
         }
     }
     Ok((admin.apply_groups(request).await.map_err(|error| failure_of(&error))?, lines))
-}
-
-/// An older node drops a newer key from a request, also if it only passes the request on to the leader.
-pub(super) async fn check_versions(groups: &[GroupSpec], client: &Client) -> Result<(), Failure> {
-    let keys =
-        groups.iter().flat_map(|group| new_keys(group).map(move |(key, minor)| (&group.name, key, minor)));
-    let Some((group, key, minor)) = keys.min_by_key(|(.., minor)| Reverse(*minor)) else { return Ok(()) };
-    let nodes = status(client).await?.nodes;
-    nodes.iter().find(|node| is_before(node, minor)).map_or(Ok(()), |node| {
-        let message = format!(
-            "{group} has {key}, and n{} runs a version before 0.{minor}.0; nothing was changed",
-            node.id
-        );
-        Err(Failure::usage(message).remedy("upgrade that node first"))
-    })
-}
-
-/// The keys of a group that the first versions lack, each with the minor version that knows it.
-fn new_keys(group: &GroupSpec) -> impl Iterator<Item = (&'static str, u32)> {
-    let (redis, kafka, mirror) = (group.redis(), group.kafka(), group.mirror());
-    let keys = [
-        ("failback", 4, group.policy.failback_ms.is_some()),
-        ("canary", 4, group.policy.canary != CanaryMode::Off),
-        ("a standby that Kafka gates wait for", 4, group.has_sync_standby()),
-        ("a duration in max_loss", 4, redis.is_some_and(|redis| matches!(redis.max_loss, MaxLoss::Ms(_)))),
-        ("delete_after", 4, mirror.is_some_and(|m| m.delete_after_ms != MirrorSpec::DELETE_AFTER_MS)),
-        ("users = \"copy\"", 5, group.copies_users()),
-        ("rewind = true", 6, group.rewinds()),
-        ("backup_store", 5, group.backup().is_some()),
-        ("[[redis.shard]]", 5, group.shard().is_some()),
-        ("exclude_topics", 6, mirror.is_some_and(|m| !m.exclude_topics.is_empty())),
-        (
-            "transaction_wait",
-            6,
-            kafka.is_some_and(|k| k.transaction_wait_ms != KafkaSpec::TRANSACTION_WAIT_MS),
-        ),
-        ("drain_timeout", 6, kafka.is_some_and(|k| k.drain_timeout_ms != KafkaSpec::DRAIN_TIMEOUT_MS)),
-    ];
-    keys.into_iter().filter_map(|(key, minor, is_set)| is_set.then_some((key, minor)))
 }
 
 pub(super) fn refuse_problems(file: &Path, report: &ApplyReport) -> Result<(), Failure> {

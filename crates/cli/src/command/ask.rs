@@ -121,13 +121,8 @@ impl Ask {
         if emergency.emergency.is_none() {
             return Ok(self.client.clone());
         }
-        self.client_for(&self.login.endpoints, emergency)
-    }
-
-    /// A client of the nodes at `endpoints`, for a request that may go without its approval.
-    pub(super) fn client_for(&self, endpoints: &[String], emergency: &Emergency) -> Result<Client, Failure> {
-        let builder =
-            emergency.emergency.iter().fold(self.login.builder(endpoints, self.timeout), Builder::emergency);
+        let builder = self.login.builder(&self.login.endpoints, self.timeout);
+        let builder = emergency.emergency.iter().fold(builder, Builder::emergency);
         builder.build().map_err(|error| failure_of(&error))
     }
 
@@ -177,9 +172,8 @@ pub(crate) fn failure_of(error: &ClientError) -> Failure {
         // The message already says what to do.
         ClientError::NotFound { .. } => Failure { may_name_no_group: true, ..Failure::usage(message) },
         ClientError::Other(status) if status.code() == Code::Unimplemented => {
-            Failure::failed("the node at that address does not offer this command").remedy(
-                "name the `listen` address of a node by --endpoints, not its `directory`; update older nodes",
-            )
+            Failure::failed("the node at that address does not offer this command")
+                .remedy("name the `listen` address of a node by --endpoints, not its `directory`")
         }
         ClientError::Compacted { .. } | ClientError::Other(_) => Failure::failed(message),
         ClientError::NoLeader { .. } | ClientError::Stale { .. } => Failure::new(Exit::NoLeader, message)

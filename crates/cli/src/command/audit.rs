@@ -94,15 +94,11 @@ pub(crate) async fn run(args: AuditArgs, ask: &Ask) -> Result<(), Failure> {
 }
 
 impl AuditArgs {
-    /// A leader of version 0.3.0 sends all entries.
+    /// The filters that the leader has not applied.
     fn wants(&self, AuditEntry { act, .. }: &AuditEntry) -> bool {
-        self.since.is_none_or(|since| act.at >= since)
-            && self.until.is_none_or(|until| act.at <= until)
-            && self.by.as_ref().is_none_or(|by| *by == act.by || Some(by) == act.approved_by.as_ref())
-            && self.group.as_ref().is_none_or(|group| act.groups.contains(group))
-            && self.action.as_ref().is_none_or(|action| {
-                *action == act.action || act.action.strip_prefix("cluster ") == Some(action)
-            })
+        self.action
+            .as_ref()
+            .is_none_or(|action| *action == act.action || act.action.strip_prefix("cluster ") == Some(action))
             && (!self.refused || act.outcome == ActOutcome::Refused)
     }
 }

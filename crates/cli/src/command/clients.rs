@@ -1,6 +1,5 @@
-use super::rejoin::{is_before, status};
 use super::{Ask, failure_of, now_us, shards};
-use crate::exit::{Exit, Failure};
+use crate::exit::Failure;
 use clap::Args;
 use primacy_show::clients::ClientsReport;
 use primacy_wire::v1;
@@ -35,10 +34,7 @@ pub(crate) async fn run(args: ClientsArgs, ask: &Ask) -> Result<(), Failure> {
 
 async fn run_one(args: ClientsArgs, ask: &Ask) -> Result<(), Failure> {
     let request = v1::ClientsRequest { group: args.group, address: args.address, closed: args.closed };
-    let answer = match ask.client.admin().clients(request).await {
-        Ok(answer) => answer,
-        Err(error) => return Err(with_old_node(failure_of(&error), ask).await),
-    };
+    let answer = ask.client.admin().clients(request).await.map_err(|error| failure_of(&error))?;
     let report = ClientsReport::from(answer);
     if ask.screen.json() {
         ask.screen.object(&report)?;
@@ -46,19 +42,4 @@ async fn run_one(args: ClientsArgs, ask: &Ask) -> Result<(), Failure> {
         ask.screen.write(&report.text(now_us(), ask.screen))?;
     }
     Ok(())
-}
-
-/// A node before version 0.5.0 refuses the request, and gives a reason that misleads.
-async fn with_old_node(failure: Failure, ask: &Ask) -> Failure {
-    if !matches!(failure.exit, Exit::Refused | Exit::Failed) {
-        return failure;
-    }
-    let nodes = status(&ask.client).await.map_or_default(|status| status.nodes);
-    match nodes.iter().find(|node| is_before(node, 5)) {
-        Some(old) => failure.remedy(format!(
-            "n{} runs a version before 0.5.0, which refuses this command; name only newer nodes with --endpoints",
-            old.id
-        )),
-        None => failure,
-    }
 }

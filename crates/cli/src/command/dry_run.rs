@@ -1,6 +1,6 @@
 //! `--dry-run`, for the commands that have no plan of their own to show.
 
-use super::{Ask, Emergency, failure_of, rejoin};
+use super::{Ask, Emergency, failure_of};
 use crate::exit::Failure;
 use crate::screen::Screen;
 use crate::show::access::DryRunReport;
@@ -38,41 +38,15 @@ pub(super) async fn show_request(request: Request, ask: &Ask) -> Result<(), Fail
     show(foresee(request, &Emergency { emergency: None }, ask).await?, ask.screen)
 }
 
-/// Asks what a request would do. No older node is asked: it would record the unknown method as an intrusion.
+/// Asks what a request would do.
 pub(super) async fn foresee(
     request: Request,
     emergency: &Emergency,
     ask: &Ask,
 ) -> Result<Vec<String>, Failure> {
-    let status = rejoin::status(&ask.client).await?;
-    let is_new = |node: &v1::NodeStatus| node.version.is_some() && !rejoin::is_before(node, 5);
-    let has_old = status.nodes.iter().any(|node| node.version.is_some() && !is_new(node));
-    let leader = status.leader.and_then(|leader| status.nodes.iter().find(|node| node.id == leader.id));
-    let client = match (leader, &request) {
-        _ if !has_old => ask.client_in(emergency)?,
-        (Some(leader), _) if is_new(leader) => {
-            ask.client_for(std::slice::from_ref(&leader.address), emergency)?
-        }
-        (_, Request::Settings(request)) => return settings_at_old_leader(request.clone(), ask).await,
-        (Some(_) | None, _) => {
-            let remedy = match status.nodes.iter().find(|node| is_new(node) && node.voter && node.reachable) {
-                Some(node) => format!("let a newer node lead: primacy cluster transfer --to {}", node.id),
-                None => "upgrade the nodes".to_owned(),
-            };
-            let message = "this dry run needs a leader of version 0.5.0; nothing was checked or changed";
-            return Err(Failure::refused("old_node", message).remedy(remedy));
-        }
-    };
+    let client = ask.client_in(emergency)?;
     let answer = client.admin().dry_run(v1::DryRunRequest { request: Some(request) }).await;
     Ok(answer.map_err(|error| failure_of(&error))?.lines)
-}
-
-async fn settings_at_old_leader(
-    request: v1::ChangeSettingsRequest,
-    ask: &Ask,
-) -> Result<Vec<String>, Failure> {
-    let lines = super::access::planned(request, ask).await?;
-    Ok(lines.iter().map(|line| format!("would do, after an approval if it needs one: {line}")).collect())
 }
 
 /// Checks that a file could be created in `dir`.

@@ -6,10 +6,8 @@ use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::LocalBoxStream;
 use primacy_client::ClientError;
-use primacy_core::state::findings::Rule;
 use primacy_show::vocabulary::Writes;
 use primacy_wire::v1;
-use primacy_wire::v1::transition_progress::News;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
@@ -97,9 +95,6 @@ async fn start(args: FailoverArgs, seen_epoch: Option<u64>, ask: &Ask) -> Result
         requested_by: requested_by(),
         seen_epoch,
     };
-    if request.host_is_off {
-        check_version(ask, &request).await?;
-    }
     let news = ask
         .client_in(&args.emergency)?
         .admin()
@@ -107,25 +102,4 @@ async fn start(args: FailoverArgs, seen_epoch: Option<u64>, ask: &Ask) -> Result
         .await
         .map_err(|error| failure_of(&error))?;
     Ok(news.boxed_local())
-}
-
-/// A node before version 0.5.0 drops the flag, and would not look at the host. A dry run shows that.
-async fn check_version(ask: &Ask, request: &v1::FailoverRequest) -> Result<(), Failure> {
-    let trial = v1::FailoverRequest { dry_run: true, ..request.clone() };
-    let news = ask.client.admin().failover(trial).await.map_err(|error| failure_of(&error))?;
-    let first = tokio::time::timeout(ask.timeout, std::pin::pin!(news).next()).await.ok().flatten();
-    match first.transpose().map_err(|error| failure_of(&error))?.and_then(|progress| progress.news) {
-        Some(News::Checks(found))
-            if found.checks.iter().any(|check| check.name == Rule::HostIsOff.word()) =>
-        {
-            Ok(())
-        }
-        Some(_) => Err(Failure::refused(
-            Rule::OldNode.word(),
-            "--host-is-off needs version 0.5.0 on the nodes that run",
-        )
-        .remedy("upgrade them; primacy cluster status shows their versions")),
-        None => Err(Failure::failed("the leader has not sent its checks, and nothing was changed")
-            .remedy("try again")),
-    }
 }

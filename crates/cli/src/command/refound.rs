@@ -122,7 +122,7 @@ async fn beside_node(args: &RefoundArgs, config: &NodeConfig, screen: Screen) ->
             return conclude(args, config, survivor, survey, NodeState::Running, screen).await;
         }
     }
-    Err(Failure::failed("the node on this host does not stop: it is frozen, or older than version 0.5.0")
+    Err(Failure::failed("the node on this host does not stop: it may be frozen")
         .remedy("stop it, run this again, and start it"))
 }
 

@@ -160,10 +160,6 @@ async fn take_place(config: &NodeConfig) -> Result<(), Failure> {
     if predecessors.is_empty() && nodes.iter().any(|node| node.id == me.0 && node.voter) {
         return Ok(());
     }
-    let older = nodes.iter().find(|node| is_before(node, 4) && !predecessors.contains(&node.id));
-    if let Some(node) = older.filter(|_| config.tls.is_some()) {
-        return Err(Failure::failed(format!("n{} would refuse its certificate; upgrade that node", node.id)));
-    }
     let (site, address) = (config.node.site.to_string(), config.node.advertise.clone());
     admin.add_node(v1::AddNodeRequest { id: me.0, site, address }).await.map_err(|e| failure_of(&e))?;
     for id in predecessors {
@@ -172,11 +168,6 @@ async fn take_place(config: &NodeConfig) -> Result<(), Failure> {
     admin.promote_node(v1::PromoteNodeRequest { id: me.0 }).await.map_err(|e| failure_of(&e))?;
     tracing::info!(node = me.0, "this node has rejoined");
     Ok(())
-}
-
-/// Whether a node has reported a version before `0.minor.0`.
-pub(super) fn is_before(node: &v1::NodeStatus, minor: u32) -> bool {
-    (1..minor).any(|older| node.version().starts_with(&format!("0.{older}.")))
 }
 
 pub(super) async fn status(client: &Client) -> Result<v1::ClusterStatusResponse, Failure> {

@@ -46,9 +46,8 @@ pub(crate) async fn run(args: &ReloadArgs, within: Duration, screen: Screen) -> 
     let data_dir = &config.node.data_dir;
     let mut node = connect(data_dir, args.dry_run.execution()).await.map_err(|error| {
         let message = format!("no node with the data directory {} answers here: {error}", data_dir.display());
-        Failure::new(Exit::NoLeader, message).remedy(
-            "start the node; restart it if node.data_dir has changed, or if it runs a version before 0.5.0",
-        )
+        Failure::new(Exit::NoLeader, message)
+            .remedy("start the node; restart it if node.data_dir has changed")
     })?;
     let mut bytes = Vec::new();
     let read = timeout(within, node.read_to_end(&mut bytes)).await;

@@ -178,7 +178,7 @@ impl Resharding<'_> {
         // Repairs make keys readable, so nothing holds them up.
         for step in plan.moves.iter().filter(|_| plan.repairs.is_empty()) {
             if let Some((_, receiver)) = perform::ends(&survey, step) {
-                self.check_receiver(&survey, receiver).await?;
+                self.check_receiver(receiver).await?;
             }
         }
         Ok((survey, plan))

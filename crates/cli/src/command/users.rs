@@ -1,9 +1,7 @@
-use super::rejoin::{is_before, status};
 use super::{Ask, failure_of, requested_by, shards};
-use crate::exit::{Exit, Failure};
+use crate::exit::Failure;
 use crate::show::users::UserChangesReport;
 use clap::Args;
-use primacy_client::Client;
 use primacy_wire::v1;
 
 /// Gives all Redis servers of a group the applications' users of one member
@@ -53,31 +51,11 @@ async fn run_one(args: UsersArgs, ask: &Ask) -> Result<(), Failure> {
         dry_run,
         requested_by: requested_by(),
     };
-    let v1::CopyUsersResponse { changes, problems, kept } = match ask.client.admin().copy_users(request).await
-    {
-        Ok(answer) => answer,
-        Err(error) => return Err(with_old_node(failure_of(&error), &ask.client).await),
-    };
+    let v1::CopyUsersResponse { changes, problems, kept } =
+        ask.client.admin().copy_users(request).await.map_err(|error| failure_of(&error))?;
     let note = |user: &String| {
         format!("{from} lacks the user {}; --prune deletes it from the others", user.escape_debug())
     };
     UserChangesReport { group, dry_run, changes, notes: kept.iter().map(note).collect(), problems }
         .show(ask.screen)
-}
-
-/// A node before version 0.5.0 refuses the request, and gives a reason that misleads.
-async fn with_old_node(failure: Failure, client: &Client) -> Failure {
-    if matches!(failure.exit, Exit::Refused | Exit::Failed)
-        && let Ok(Some(node)) = old_node(client).await
-    {
-        return failure.remedy(format!(
-            "n{node} runs a version before 0.5.0, which lacks this command; upgrade it first"
-        ));
-    }
-    failure
-}
-
-async fn old_node(client: &Client) -> Result<Option<u64>, Failure> {
-    let nodes = status(client).await?.nodes;
-    Ok(nodes.iter().find(|node| is_before(node, 5)).map(|node| node.id))
 }

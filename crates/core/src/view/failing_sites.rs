@@ -8,7 +8,7 @@
 //! alone must not move a healthy primary. The leader counts that, and the journal keeps the count for the next leader.
 //! The failures of a single member are the failovers for its silence, which the history of its group has.
 
-use crate::view::{CURRENT_WITHIN, ConnectFailure, LinkEnd, NodeVersion, Observation, Reach, View};
+use crate::view::{CURRENT_WITHIN, ConnectFailure, LinkEnd, Observation, Reach, View};
 use crate::{
     Cause, CollectOrdered, Group, MemberName, MemberSpec, Moment, Progress, SiteFailures, SiteName,
     Transition, WallTime,
@@ -121,11 +121,8 @@ pub fn overrides_answer(group: &Group, t: &Transition) -> bool {
     rolled_back.count() >= ROLLBACKS_MAX && Instability::from_member(group, &t.to, t.started_at).is_none()
 }
 
-/// Keeps the failures of sites for the next leader. A node of version 0.4.0 would not store them.
+/// Keeps the failures of sites for the next leader.
 pub fn record(view: &View, progress: &mut Progress) {
-    if view.versions.values().any(|version| *version == NodeVersion::Before0_5) {
-        return;
-    }
     let recent =
         view.site_watch.failures.iter().filter(|(_, row)| view.wall().since(row.failed_at) < ROW_ENDS_AFTER);
     progress.site_failures = recent.map(|(site, row)| (site.clone(), *row)).collect_ordered();

@@ -34,9 +34,8 @@ pub struct MirrorEnding {
     pub epoch: Epoch,
     /// Why the standby may lack something. None if it has every record and the offsets of every group.
     pub failure: Option<String>,
-    /// The ids of the transactions that it has aborted, at most [`MirrorEnding::ABORTED_MAX`]. None from a node before
-    /// version 0.6.0.
-    pub aborted: Option<Vec<String>>,
+    /// The ids of the transactions that it has aborted, at most [`MirrorEnding::ABORTED_MAX`].
+    pub aborted: Vec<String>,
 }
 
 impl MirrorEnding {
@@ -55,7 +54,7 @@ pub struct SyncReport {
     pub has_lost: bool,
     /// What keeps producers waiting.
     pub obstacle: Option<String>,
-    /// When the mirror last reached both clusters. Nodes before version 0.5.0 report neither this nor what follows.
+    /// When the mirror last reached both clusters.
     pub working_at: Option<Moment>,
     /// The held topics with partitions that cannot be copied, each with these partitions and the reason.
     pub troubles: BTreeMap<String, String>,

@@ -61,7 +61,6 @@ use crate::{
     AccessFailure, ActionKey, CollectOrdered, Group, GroupName, Lineage, MemberName, Moment, NodeId,
     SiteName, State, Term, WallTime,
 };
-use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -249,7 +248,7 @@ pub struct View {
     /// The pairs of running nodes of which the first does not reach the second.
     pub cut_lines: BTreeSet<(NodeId, NodeId)>,
     /// The versions of the other nodes, as far as they have reported them.
-    pub versions: BTreeMap<NodeId, NodeVersion>,
+    pub versions: BTreeMap<NodeId, crate::Version>,
     /// The nodes that vote and observe, and get no data of any group.
     pub arbiters: BTreeSet<NodeId>,
     /// The nodes that are about to stop.
@@ -331,29 +330,6 @@ pub struct View {
     pub primary_since: BTreeMap<GroupName, Moment>,
     /// Since when this leader knows the present phase of a group's transition.
     pub phase_since: BTreeMap<GroupName, Moment>,
-}
-
-/// The version of a node, as far as the rules depend on it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeVersion {
-    /// A version before 0.5.0. Its Kafka gates treat all held partitions alike, and it would not store released topics.
-    Before0_5,
-    /// Version 0.5. It does not know that the outage of a Redis failover can outlast that failover.
-    Is0_5,
-    /// Version 0.6.0 or later.
-    Since0_6,
-}
-
-impl NodeVersion {
-    /// From the version that a node reports. The first version reports none.
-    pub fn of(version: &str) -> NodeVersion {
-        let mut numbers = version.split('.').map(|number| number.parse::<u32>().unwrap_or(0));
-        match (numbers.next(), numbers.next()).cmp(&(Some(0), Some(5))) {
-            Ordering::Less => NodeVersion::Before0_5,
-            Ordering::Equal => NodeVersion::Is0_5,
-            Ordering::Greater => NodeVersion::Since0_6,
-        }
-    }
 }
 
 /// What the leader knows at one moment.

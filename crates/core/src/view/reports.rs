@@ -56,7 +56,7 @@ pub struct RemoteCopyReport {
     pub end_bytes: u64,
     /// Whether the copy is closed and receives nothing more.
     pub sealed: bool,
-    /// The transition for which it is sealed; zero if none, and from a version before 0.5.0.
+    /// The transition for which it is sealed; zero if none.
     pub sealed_for: Epoch,
     /// Whether the copy acknowledges what it receives: the witness feeds it, and it joins the data of a candidate.
     pub covers: bool,
@@ -105,7 +105,7 @@ pub struct GateReport {
 /// The requests that the gates of a node have sent to a Redis primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GateRequests {
-    /// No gate of the node reads commands, or the node runs a version before 0.5.0.
+    /// No gate of the node reads commands.
     Untracked,
     /// A gate sends requests, or waits for its last replies.
     UnderWay,

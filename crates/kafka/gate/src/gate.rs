@@ -62,8 +62,6 @@ pub struct Route {
     pub tls: GateTls,
     /// The end of the lease by [`primacy_runtime::now`]. From that moment on nothing passes.
     pub until: Moment,
-    /// Whether new transactional producers get an id with the epoch. Every gate of the group must know such ids.
-    pub tags_producers: bool,
     /// Set if answers wait for a standby.
     pub hold: Option<Arc<crate::GateHold>>,
     /// Set while a switchover waits for transactions: for how long the gate holds the beginning of a long one.

@@ -52,7 +52,6 @@ pub(crate) fn route() -> Route {
         epoch: Epoch(7),
         cluster: ClusterAccess::default(),
         until: Moment(u64::MAX),
-        tags_producers: true,
         hold: None,
         transaction_hold: None,
         switched_from: None,

@@ -14,7 +14,7 @@ use primacy_kafka::link::TopicSelection;
 use primacy_kafka::{Cluster, ClusterAccess, LinkError};
 use primacy_relay::Counters;
 use primacy_runtime::{now, sleep_until, spawn, timeout};
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 use tokio::sync::{OnceCell, watch};
@@ -56,7 +56,6 @@ pub(crate) struct Session {
     pub(crate) room: Arc<FillerBudget>,
     /// Set if the gate has led to another cluster before.
     pub(crate) commits: Option<Arc<Commits>>,
-    tags_producers: AtomicBool,
     hold: Mutex<Option<Arc<GateHold>>>,
     pub(crate) transactions: Arc<SeenTransactions>,
     pub(crate) sequences: Arc<Sequences>,
@@ -118,7 +117,6 @@ impl Session {
             gate,
             room,
             commits,
-            tags_producers: AtomicBool::new(route.tags_producers),
             hold: Mutex::new(route.hold),
             transactions: Arc::default(),
             refusal_logged_at: Mutex::default(),
@@ -163,10 +161,6 @@ impl Session {
         }
     }
 
-    pub(crate) fn tags_producers(&self) -> bool {
-        self.tags_producers.load(Ordering::Relaxed)
-    }
-
     pub(crate) fn access(&self) -> Arc<ClusterAccess> {
         self.access.lock().0.clone()
     }
@@ -196,7 +190,6 @@ impl Session {
     pub(crate) fn renew(&self, route: &Route) {
         *self.access.lock() = (Arc::new(route.cluster.clone()), route.tls.clone());
         self.hold.lock().clone_from(&route.hold);
-        self.tags_producers.store(route.tags_producers, Ordering::Relaxed);
         self.until_us.store(route.until.0, Ordering::SeqCst);
         self.turn_to(Stage::Serving);
     }

@@ -156,7 +156,7 @@ pub(crate) fn answer(message: Message, request: &Request, session: &Session) -> 
     }
     message.change(|body: &mut InitProducerIdResponse| match body.error_code {
         0 if !request.is_transactional => body.producer_id = ProducerId(ids::new_producer_id()),
-        0 if request.is_tagged || session.tags_producers() => tag(&mut body.producer_id),
+        0 => tag(&mut body.producer_id),
         _ => {}
     })
 }

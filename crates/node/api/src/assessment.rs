@@ -1,7 +1,6 @@
-//! Gathers what the assessment of `core` needs from this node.
+//! Gathers what the assessment needs from this node.
 
 use crate::Api;
-use crate::versions::WITHOUT_AUDIT;
 use primacy_config::{RENEW_BEFORE, TlsMode};
 use primacy_core::view::AddressProof;
 use primacy_core::view::LogFault;
@@ -65,7 +64,7 @@ impl Api {
 
     /// Only the leader gets reports. Any other node goes by the answers to its own questions.
     fn node_facts(&self, leading: Option<&Leading>) -> BTreeMap<NodeId, NodeFacts> {
-        let (mut told, versions) = (self.neighbours.facts(), self.cluster_view.versions());
+        let mut told = self.neighbours.facts();
         let (answered_at, at) = (self.neighbours.answered_at(), now());
         let (heard, silence_max) = match leading {
             Some(Leading { heard, .. }) => {
@@ -99,9 +98,7 @@ impl Api {
                 silence: silence.map(|silence| unacknowledged.unwrap_or(silence).max(silence)),
                 config_file: told.config_file,
                 is_open,
-                lacks_audit: versions
-                    .get(&id)
-                    .is_some_and(|v| !v.is_empty() && WITHOUT_AUDIT.contains(&v.as_str())),
+                too_old: self.consensus.too_old(id),
                 certificate_ends_at: told
                     .certificate_ends_us
                     .map(WallTime)

@@ -7,11 +7,10 @@ use super::Api;
 use metrics::gauge;
 use parking_lot::Mutex;
 use primacy_config::TlsSection;
-use primacy_core::state::findings::shell_word;
-use primacy_core::{CollectOrdered, Identity, State, WallTime};
+use primacy_core::{Identity, State, WallTime};
 use primacy_runtime::{sleep_until, slot_within, wall};
 use primacy_tls::Certificate;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,13 +22,7 @@ const WARNINGS_MAX: usize = 3;
 
 /// The certificates of recent clients, by identity and holder.
 #[derive(Default)]
-pub(super) struct Clients(Mutex<BTreeMap<(String, String), Sighting>>);
-
-struct Sighting {
-    at: WallTime,
-    /// The identity that version 0.3.0 gave it, if that is another.
-    former: Option<String>,
-}
+pub(super) struct Clients(Mutex<BTreeMap<(String, String), WallTime>>);
 
 impl Clients {
     /// The identity that a certificate proves.
@@ -38,26 +31,15 @@ impl Clients {
         if let Identity::Client(name) = &identity {
             let (mut seen, key) = (self.0.lock(), (name.clone(), certificate.holder()));
             if seen.len() < KEPT_MAX || seen.contains_key(&key) {
-                seen.insert(key, Sighting { at: wall(), former: certificate.former_name.clone() });
+                seen.insert(key, wall());
             }
         }
         Some(identity)
     }
 
-    /// Says why the grant that a client had under version 0.3.0 no longer holds.
-    pub(super) fn former_grant(&self, state: &State, name: &str) -> Option<String> {
-        let seen = self.0.lock();
-        let mut own = seen.range((name.to_owned(), String::new())..).take_while(|((of, _), _)| of == name);
-        let former =
-            own.find_map(|(_, seen)| seen.former.as_ref().filter(|former| has_grant(state, former)))?;
-        Some(format!(
-            "the grant for {former} does not count, because that is not the most specific name of the certificate"
-        ))
-    }
-
     fn warning(&self, state: &State, at: WallTime) -> Option<String> {
         let mut seen = self.0.lock();
-        seen.retain(|_, seen| at.since(seen.at) < KEPT_FOR);
+        seen.retain(|_, seen| at.since(*seen) < KEPT_FOR);
         let pairs = seen.keys().zip(seen.keys().skip(1));
         let shared = pairs.filter(|((name, _), (next, _))| name == next && has_grant(state, name));
         let shared = shared.map(|((name, one), (_, other))| {
@@ -65,15 +47,7 @@ impl Clients {
                 "{one} and {other} share the identity {name} and its roles; if they are two persons, set tls.client_name"
             )
         });
-        let former: BTreeSet<&String> =
-            seen.values().filter_map(|seen| seen.former.as_ref()).collect_ordered();
-        let former = former.into_iter().filter(|former| has_grant(state, former)).map(|former| {
-            let word = shell_word(former);
-            format!(
-                "{former} has a role, and is only the outer name in certificates; grant a role to each person, then run: primacy access revoke {word}"
-            )
-        });
-        shared.chain(former).take(WARNINGS_MAX).reduce(|all, next| format!("{all}. {next}"))
+        shared.take(WARNINGS_MAX).reduce(|all, next| format!("{all}. {next}"))
     }
 }
 

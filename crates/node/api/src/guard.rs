@@ -171,14 +171,9 @@ impl Guard {
         };
         let lack = format!("{name} lacks the role {role}{place}");
         self.trail.note_refusal(caller, action, groups, &lack);
-        let former = self.consensus.read(|state| self.clients.former_grant(state, &name));
-        let former = former.map_or_default(|former| format!("; {former}"));
         Err(Refusal::rule(
             MISSING_ROLE,
-            format!(
-                "{lack}{former}; an admin grants it: primacy access grant {} {role}{flag}",
-                shell_word(&name)
-            ),
+            format!("{lack}; an admin grants it: primacy access grant {} {role}{flag}", shell_word(&name)),
         ))
     }
 

@@ -19,6 +19,7 @@ mod assessment_metrics;
 mod backups;
 mod caller;
 mod clients;
+mod cluster_version;
 mod directory;
 mod grpc;
 mod guard;
@@ -37,7 +38,6 @@ mod sentinel;
 mod series;
 mod site;
 mod trail;
-mod versions;
 mod watch;
 mod web;
 
@@ -62,7 +62,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use trail::Trail;
-use versions::Versions;
 
 /// The most watch streams of a node.
 const WATCHERS_MAX: usize = 1_024;
@@ -79,7 +78,6 @@ pub(crate) struct Api {
     services: Opaque<Arc<SiteServices>>,
     recovery: Opaque<Arc<Recovery>>,
     router: Arc<Router>,
-    versions: Arc<Versions>,
     trail: Arc<Trail>,
     guard: Arc<Guard>,
     turns: admin::Turns,
@@ -99,13 +97,7 @@ impl Api {
             consensus: consensus.clone().into(),
             peers: services.peers.clone().into(),
         });
-        let versions = Arc::new(Versions {
-            me,
-            consensus: consensus.clone().into(),
-            cluster_view: cluster_view.clone().into(),
-            neighbours: neighbours.clone().into(),
-        });
-        let trail = Arc::new(Trail::new(consensus.clone(), router.clone(), versions.clone()));
+        let trail = Arc::new(Trail::new(consensus.clone(), router.clone()));
         let guard = Arc::new(Guard {
             config: config.clone().into(),
             consensus: consensus.clone().into(),
@@ -122,7 +114,6 @@ impl Api {
             services: services.into(),
             recovery: engine.recovery.clone().into(),
             router,
-            versions,
             trail,
             guard,
             turns: admin::Turns::default(),

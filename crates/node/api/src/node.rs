@@ -163,6 +163,7 @@ impl Node {
 fn start_api(engine: &mut Engine) -> Arc<Api> {
     let api = Arc::new(Api::new(engine));
     engine.tasks.add("clients", spawn(clients::follow(api.clone())));
+    engine.tasks.add("cluster version", spawn(crate::cluster_version::raise(api.clone())));
     engine.tasks.add("leaderless", spawn(crate::leaderless::keep_record(api.clone())));
     engine.tasks.add_when_reached("restores", &api.consensus, crate::admin::keep_restores(api.clone()));
     engine.tasks.add("audit", spawn(api.clone().keep_trail()));

@@ -151,7 +151,7 @@ impl Cursor {
     }
 }
 
-/// Without an archive a cursor is the key of a record, as in version 0.3.0. The leader may change between two pages.
+/// Without an archive a cursor is the key of a record. The leader may change between two pages.
 impl From<Cursor> for u64 {
     fn from(cursor: Cursor) -> u64 {
         match cursor {

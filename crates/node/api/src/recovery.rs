@@ -95,7 +95,7 @@ impl Api {
         request: v1::RecordsRequest,
     ) -> Result<v1::RecordsResponse, Refusal> {
         self.consensus.linearizable(UNARY_WITHIN).await.map_err(refuse::read)?;
-        self.versions.require_audit(UNARY_WITHIN).await?;
+        self.trail.begin(UNARY_WITHIN).await?;
         let (mut page, progress) = self.records_page(&request).await?;
         if page.next_key.is_none() {
             // The recorder has not noted the newest gap yet.
@@ -160,7 +160,7 @@ impl Api {
         }
         self.wait_for_first_reports().await;
         self.consensus.linearizable(requester.within).await.map_err(refuse::read)?;
-        self.versions.require_audit(requester.within).await?;
+        self.trail.begin(requester.within).await?;
         request.requested_by.clone_from(&requester.by);
         request.ungraceful &= kind == RunKind::Evacuation;
         request.reason = request.reason.map(|reason| reason.chars().take(500).collect());

@@ -155,6 +155,9 @@ impl SiteService {
 
     fn member_of_cluster(&self, node: u64) -> Result<NodeId, Status> {
         let from = NodeId(node);
+        if let Some(old) = self.0.consensus.too_old(from) {
+            return Err(Refusal::rule("old_node", old.to_string()).into());
+        }
         if self.0.consensus.membership().nodes.contains_key(&from) {
             return Ok(from);
         }

@@ -10,7 +10,6 @@ pub(crate) use work::Work;
 use super::caller::Caller;
 use super::refuse;
 use super::router::{Route, Router, UNARY_WITHIN};
-use super::versions::Versions;
 use crate::opaque::Opaque;
 use metrics::counter;
 use parking_lot::Mutex;
@@ -40,7 +39,6 @@ pub(crate) const FORESEEN: &str = "foreseen";
 pub(super) struct Trail {
     consensus: Opaque<Consensus>,
     router: Arc<Router>,
-    versions: Arc<Versions>,
     /// The refusals and the reads that wait for their entries.
     queued: Mutex<VecDeque<Act>>,
     /// What requests at this node have started, each with the entry for its failure.
@@ -142,17 +140,20 @@ fn clip(text: &str) -> String {
 }
 
 impl Trail {
-    pub(super) fn new(consensus: Consensus, router: Arc<Router>, versions: Arc<Versions>) -> Trail {
-        Trail {
-            consensus: consensus.into(),
-            router,
-            versions,
-            queued: Mutex::default(),
-            under_way: Mutex::default(),
-        }
+    pub(super) fn new(consensus: Consensus, router: Arc<Router>) -> Trail {
+        Trail { consensus: consensus.into(), router, queued: Mutex::default(), under_way: Mutex::default() }
     }
 
-    /// Commits a command together with its entry. While a node is too old for the trail, commits the command alone.
+    /// Begins the trail and the journal of a new cluster. Their first command must come before all others.
+    pub(crate) async fn begin(&self, within: Duration) -> Result<(), Refusal> {
+        if self.consensus.read(|state| state.admin.since.is_none()) {
+            let command = AdminCommand::Begin { at: wall() }.into();
+            self.consensus.propose(command, within).await.map_err(refuse::propose)?;
+        }
+        Ok(())
+    }
+
+    /// Commits a command together with its entry.
     pub(crate) async fn commit(
         &self,
         requester: &Requester,
@@ -160,9 +161,7 @@ impl Trail {
         command: Command,
     ) -> Result<CommitResult, Refusal> {
         self.end_dry_run(requester, operation, std::slice::from_ref(&command))?;
-        if self.versions.begin_audit(requester.within).await.is_err() {
-            return self.consensus.propose(command, requester.within).await.map_err(refuse::propose);
-        }
+        self.begin(requester.within).await?;
         let committed = self.audit(requester, operation, ActOutcome::Done, Some(command)).await?;
         for event in &committed.events {
             if let primacy_core::Event::TransitionStarted { group, epoch, .. } = event {
@@ -303,7 +302,7 @@ impl Trail {
     /// Commits a queued entry, or passes it to the leader. Returns false if it should be tried again.
     async fn record_queued(&self, act: &Act) -> bool {
         match self.router.route(&MetadataMap::new()) {
-            Ok(Route::Here) if self.versions.begin_audit(UNARY_WITHIN).await.is_err() => true,
+            Ok(Route::Here) if self.begin(UNARY_WITHIN).await.is_err() => false,
             Ok(Route::Here) => {
                 let command = AdminCommand::Audit { act: act.clone(), ends: None, effect: None }.into();
                 self.consensus.propose(command, UNARY_WITHIN).await.is_ok()
@@ -315,21 +314,19 @@ impl Trail {
                 } else {
                     timeout(UNARY_WITHIN, leader.record_refusal(message)).await
                 };
-                answer.is_ok_and(|answer| {
-                    answer.err().is_none_or(|status| status.code() == tonic::Code::Unimplemented)
-                })
+                answer.is_ok_and(|answer| answer.is_ok())
             }
             Err(_) => false,
         }
     }
 
-    /// Begins the trail when every node knows it, and empties the queue of refusals.
+    /// Begins the trail, and empties the queue of refusals.
     pub(super) async fn keep(&self) {
         loop {
             sleep_until(slot_within(REFUSAL_EVERY)).await;
             if self.consensus.has_authority() {
-                // `status` names a node that is too old.
-                let _ = self.versions.begin_audit(UNARY_WITHIN).await;
+                // The next round tries again.
+                let _ = self.begin(UNARY_WITHIN).await;
             }
             self.queue_failed_work();
             let next = self.queued.lock().front().cloned();

@@ -22,6 +22,15 @@ async fn long_a_group_lives_through_failover_switchover_and_failback() {
     d.wait_settled().await;
     let mut watch = watch_from(&d, first.revision).await;
 
+    // All nodes run this version, so the cluster takes it.
+    primacy_testbed::wait_for("the cluster version", DEADLINE, async || {
+        let version = d.status(0).await.cluster.unwrap().cluster_version;
+        anyhow::ensure!(version == primacy_core::Version::own().to_string(), "it is {version}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+
     // A killed primary is replaced.
     d.group.member("east-a").unwrap().kill().unwrap();
     let killed = Instant::now();

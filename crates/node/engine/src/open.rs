@@ -64,14 +64,9 @@ impl Engine {
             let reloader = Reloader { services: site.clone(), neighbours: neighbours.clone(), latest };
             engine.tasks.add("tail", spawn(serve_tails(site.tails.clone(), tails)));
             engine.tasks.add("certificates", spawn(certificates::follow(&config, neighbours.clone())));
-            engine.tasks.add(
-                "neighbours",
-                spawn(neighbours.clone().run(
-                    consensus.clone(),
-                    site.peers.clone(),
-                    site.cluster_view.clone(),
-                )),
-            );
+            engine
+                .tasks
+                .add("neighbours", spawn(neighbours.clone().run(consensus.clone(), site.peers.clone())));
             engine.tasks.add_when_reached(
                 "stray writers",
                 &consensus,

@@ -169,6 +169,10 @@ impl Consensus {
         store_id == self.store_id() || self.0.core.replica().knows_store(store_id)
     }
 
+    pub(crate) fn identity(&self) -> &crate::context::Identity {
+        &self.0.core.identity
+    }
+
     /// Why this node stopped taking part; none while it takes part. The process should end when this is set.
     pub fn halted(&self) -> watch::Receiver<Option<HaltReason>> {
         self.0.core.halted()

@@ -7,6 +7,7 @@ use crate::echo::{FollowerAnswer, FollowerClock};
 use crate::leader_calls::LeaderCalls;
 use crate::log_faults::{LogFaults, Matched};
 use crate::machine::{Machine, Replica};
+use crate::old_peers::OldPeers;
 use crate::transport::IdleConnection;
 use crate::{Config, HaltReason, LeaderHint, Link, Peer, Transport};
 use openraft::Raft;
@@ -44,6 +45,7 @@ pub(crate) struct Identity {
     heard: Mutex<BTreeMap<NodeId, FollowerAnswer>>,
     pub(crate) confirmed: Confirmations,
     pub(crate) log_faults: LogFaults,
+    pub(crate) old_peers: OldPeers,
     /// The highest commit index that this node has sent to a follower, plus one.
     pub(crate) told_next: AtomicU64,
     /// The metrics of openraft, once openraft runs.
@@ -62,6 +64,7 @@ impl Identity {
             store_id,
             process: primacy_runtime::random_u64().max(1),
             log_faults: LogFaults::default(),
+            old_peers: OldPeers::default(),
             replica,
             transport,
             links: Mutex::default(),

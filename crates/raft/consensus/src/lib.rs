@@ -31,6 +31,7 @@ mod log_faults;
 mod machine;
 mod membership;
 mod network;
+mod old_peers;
 mod promise;
 mod propose;
 mod reads;

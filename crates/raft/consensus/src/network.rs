@@ -69,6 +69,7 @@ pub(crate) struct PeerClient {
 
 impl PeerClient {
     fn link(&self) -> Result<Arc<dyn Link>, Failure> {
+        self.identity.old_peers.check(self.to).map_err(|status| failure(&status))?;
         self.link.clone().ok_or_else(|| failure(&Status::unavailable("the membership has no usable address")))
     }
 
@@ -116,6 +117,7 @@ impl PeerClient {
 
     /// Records the answer to a request that left at `sent`, when the follower had acknowledged `matched`.
     fn answered(&self, answer: v1::AppendResponse, matched: Matched, sent: Moment) -> Answer {
+        self.identity.old_peers.check(self.to).map_err(|status| failure(&status))?;
         self.identity.record_answer(self.to, &answer);
         let result = codec::append_response_from(answer).map_err(|e| invalid_answer(&e))?;
         match &result {

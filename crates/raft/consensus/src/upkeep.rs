@@ -72,7 +72,7 @@ impl Core {
         Ok(())
     }
 
-    /// A leader of version 0.5.0 changes voters in two entries, and may have written only the first.
+    /// A stored log of version 0.5.0 has two entries for a change of voters, and may end with the first.
     async fn finish_change(&self) {
         let half_way = self.metrics(|m| m.membership_config.membership().get_joint_config().len() > 1);
         let Ok(_changing) = self.changing.try_lock() else {

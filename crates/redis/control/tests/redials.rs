@@ -33,11 +33,6 @@ async fn long_only_many_refused_members_wait_for_their_turn() {
     let waiting = first.until("a wait for its turn", |seen| seen.pause > PAUSE).await;
     assert!(is_refused(&waiting) && waiting.pause <= PAUSE + Duration::from_secs(3), "{waiting:?}");
 
-    links.spread_refused(false);
-    first.until("a refusal without a turn", |seen| is_refused(seen) && seen.pause == PAUSE).await;
-    links.spread_refused(true);
-    first.until("a wait for its turn", |seen| seen.pause > PAUSE).await;
-
     a.restart().await.unwrap();
     assert_eq!(first.until("an answer", |seen| matches!(seen.reach, Reach::Up(_))).await.pause, PAUSE);
 }

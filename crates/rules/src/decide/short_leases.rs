@@ -9,7 +9,7 @@
 use crate::decide::detect::{self, Health};
 use crate::decide::{lease, standby_confirmation};
 use primacy_core::view::direct_clients::COUNTS_FOR;
-use primacy_core::view::{Bypass, BypassKind, GateReport, NodeVersion, SafetyTimes, View};
+use primacy_core::view::{Bypass, BypassKind, GateReport, SafetyTimes, View};
 use primacy_core::{
     Command, Durability, Group, LeaseStage, MemberName, MemberSpec, Moment, NodeId, RepliesOn, WallTime,
 };
@@ -30,9 +30,6 @@ pub enum Obstacle {
     /// Replies do not wait for another site.
     #[error("durability is not \"site\"")]
     Durability,
-    /// The gates of this node know no short leases.
-    #[error("n{0} runs a version before 0.5.0")]
-    OldNode(NodeId),
     /// A client writes without a gate, or was told how to.
     #[error("a client uses no gate")]
     DirectClient,
@@ -58,9 +55,6 @@ pub fn obstacle(group: &Group, view: &View, now: Moment) -> Option<Obstacle> {
     let primary = group.primary.as_ref().filter(|_| group.spec.has_only_gate_clients())?;
     if group.spec.durability() != Durability::Site {
         return Some(Obstacle::Durability);
-    }
-    if let Some(node) = nodes(view).find(|node| view.versions.get(node) == Some(&NodeVersion::Before0_5)) {
-        return Some(Obstacle::OldNode(node));
     }
     if let Some((node, bypass)) = bypasses(group, view, now).next() {
         return Some(match bypass.kind {

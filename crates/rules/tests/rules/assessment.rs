@@ -2,7 +2,7 @@
 
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, gate_report, member, redis, replica_of};
 use primacy_core::state::findings::{FindingKind, Remedy};
-use primacy_core::view::{Facts, NodeVersion};
+use primacy_core::view::Facts;
 use primacy_core::{
     Block, BlockReason, Durability, GroupKind, GroupState, Loss, LossTime, MaxLoss, NodeId, OnNoSite, Phase,
     Profile, Rewind, RewindEnd, Timings, WallTime,
@@ -39,7 +39,7 @@ impl Scene {
                 has_copy: false,
                 config_file: Some("/srv/a node.toml".to_owned()),
                 is_open: true,
-                lacks_audit: false,
+                too_old: None,
                 certificate_ends_at: None,
                 tls_problem: None,
                 file_problems: vec![],
@@ -278,18 +278,15 @@ fn no_remedy_names_a_process_on_a_lost_host() {
 
 #[test]
 fn a_block_keeps_its_begin_when_the_reason_changes() {
-    for (version, since) in [(NodeVersion::Is0_5, WallTime(5)), (NodeVersion::Before0_5, WALL)] {
-        let mut scene = redis();
-        scene.view.versions.insert(NodeId(3), version);
-        for name in ["east", "north", "west"] {
-            scene.silent(name, ago(9_000));
-        }
-        let reason = BlockReason::NoCandidate { detail: String::new() };
-        scene.group.blocked = Some(Block { reason, since: WallTime(5) });
-        scene.commit_at(20, &scene.proposed());
-        let reason = BlockReason::FenceUnproven { member: member("east") };
-        assert_eq!(scene.group.blocked, Some(Block { reason, since }));
+    let mut scene = redis();
+    for name in ["east", "north", "west"] {
+        scene.silent(name, ago(9_000));
     }
+    let reason = BlockReason::NoCandidate { detail: String::new() };
+    scene.group.blocked = Some(Block { reason, since: WallTime(5) });
+    scene.commit_at(20, &scene.proposed());
+    let reason = BlockReason::FenceUnproven { member: member("east") };
+    assert_eq!(scene.group.blocked, Some(Block { reason, since: WallTime(5) }));
 }
 
 #[test]

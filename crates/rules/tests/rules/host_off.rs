@@ -1,7 +1,7 @@
 //! An operator declares that a host is off.
 
 use crate::rules::scene::{NOW, Scene, WALL, ago, member, redis};
-use primacy_core::view::{MemberRole, NodeVersion};
+use primacy_core::view::MemberRole;
 use primacy_core::{Cause, Command, NodeId, Phase, Proof, StartTransition};
 use primacy_rules::decide::check::host_off;
 use primacy_rules::decide::detect::host::SignOfLife;
@@ -76,10 +76,8 @@ fn anything_that_answers_at_the_host_refuses_the_word() {
     assert_eq!(refuses(&scene, None, "refuses connections"), None);
     let mut scene = unproven();
     refuses(&scene, Some(SignOfLife::Node(NodeId(1))), "node 1 runs on it");
-    scene.view.versions.insert(NodeId(1), NodeVersion::Before0_5);
-    refuses(&scene, None, "n1 runs a version before");
     scene.view.heard.insert(NodeId(1), ago(5_000));
-    assert!(scene.check_off(None, None).is_ok(), "the node of that host cannot be upgraded");
+    assert!(scene.check_off(None, None).is_ok(), "the node of that host is silent too");
     scene.silent("east", ago(300));
     refuses(&scene, None, "has not found east silent yet");
 }

@@ -227,7 +227,7 @@ fn a_switchover_drains_the_mirror_only_when_every_gate_is_closed() {
 fn a_switchover_goes_on_only_after_a_complete_drain() {
     let mut scene = kafka(LagBudget::Any);
     scene.in_phase(Phase::Rescue, Cause::Operator).planned = true;
-    scene.report().ending = Some(MirrorEnding { epoch: EPOCH, failure: None, aborted: Some(vec![]) });
+    scene.report().ending = Some(MirrorEnding { epoch: EPOCH, failure: None, aborted: vec![] });
     assert!(scene.phase_began(2_999).is_empty(), "that drain was for an earlier transition");
     assert_eq!(scene.phase_began(3_000), ["roll back: no node has drained the mirror to north"]);
     let GroupKind::Kafka(keys) = &mut scene.group.spec.kind else { panic!("it is a Kafka group") };
@@ -235,9 +235,9 @@ fn a_switchover_goes_on_only_after_a_complete_drain() {
     assert_eq!(scene.phase_began(9_999), [""; 0]);
     assert_eq!(scene.phase_began(10_000), ["roll back: no node has drained the mirror to north"]);
     scene.report().ending =
-        Some(MirrorEnding { epoch: NEXT, failure: Some("orders-0 grows".to_owned()), aborted: Some(vec![]) });
+        Some(MirrorEnding { epoch: NEXT, failure: Some("orders-0 grows".to_owned()), aborted: vec![] });
     assert_eq!(scene.steps(), ["roll back: orders-0 grows"]);
-    scene.report().ending = Some(MirrorEnding { epoch: NEXT, failure: None, aborted: Some(vec![]) });
+    scene.report().ending = Some(MirrorEnding { epoch: NEXT, failure: None, aborted: vec![] });
     assert_eq!(
         scene.steps(),
         ["rescue passed: north has every record, and the offsets of the groups, 0 lost"]
@@ -274,7 +274,7 @@ fn a_failover_waits_until_the_mirror_has_stopped_or_its_lease_is_over() {
     scene.view.leading_since = ago(1_000);
     assert!(scene.steps().is_empty(), "an earlier leader may have granted a lease");
     scene.report().ending =
-        Some(MirrorEnding { epoch: NEXT, failure: Some("no answer".to_owned()), aborted: Some(vec![]) });
+        Some(MirrorEnding { epoch: NEXT, failure: Some("no answer".to_owned()), aborted: vec![] });
     assert!(matches!(scene.proposed(), Command::ConfirmRescue { lost: Loss::AboutRecords(9), .. }));
 }
 

@@ -9,6 +9,7 @@ mod boundary;
 mod budget;
 mod busy;
 mod by_hand;
+mod cluster_version;
 mod committed;
 mod confirmation;
 mod differences;

@@ -3,7 +3,7 @@
 use crate::common::{self, RedisKeys};
 use crate::rules::scene::{self, EPOCH, NOW, Scene, WALL, ago, reads_to};
 use primacy_core::state::findings::FindingKind;
-use primacy_core::view::{Facts, GateReport, MemberRole, NodeVersion, View, WitnessReport};
+use primacy_core::view::{Facts, GateReport, MemberRole, View, WitnessReport};
 use primacy_core::{
     Cause, Command, Draft, Durability, Entrance, GroupKind, Moment, NodeId, Pause, Period, PeriodKind, Phase,
     Profile, Record, State, Timings, WallTime, WriteObstacle,
@@ -287,10 +287,9 @@ fn a_gate_beside_a_primary_that_the_other_sites_miss_still_serves() {
 
 #[test]
 fn the_outage_of_a_failover_lasts_while_no_gate_has_passed_a_reply() {
-    let outage_lasts = |opened_ms, stalled_ms: u64, version| {
+    let outage_lasts = |opened_ms, stalled_ms: u64| {
         let mut scene = scene::redis();
         scene.group.spec.keys().entrance = Entrance::Gate;
-        scene.view.versions.insert(NodeId(3), version);
         scene.taken_over(Phase::Settle);
         scene.transition().opened_at = Some(WallTime(ago(opened_ms).0));
         scene.answers("west", ago(501), |_| {});
@@ -299,8 +298,7 @@ fn the_outage_of_a_failover_lasts_while_no_gate_has_passed_a_reply() {
         scene.commit_at(40, &scene.proposed());
         scene.group.history[0].outage_ms().is_none()
     };
-    assert!(outage_lasts(5_000, 4_900, NodeVersion::Since0_6));
-    assert!(!outage_lasts(5_000, 1_600, NodeVersion::Since0_6), "replies have passed in between");
-    assert!(!outage_lasts(12_000, 4_900, NodeVersion::Since0_6), "they have passed under the last leader");
-    assert!(!outage_lasts(5_000, 4_900, NodeVersion::Is0_5));
+    assert!(outage_lasts(5_000, 4_900));
+    assert!(!outage_lasts(5_000, 1_600), "replies have passed in between");
+    assert!(!outage_lasts(12_000, 4_900), "they have passed under the last leader");
 }

@@ -2,7 +2,7 @@
 
 use crate::common::RedisKeys;
 use crate::rules::scene::{NEXT, NOW, Scene, WALL, ago, member, reads_to, redis};
-use primacy_core::view::{Failure, MemberRole, NodeVersion};
+use primacy_core::view::{Failure, MemberRole};
 use primacy_core::{
     ActionKind, ActionVerb, Cause, Epoch, Lineage, NodeId, Pause, Phase, Position, Proof, Rewind, RewindEnd,
 };
@@ -46,13 +46,12 @@ impl Scene {
 }
 
 #[test]
-fn only_a_member_that_has_diverged_waits_and_only_with_the_key_on_new_nodes() {
+fn only_a_member_that_has_diverged_waits_and_only_with_the_key() {
     let scene = returned(5_001);
     assert!(scene.plans(BEGIN) && !scene.admits_east(), "{:?}", scene.steps());
-    let (mut without, mut mixed) = (returned(5_001), returned(5_001));
+    let mut without = returned(5_001);
     without.group.spec.keys().rewinds = false;
-    mixed.view.versions.insert(NodeId(3), NodeVersion::Is0_5);
-    for scene in [returned(5_000), without, mixed] {
+    for scene in [returned(5_000), without] {
         assert!(!scene.plans("rewind") && scene.admits_east(), "{:?}", scene.steps());
     }
 }

@@ -7,8 +7,7 @@ use crate::rules::scene::{
 use primacy_core::LeaseStage::{self, Announced, InForce};
 use primacy_core::state::findings::FindingKind;
 use primacy_core::view::{
-    AppliedRevision, Bypass, BypassKind, Failure, GateReport, NodeVersion, Observation, Reach,
-    RemoteCopyReport,
+    AppliedRevision, Bypass, BypassKind, Failure, GateReport, Observation, Reach, RemoteCopyReport,
 };
 use primacy_core::{
     ActionVerb, Cause, Command, Durability, Entrance, Epoch, GroupSpec, NodeId, Phase, Proof, Revision,
@@ -118,16 +117,15 @@ fn short_leases_come_into_force_when_nothing_rests_on_a_long_one() {
 
 #[test]
 fn a_missing_condition_withdraws_them_and_a_lost_site_does_not() {
-    let missing: [Change; 6] = [
+    let missing: [Change; 5] = [
         |s| finds(s, BypassKind::Writer),
         |s| finds(s, BypassKind::Sentinel),
         |s| finds(s, BypassKind::Relay),
         |s| gates(s, 1).entrance.checked = None,
-        |s| _ = s.view.versions.insert(NodeId(3), NodeVersion::Before0_5),
         |s| s.answers("east", NOW, without(WEST)),
     ];
     for stage in [None, Some(Announced), Some(InForce)] {
-        assert_eq!(missing.map(|change| next_stage(stage, change)), [None; 6], "{stage:?}");
+        assert_eq!(missing.map(|change| next_stage(stage, change)), [None; 5], "{stage:?}");
     }
     let silent: [Change; 3] = [
         |s| s.silent("west", ago(1_100)),

@@ -4,7 +4,7 @@ use super::kafka::kafka;
 use super::outlook::outlook;
 use super::scene::{NOW, Scene, ago, member};
 use primacy_core::state::findings::FindingKind;
-use primacy_core::view::{MirrorItem, NodeVersion, SyncReport};
+use primacy_core::view::{MirrorItem, SyncReport};
 use primacy_core::{
     Cause, Command, Durability, GroupKind, GroupState, KafkaSpec, LagBudget, Loss, NodeId, OnNoSite, Phase,
     ProducerAnswers, Revision, WallTime,
@@ -33,9 +33,8 @@ impl Scene {
         self.commit_at(index, &self.proposed());
     }
 
-    /// All nodes are new, and `orders` has lacked records for long.
+    /// `orders` has lacked records for long.
     fn trouble(&mut self) {
-        self.view.versions = (1..=3).map(|node| (NodeId(node), NodeVersion::Is0_5)).collect();
         let sync = self.sync();
         (sync.current_at, sync.working_at) = (Some(ago(60_000)), Some(NOW));
         sync.troubles.insert("orders".to_owned(), "orders-1: no leader".to_owned());
@@ -187,13 +186,8 @@ fn a_partition_in_trouble_costs_neither_the_standby_nor_the_proof() {
 
 #[test]
 fn a_standby_is_given_up_for_trouble_that_cannot_stay_with_its_partition() {
-    let faults: [fn(&mut Scene); 4] = [
+    let faults: [fn(&mut Scene); 2] = [
         |scene| scene.sync().working_at = Some(ago(20_000)),
-        |scene| scene.view.versions.values_mut().for_each(|version| *version = NodeVersion::of("0.4.0")),
-        |scene| {
-            scene.keys().on_no_site = OnNoSite::Degrade;
-            scene.view.versions.clear();
-        },
         |scene| {
             scene.keys().on_no_site = OnNoSite::Degrade;
             scene.sync().needed.extend((1..SyncReport::TROUBLES_MAX).map(|n| n.to_string()));
@@ -206,8 +200,6 @@ fn a_standby_is_given_up_for_trouble_that_cannot_stay_with_its_partition() {
         scene.commits(103, "no synchronous standby");
         assert_eq!(scene.steps(), [""; 0]);
     }
-    assert_eq!(NodeVersion::of("0.5.0"), NodeVersion::Is0_5);
-    assert_eq!(["0.6.0", "0.10.1", "1.0.0"].map(NodeVersion::of), [NodeVersion::Since0_6; 3]);
 }
 
 #[test]
@@ -231,18 +223,6 @@ fn lost_records_void_the_proof_and_other_producers_go_on() {
     assert_eq!(scene.steps(), [""; 0]);
     scene.lose_east();
     assert!(scene.failover(Some("north"), false).start.is_err());
-}
-
-#[test]
-fn a_hidden_topic_stops_no_other_during_an_upgrade() {
-    let mut scene = complete();
-    scene.keys().on_no_site = OnNoSite::Degrade;
-    scene.trouble();
-    scene.view.versions.values_mut().for_each(|version| *version = NodeVersion::Before0_5);
-    (scene.sync().has_lost, scene.sync().current_at) = (true, Some(NOW));
-    scene.commits(103, "north is Appointed");
-    assert!(scene.released().is_empty(), "an older node would not store them");
-    scene.commits(104, "north is Awaited");
 }
 
 #[test]

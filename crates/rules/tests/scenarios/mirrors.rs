@@ -48,7 +48,7 @@ impl World {
         if let Some(t) = draining.filter(|_| !self.held.contains("drain")) {
             let is_drained = reaches_both && target.offset == source.offset;
             let failure = (!is_drained).then(|| format!("{} is not copied to its end", primary.member));
-            report.ending = Some(MirrorEnding { epoch: t.epoch, failure, aborted: Some(vec![]) });
+            report.ending = Some(MirrorEnding { epoch: t.epoch, failure, aborted: vec![] });
             target.second_offset = target.offset;
         }
         let report = report.following(before);

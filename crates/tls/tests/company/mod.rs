@@ -207,7 +207,6 @@ person long2 "/O=2/OU=$long/OU=$long/CN=Jo"
     assert_eq!(identities("sales"), ["Smith, Jo", "Email=jo@corp,CN=Smith\\, Jo,OU=Sales,O=Corp", "jo@corp"]);
     assert_eq!(identities("plain"), ["admin"; 3]);
     assert_ne!(identities("long1")[1], identities("long2")[1]);
-    assert_eq!(["x500", "ldap"].map(|stem| read(stem).former_name), [Some("Users".to_owned()), None]);
 }
 
 #[tokio::test]

@@ -1,7 +1,5 @@
 //! The assessment of a node, in words.
 
-pub(crate) mod older;
-
 use crate::printable;
 use crate::screen::Screen;
 use crate::screen::table::Tone;
@@ -61,7 +59,7 @@ impl Condition {
 
 impl AssessmentReport {
     pub fn of(status: &v1::GroupStatus) -> AssessmentReport {
-        status.assessment.clone().unwrap_or_else(|| older::group(status)).into()
+        status.assessment.clone().unwrap_or_default().into()
     }
 
     /// The findings that are more than notes.

@@ -1,10 +1,11 @@
 //! The coordinator nodes.
 
 use super::Stamp;
-use crate::assessment::{FindingReport, older};
+use crate::assessment::FindingReport;
 use crate::screen::Screen;
 use crate::screen::table::{Cell, Table, Tone, left, right};
 use crate::screen::units::{count, millis};
+use primacy_core::Version;
 use primacy_wire::v1;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -42,6 +43,8 @@ pub struct ClusterReport {
     pub findings: Vec<FindingReport>,
     /// The answering node, if it has only its own view.
     pub own_view_of: Option<u64>,
+    /// No node with an earlier version takes part.
+    pub cluster_version: String,
 }
 
 impl ClusterReport {
@@ -140,8 +143,7 @@ pub struct DoneReport {
 pub type SnapshotReport = v1::SnapshotResponse;
 
 impl From<v1::ClusterStatusResponse> for ClusterReport {
-    fn from(mut status: v1::ClusterStatusResponse) -> Self {
-        older::complete(&mut status);
+    fn from(status: v1::ClusterStatusResponse) -> Self {
         let leader_id = status.leader.as_ref().map(|leader| leader.id);
         let nodes = status.nodes.into_iter().map(|node| NodeReport {
             leader: leader_id == Some(node.id),
@@ -164,6 +166,7 @@ impl From<v1::ClusterStatusResponse> for ClusterReport {
             warnings: status.warnings,
             findings: status.findings.into_iter().map(Into::into).collect(),
             own_view_of: status.own_view_of,
+            cluster_version: Version::parse(&status.cluster_version).unwrap_or_default().to_string(),
         }
     }
 }
@@ -207,6 +210,7 @@ pub(crate) mod tests {
             warnings: Vec::new(),
             findings: Vec::new(),
             own_view_of: None,
+            cluster_version: "0.7.0".to_owned(),
         }
     }
 

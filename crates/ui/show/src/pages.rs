@@ -2,7 +2,6 @@
 
 use crate::recovery::{RecoveryReport, SeriesReport, charted};
 use crate::screen::Format;
-use primacy_wire::archive::Selection;
 use primacy_wire::v1;
 
 /// The most groups that a request may name.
@@ -15,13 +14,11 @@ pub async fn records<E, F: Future<Output = Result<v1::RecordsResponse, E>>>(
     request: v1::RecordsRequest,
     read: impl Fn(v1::RecordsRequest) -> F,
 ) -> Result<v1::RecordsResponse, E> {
-    let selection = Selection::from(&request);
     let mut all = v1::RecordsResponse { next_key: Some(0), ..Default::default() };
     while let Some(from_key) = all.next_key {
         let request = v1::RecordsRequest { from_key, ..request.clone() };
         let page = read(request).await?;
-        // A leader of version 0.3.0 ignores the groups and the end.
-        all.records.extend(page.records.into_iter().filter(|record| selection.contains_record(record)));
+        all.records.extend(page.records);
         let dropped_until_us = all.dropped_until_us.max(page.dropped_until_us);
         all = v1::RecordsResponse { records: all.records, dropped_until_us, ..page };
     }

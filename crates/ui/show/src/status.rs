@@ -6,7 +6,7 @@ mod tables;
 
 use self::findings::FindingLines;
 use super::Stamp;
-use super::assessment::{AssessmentReport, Condition, FindingReport, older};
+use super::assessment::{AssessmentReport, FindingReport};
 use super::away::{AwayReport, away_words};
 use super::backup::BackupStatusReport;
 use super::cluster::ClusterReport;
@@ -21,7 +21,7 @@ use crate::remark;
 use crate::screen::Screen;
 use crate::screen::table::wrapped_findings;
 use crate::shards::{RedisClusterReport, ShardReport};
-use crate::vocabulary::{GroupState, Health, Role};
+use crate::vocabulary::{Health, Role};
 use primacy_core::Transition;
 use primacy_wire::{WireError, v1};
 use serde::Serialize;
@@ -202,12 +202,7 @@ impl TryFrom<v1::GroupStatus> for GroupStatusReport {
     fn try_from(status: v1::GroupStatus) -> Result<Self, WireError> {
         let assessment = AssessmentReport::of(&status);
         let (backup, shard) = (BackupStatusReport::of(&status), ShardReport::of(&status));
-        let mut group = GroupReport::try_from(status.summary.ok_or_else(|| WireError::missing("summary"))?)?;
-        // A node before version 0.5.0 goes by the committed state. It has no shards, whose outage may be that of other slots.
-        if group.state == GroupState::Serving && assessment.condition == Condition::Outage && shard.is_none()
-        {
-            group.state = if status.outlook.is_some() { GroupState::Switching } else { GroupState::Blocked };
-        }
+        let group = GroupReport::try_from(status.summary.ok_or_else(|| WireError::missing("summary"))?)?;
         let transition = status.transition.map(Transition::try_from).transpose()?;
         Ok(GroupStatusReport {
             group,
@@ -241,17 +236,9 @@ impl TryFrom<v1::StatusResponse> for StatusReport {
     type Error = WireError;
 
     fn try_from(status: v1::StatusResponse) -> Result<Self, WireError> {
-        let dropped = older::dropped(&status);
-        let mut cluster = ClusterReport::from(status.cluster.ok_or_else(|| WireError::missing("cluster"))?);
-        cluster.findings.splice(..0, dropped.map(FindingReport::from));
-        // A leader before version 0.5.0 goes on with its outlook when it has lost its majority.
-        let group = |group: v1::GroupStatus| {
-            GroupStatusReport::try_from(v1::GroupStatus {
-                outlook: group.outlook.filter(|_| cluster.own_view_of.is_none()),
-                ..group
-            })
-        };
-        let groups: Vec<_> = status.groups.into_iter().map(group).collect::<Result<_, _>>()?;
+        let cluster = ClusterReport::from(status.cluster.ok_or_else(|| WireError::missing("cluster"))?);
+        let groups: Vec<_> =
+            status.groups.into_iter().map(GroupStatusReport::try_from).collect::<Result<_, _>>()?;
         let redis_clusters = RedisClusterReport::all(&groups).into_iter().map(|(sum, _)| sum).collect();
         Ok(StatusReport { cluster, groups, redis_clusters })
     }
@@ -265,6 +252,7 @@ mod tests {
     use super::super::transition::tests::NOW_US;
     use super::super::{cluster, group, mirror};
     use super::*;
+    use crate::assessment::Condition;
     use crate::evidence::tests::seen_by;
     use crate::mirror::MirrorLinkReport;
     use expect_test::expect;

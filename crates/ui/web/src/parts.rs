@@ -63,7 +63,7 @@ pub(crate) fn named(page: &str, name: &str) -> Html {
 /// `empty` stands in the place of no rows. A wide table scrolls by itself, also by keyboard.
 pub(crate) fn table(label: &str, columns: &[&str], empty: &str, rows: &Html) -> Html {
     html! {
-        @if rows.0.is_empty() { p.card.empty { (prose(empty)) } } @else {
+        @if rows.clone().into_string().is_empty() { p.card.empty { (prose(empty)) } } @else {
             div.table role="group" aria-label=(label) tabindex="0" {
                 table {
                     thead { tr { @for column in columns { th scope="col" { (column) } } } }
@@ -133,7 +133,10 @@ mod tests {
 
     #[test]
     fn only_commands_become_code() {
-        assert_eq!(prose("`primacy status` `<a>` `").0, "<code>primacy status</code> `&lt;a&gt;` `");
+        assert_eq!(
+            prose("`primacy status` `<a>` `").into_string(),
+            "<code>primacy status</code> `&lt;a&gt;` `"
+        );
     }
 
     #[test]
@@ -144,7 +147,7 @@ mod tests {
             ["rows=0", "rows=x", "rows=2", "rows=999"].map(|query| page(query).0),
             [&all[..20], &all[..20], &all[20..40], &all[40..]]
         );
-        assert!(page("q=%22a").1.0.contains("href=\"?q=%22a&amp;rows=2#rows\""));
+        assert!(page("q=%22a").1.into_string().contains("href=\"?q=%22a&amp;rows=2#rows\""));
         assert_eq!(paged(&all[..0], &Params::default(), "rows").0, [0; 0]);
     }
 }

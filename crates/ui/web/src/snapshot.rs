@@ -58,14 +58,7 @@ impl Snapshot {
             .flat_map(|facts| facts.delays.clone())
             .collect();
         let cluster = ClusterReport::from(cluster);
-        // A leader before version 0.5.0 still makes forecasts when it has lost its majority.
-        let view = |group: v1::GroupStatus| {
-            GroupView::new(v1::GroupStatus {
-                outlook: group.outlook.filter(|_| cluster.leader.is_some()),
-                ..group
-            })
-        };
-        let mut groups = status.groups.into_iter().map(view).collect::<Result<Vec<_>, _>>()?;
+        let mut groups = status.groups.into_iter().map(GroupView::new).collect::<Result<Vec<_>, _>>()?;
         groups.sort_by_key(|group| std::cmp::Reverse(group.concern()));
         Ok(Snapshot { revision, at, cluster, delays, groups })
     }

@@ -247,6 +247,7 @@ impl From<&AdminCommand> for v1::Oversight {
                     None => Kind::Write(change),
                 }
             }
+            AdminCommand::RaiseVersion(version) => Kind::RaiseVersion(version.to_string()),
             AdminCommand::Archive(command) => command.into(),
             AdminCommand::ChangeSettings(settings) => Kind::ChangeSettings(settings.into()),
             AdminCommand::AwaitApproval { approval, at } => {
@@ -276,6 +277,7 @@ impl TryFrom<v1::Oversight> for AdminCommand {
             Kind::ArchiveClockUs(us) => {
                 AdminCommand::Archive(primacy_core::ArchiveCommand::AdvanceClock(WallTime(us)))
             }
+            Kind::RaiseVersion(text) => AdminCommand::RaiseVersion(super::version(&text, "raise_version")?),
             Kind::SealVolume(seal) => AdminCommand::Archive(seal.try_into()?),
             Kind::ExpireVolumes(expire) => AdminCommand::Archive(expire.try_into()?),
             Kind::AwaitApproval(c) => AdminCommand::AwaitApproval {

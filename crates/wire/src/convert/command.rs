@@ -2,7 +2,7 @@
 
 use super::group::{lease_stage, new_members_of_wire, new_members_to_wire};
 use super::transition::{acknowledgements_of_wire, acknowledgements_to_wire, cause_of_wire, cause_to_wire};
-use super::{FORMAT, FORMAT_COMMON, check_format, each, optional, parsed, required};
+use super::{FORMAT, FORMAT_UNVERSIONED, check_format, each, optional, parsed, required};
 use crate::{WireError, v1};
 use primacy_core::{Command, Epoch, LeaseStage, NodeId, StartTransition, Term, WallTime};
 use prost::Message;
@@ -91,17 +91,11 @@ impl TryFrom<command::StartTransition> for StartTransition {
 impl From<&Command> for v1::Command {
     fn from(command: &Command) -> Self {
         let format = match command {
-            Command::Admin(admin) if needs_newest_format(admin) => FORMAT,
-            Command::Admin(_) => super::FORMAT_ADMIN,
-            _ => FORMAT_COMMON,
+            Command::Admin(admin) if matches!(**admin, primacy_core::AdminCommand::RaiseVersion(_)) => FORMAT,
+            _ => FORMAT_UNVERSIONED,
         };
         Self { format, kind: Some(kind_of(command)) }
     }
-}
-
-fn needs_newest_format(command: &primacy_core::AdminCommand) -> bool {
-    use primacy_core::{AdminCommand, JournalChange};
-    matches!(command, AdminCommand::Archive(_) | AdminCommand::Write(JournalChange { kept: Some(_), .. }))
 }
 
 fn kind_of(command: &Command) -> Kind {

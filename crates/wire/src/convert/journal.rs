@@ -175,7 +175,7 @@ impl From<&Period> for v1::RecordedPeriod {
             PeriodKind::Outage => v1::PeriodKind::Outage,
             PeriodKind::AboveRpo => v1::PeriodKind::AboveRpo,
             PeriodKind::DrillOverdue => v1::PeriodKind::DrillOverdue,
-            // A client of version 0.4.0 fails on a kind that it does not know.
+            // The stored format has no kind for a backup, so `of_backup` tells the two apart.
             PeriodKind::Degraded | PeriodKind::Backup => v1::PeriodKind::Degraded,
             PeriodKind::Canary => v1::PeriodKind::Canary,
             PeriodKind::Unwatched => v1::PeriodKind::Unwatched,

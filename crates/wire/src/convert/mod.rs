@@ -28,15 +28,12 @@ use crate::WireError;
 use std::fmt::Display;
 use std::str::FromStr;
 
-/// The format of `Command` and `State` that this program writes. Raise it when an older node would misread a
-/// change.
-pub const FORMAT: u32 = 4;
+/// The newest format of `Command` and `State`. Only what has a cluster version is written in it, so that a node of
+/// 0.6.0 reads everything until that version rises, and nothing afterwards.
+pub const FORMAT: u32 = 5;
 
-/// The format of the audit trail and the journal without an archive, which version 0.3.0 understands too.
-const FORMAT_ADMIN: u32 = 3;
-
-/// The format of what versions before 0.3.0 understand too. They must read it during an upgrade.
-const FORMAT_COMMON: u32 = 2;
+/// The format of a command or a state without a cluster version.
+const FORMAT_UNVERSIONED: u32 = 4;
 
 /// The oldest format that this program reads. Fields that a later format added are unset in it; their
 /// `.proto` comments say what that means.
@@ -147,3 +144,8 @@ macro_rules! mirror {
     };
 }
 pub(crate) use mirror;
+
+/// Parses the version of a release.
+fn version(text: &str, field: &str) -> Result<primacy_core::Version, WireError> {
+    primacy_core::Version::parse(text).ok_or_else(|| WireError::new(field, format!("{text:?} is no version")))
+}

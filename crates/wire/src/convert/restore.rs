@@ -44,7 +44,7 @@ impl From<&RestoreRequest> for v1::RestoreRequest {
 }
 
 impl v1::RestoreRequest {
-    /// The pattern beside a database or a source. It matches no key, so a node of 0.5.0, which drops both, restores nothing.
+    /// The pattern beside a database or a source. It matches no key. Stored requests have it, and nodes of 0.6.0 demand it.
     const NO_KEYS: &str = "primacy:restore:none";
 
     /// A request that has only its choice of keys.

@@ -1,6 +1,6 @@
 //! Converts the configuration of a group.
 //!
-//! The message has the keys of all kinds. Those that a kind lacks have fixed values, which earlier versions expect.
+//! The message has the keys of all kinds. Those that a kind lacks have fixed values.
 
 use super::{chosen, each, each_parsed, mirror, optional, parsed, required, texts};
 use crate::{WireError, v1};

@@ -1,7 +1,8 @@
 //! Converts the replicated state, the content of snapshots.
 
-use super::{FORMAT, FORMAT_ADMIN, FORMAT_COMMON, check_format, each, optional};
+use super::{FORMAT, FORMAT_UNVERSIONED, check_format, each, optional};
 use crate::{WireError, v1};
+use primacy_core::Version;
 use primacy_core::state::apply::Leadership;
 use primacy_core::{EventBatch, Group, NodeId, Revision, State, Term};
 use prost::Message;
@@ -23,12 +24,10 @@ pub fn decode_state(bytes: &[u8]) -> Result<State, WireError> {
 
 impl From<&State> for v1::State {
     fn from(state: &State) -> Self {
+        let version = (state.version != Version::default()).then(|| state.version.to_string());
         Self {
-            format: match (state.admin.since, &state.admin.archive) {
-                (Some(_), Some(_)) => FORMAT,
-                (Some(_), None) => FORMAT_ADMIN,
-                (None, _) => FORMAT_COMMON,
-            },
+            format: if version.is_some() { FORMAT } else { FORMAT_UNVERSIONED },
+            version,
             overseen: state.admin.since.map(|_| (&state.admin).into()),
             groups: state.groups.values().map(Into::into).collect(),
             leadership: state.leadership.as_ref().map(|l| v1::Leadership {
@@ -53,6 +52,11 @@ impl TryFrom<v1::State> for State {
         let events: VecDeque<EventBatch> = each(state.events, "events")?;
         check_order(&events, Revision(state.compacted), Revision(state.revision))?;
         Ok(Self {
+            version: state
+                .version
+                .map(|text| super::version(&text, "version"))
+                .transpose()?
+                .unwrap_or_default(),
             groups: by_name(each(state.groups, "groups")?)?,
             leadership: state.leadership.map(|l| Leadership {
                 node: NodeId(l.node_id),

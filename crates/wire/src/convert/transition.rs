@@ -26,8 +26,8 @@ pub(super) fn acknowledgements_of_wire(held: Option<v1::HeldAcknowledgements>) -
     })
 }
 
-/// Returns the cause as the message names it, and whether the message sets `refusal`. Older nodes refuse a
-/// log with an unknown cause, so a refusal is sent as silence with `refusal` set.
+/// Returns the cause as the message names it, and whether the message sets `refusal`. The stored format has no
+/// cause for a refusal, so that is written as silence with `refusal` set.
 pub(super) fn cause_to_wire(cause: Cause) -> (i32, bool) {
     let known = match cause {
         Cause::Initial => v1::Cause::Initial,

@@ -219,6 +219,8 @@ pub(super) fn oversight() -> impl Strategy<Value = AdminCommand> {
     let effect = option::of((group_name(), wall()).prop_map(|(group, at)| Command::Unblock { group, at }));
     prop_oneof![
         wall().prop_map(|at| AdminCommand::Begin { at }),
+        (0..3_u32, 7..20_u32)
+            .prop_map(|(major, minor)| AdminCommand::RaiseVersion(primacy_core::Version { major, minor })),
         (act(), option::of(text()), effect).prop_map(|(act, ends, effect)| AdminCommand::Audit {
             act,
             ends,

@@ -526,8 +526,9 @@ pub(crate) fn event() -> impl Strategy<Value = Event> {
 pub(crate) fn state() -> impl Strategy<Value = State> {
     let leadership = option::of((number(), number(), number(), number()));
     let batches = btree_map(1..u64::MAX, (wall(), vec(event(), 1..3)), 0..4);
-    let parts = (vec(group(), 0..3), leadership, batches, admin::admin());
-    parts.prop_map(|(groups, leadership, batches, admin)| State {
+    let parts = (vec(group(), 0..3), leadership, batches, admin::admin(), 6..9_u32);
+    parts.prop_map(|(groups, leadership, batches, admin, minor)| State {
+        version: primacy_core::Version { major: 0, minor },
         groups: groups.into_iter().map(|g| (g.spec.name.clone(), g)).collect(),
         leadership: leadership.map(|(node, term, revision, lease_ttl_us)| Leadership {
             node: NodeId(node),

@@ -4,7 +4,7 @@ use super::act::Run;
 use super::runs::RunDriver;
 use crate::setup::{group, member_number, node_id, site};
 use crate::world::World;
-use primacy_core::view::{GateReport, NodeVersion, Observation, RemoteCopyReport, View, WitnessReport};
+use primacy_core::view::{GateReport, Observation, RemoteCopyReport, View, WitnessReport};
 use primacy_core::{ActionKey, Epoch, Group, MemberSpec, Moment, NodeId, Phase, Revision, Term};
 use primacy_rules::decide::detect::observe;
 
@@ -50,7 +50,6 @@ impl World {
             leading_since_wall: self.wall(),
             heard: [(node_id(n), at)].into(),
             times: self.times(n),
-            versions: (0..self.nodes.len()).map(|n| (node_id(n), NodeVersion::Since0_6)).collect(),
             nodes,
             ..View::default()
         };

@@ -220,7 +220,7 @@ impl World {
         let goes_on = failure.is_some() && self.nodes[n].group().and_then(lease::kafka_switchover).is_some();
         self.mark(if failure.is_none() { Mark::MirrorDrained } else { Mark::MirrorNotDrained });
         let Some(mirror) = self.nodes[n].mirrors.running.get_mut(&m) else { return };
-        mirror.ending = mirror.drain.map(|(epoch, _)| MirrorEnding { epoch, failure, aborted: Some(vec![]) });
+        mirror.ending = mirror.drain.map(|(epoch, _)| MirrorEnding { epoch, failure, aborted: vec![] });
         if goes_on {
             mirror.drain = None;
         } else {

@@ -1,19 +1,14 @@
 //! Whether a shard may get further slots.
 
 use super::Resharding;
-use super::survey::{Shard, Survey};
+use super::survey::Shard;
 use crate::command::understood;
 use crate::exit::Failure;
 use crate::show::status::GroupStatusReport;
 use primacy_core::state::findings::FindingKind;
 
 impl Resharding<'_> {
-    pub(super) async fn check_receiver(&self, survey: &Survey, receiver: &Shard) -> Result<(), Failure> {
-        let mut nodes = survey.nodes.iter();
-        if let Some(old) = nodes.find(|node| node.version.as_ref().is_some_and(|it| it.starts_with("0.5."))) {
-            let message = format!("n{} would forget the open moves in a failover", old.id);
-            return Err(Failure::refused("old_node", message).remedy("upgrade it to 0.6.0 first"));
-        }
+    pub(super) async fn check_receiver(&self, receiver: &Shard) -> Result<(), Failure> {
         let findings = understood(GroupStatusReport::try_from(receiver.status.clone()))?.assessment.findings;
         let differs = findings.iter().find(|finding| finding.kind() == Some(FindingKind::ShardDiffers));
         if let Some(finding) = differs.filter(|_| !self.args.allow_differences) {

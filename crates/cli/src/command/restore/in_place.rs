@@ -48,7 +48,6 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
         }
     }
     let plan = planned;
-    check_choice(&request, plan.request.as_ref())?;
     if let (Reach::Behind, Some(command)) = (reach, untimed_command) {
         let message = format!("the backup is behind, so it may lack the {command} that you mean");
         let remedy = format!(
@@ -94,7 +93,6 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
         return if screen.json() { Ok(screen.object(&report)?) } else { say(screen, &report.dry_run_text()) };
     }
     let started = admin.start_restore(start).await.map_err(|error| failure_of(&error))?;
-    check_choice(&request, started.request.as_ref())?;
     let (id, node, group) = (started.id, started.node_id, args.group);
     say(
         screen,
@@ -103,7 +101,6 @@ pub(super) async fn run(args: RestoreArgs, ask: &Ask) -> Result<(), Failure> {
         ),
     )?;
     let ended = follow(started, ask).await?;
-    check_choice(&request, Some(&(&ended.request).into()))?;
     let ended = RestoreReport::from(&ended);
     if ended.failure.is_some() { Err(Failure::failed(ended.summary)) } else { Ok(()) }
 }
@@ -150,16 +147,6 @@ async fn reach_of(args: &RestoreArgs, ask: &Ask, wanted: Option<WallTime>) -> Re
         Err(failure) if failure.may_name_no_group && args.source.is_some() => Ok(Reach::Complete),
         reach => reach,
     }
-}
-
-/// A node of 0.5.0 drops the database and the source, and then restores no key.
-fn check_choice(asked: &v1::RestoreRequest, answered: Option<&v1::RestoreRequest>) -> Result<(), Failure> {
-    let choice = |request: &v1::RestoreRequest| (request.database.clone(), request.source.clone());
-    if answered.map_or_default(choice) == choice(asked) {
-        return Ok(());
-    }
-    Err(Failure::refused("old_node", "a node cannot restore one database or some slots; no key is changed")
-        .remedy("upgrade all nodes to 0.6.0"))
 }
 
 async fn plan(

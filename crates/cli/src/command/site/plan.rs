@@ -2,7 +2,6 @@
 
 use super::cluster::{ClusterSnapshot, GroupSnapshot};
 use super::goal::{Goal, NextDirectory};
-use crate::command::rejoin::is_before;
 use crate::exit::Failure;
 use primacy_config::Peer;
 use primacy_core::state::apply::{Unlisted, check_groups};
@@ -67,15 +66,6 @@ pub(super) fn steps(goal: &Goal, cluster: &ClusterSnapshot) -> Vec<SiteStep> {
 
 /// Refuses a goal that would cost the majority or a group's data. It is asked before each step.
 pub(super) fn check(goal: &Goal, cluster: &ClusterSnapshot) -> Result<(), Failure> {
-    let is_old = |node: &&v1::NodeStatus| is_before(node, 5);
-    if let Some(node) =
-        cluster.nodes.iter().filter(is_old).find(|node| node.reachable || !is_former(goal, node))
-    {
-        let message =
-            format!("n{} runs version {}, which cannot follow a change of sites", node.id, node.version());
-        return Err(Failure::refused("old_node", message)
-            .remedy(format!("upgrade the package at {} first", node.site)));
-    }
     cluster.groups.iter().try_for_each(|group| check_copies(goal, cluster, group))?;
     check_majority(goal, cluster)?;
     for spec in cluster

@@ -5,7 +5,7 @@ use crate::{CollectOrdered, DECLARATION_USER_PREFIX, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
 const FORMAT: &str = "~passwords1;";
-/// Marks a withdrawn password in the list of former ones. Version 0.5.0 takes it for a password that no server has.
+/// Marks a withdrawn password in the list of former ones.
 const WITHDRAWN: char = '-';
 
 /// What the files of a node say about the users of a group.

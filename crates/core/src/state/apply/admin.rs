@@ -4,10 +4,10 @@ use super::{Rejected, State};
 use crate::{AdminCommand, Approval, AuditTrail, Event, Journal, Settings, WallTime};
 use std::collections::BTreeMap;
 
-/// The part of the state that versions before 0.3.0 do not have.
+/// The part of the state that is about the cluster as a whole.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AdminState {
-    /// When every node knew this part. It is empty before.
+    /// When this part began. It is empty before.
     pub since: Option<WallTime>,
     /// The settings.
     pub settings: Settings,
@@ -17,7 +17,7 @@ pub struct AdminState {
     pub approvals: BTreeMap<String, Approval>,
     /// The record of recoveries.
     pub journal: Journal,
-    /// None until every node knows the archive. Until then the trail and the journal drop their oldest items.
+    /// None until the leader has begun the archive. Until then the trail and the journal drop their oldest items.
     pub archive: Option<crate::ArchiveState>,
 }
 
@@ -78,6 +78,7 @@ pub(super) fn apply(state: &mut State, index: u64, command: &AdminCommand) -> Re
                 admin.journal.drop_excess();
             }
         }
+        AdminCommand::RaiseVersion(version) => state.version = state.version.max(*version),
         AdminCommand::Archive(command) => super::archive::apply(admin, command)?,
         AdminCommand::AwaitApproval { approval, at } => {
             let own = admin

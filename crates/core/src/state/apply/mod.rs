@@ -22,7 +22,7 @@ pub use rejected::Rejected;
 
 use crate::{
     Acknowledgements, Block, BlockReason, Command, Epoch, Estimate, Event, EventBatch, Group, GroupName,
-    NodeId, Pause, Revision, Term, WallTime,
+    NodeId, Pause, Revision, Term, Version, WallTime,
 };
 use std::collections::{BTreeMap, VecDeque};
 
@@ -69,6 +69,8 @@ pub struct State {
     pub admin: AdminState,
     /// Set once the cluster was founded anew.
     pub refounding: Option<Refounding>,
+    /// The cluster version: every node runs at least this release. What a release adds begins when this reaches it.
+    pub version: Version,
 }
 
 impl State {

@@ -277,7 +277,7 @@ pub(super) fn confirm_promotion(
         // A tail that ends inside a command or a transaction is read, but not applied. Its rest may have any size.
         let unapplied_bytes = end.offset_bytes.saturating_sub(start.offset_bytes);
         let is_disproven = matches!(transition.lost, Loss::AboutBytes(bytes) if bytes < unapplied_bytes);
-        // The lineage is recorded only if no node runs an older version.
+        // A stored entry from before version 0.5.0 has no lineage, and its replay keeps the estimate.
         if is_disproven && transition.replaced.is_some() && transition.rescued_bytes > 0 {
             transition.lost = Loss::Unknown;
             transition.rescued_bytes = transition.rescued_bytes.saturating_sub(unapplied_bytes);
@@ -357,7 +357,7 @@ fn confirm_late_open(
     Ok(vec![Event::TransitionEnded { group: name.clone(), epoch, outcome, lost, failure: None }])
 }
 
-/// Ends the outage of the last transition. No revision changes, because a node of version 0.4.0 rejects the command.
+/// Ends the outage of the last transition. No revision changes.
 pub(super) fn confirm_acknowledgements(
     state: &mut State,
     name: &GroupName,
@@ -372,7 +372,7 @@ pub(super) fn confirm_acknowledgements(
     Ok(vec![])
 }
 
-/// A leader of version 0.4.0 confirms no acknowledgements. They pass at the latest when it finds the standby complete.
+/// Acknowledgements pass at the latest when the standby is complete. A stored log of version 0.4.0 confirms them in no other way.
 pub(super) fn end_outage_if_complete(group: &mut Group, at: WallTime) {
     if group.sync_standby().is_some_and(|standby| standby.stage == SyncStage::Complete) {
         end_outage(group, at);

@@ -39,7 +39,7 @@ kinds! {
     MajorityAtRisk = "majority_at_risk", Risk, "The loss of one more site would end the majority.";
     GateClosed = "gate_closed", Risk, "A gate passes no writes, although another gate does.";
     GroupRemoved = "group_removed", Risk, "A gate is closed, because its group was removed.";
-    AssessmentDropped = "assessment_dropped", Risk, "A node of version 0.4.0 has passed on the answer of a later leader without its findings.";
+    OldNodes = "old_nodes", Risk, "A node runs a version that is too old, so the newer nodes do not work with it.";
     WritesUnknown = "writes_unknown", Risk, "The answering node cannot tell whether clients can write.";
     NoPrimary = "no_primary", Risk, "A new group has no primary yet.";
     Blocked = "blocked", Risk, "The group needs an operator, although its primary may serve.";
@@ -110,7 +110,6 @@ kinds! {
     DrillWaits = "drill_waits", Warning, "Something holds back a drill that is due.";
     NodeCopied = "node_copied", Warning, "A copy of a node runs at another address, and takes no part.";
     OpenCluster = "open_cluster", Warning, "A node admits callers without an identity.";
-    OldNodes = "old_nodes", Warning, "Nodes are too old for roles and the audit trail.";
     CertificateEnds = "certificate_ends", Warning, "The certificate of a node ends soon.";
     FileNotInForce = "file_not_in_force", Warning, "A node does not use a changed file.";
     GateWithoutGroup = "gate_without_group", Warning, "A gate names a group that does not exist.";
@@ -119,7 +118,6 @@ kinds! {
     Emergency = "emergency", Warning, "An operator has acted without an approval in the last day.";
     TokenEnds = "token_ends", Warning, "A token ends soon, or has ended.";
     WebhookFails = "webhook_fails", Warning, "A webhook does not take alerts.";
-    OlderWarning = "older_warning", Warning, "Any warning of a node before version 0.5.0.";
 
     WritesNotSaved = "writes_not_saved", Note, "A former primary had more than its successor, and no node has a file of that.";
     Evacuated = "evacuated", Note, "A site of the group is evacuated.";
@@ -129,7 +127,6 @@ kinds! {
     SentinelWatches = "sentinel_watches", Note, "Redis Sentinel watches members.";
     Detour = "detour", Note, "A node does not reach a member, or another node stands in for it.";
     Replication = "replication", Note, "The state of a backlog, a remote copy, a Kafka cluster or a mirror.";
-    OlderNote = "older_note", Note, "Any note of a node before version 0.5.0.";
 }
 
 impl FindingKind {

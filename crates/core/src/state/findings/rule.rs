@@ -42,7 +42,6 @@ rules! {
     NoBackup = "no_backup",
     NoPrimary = "no_primary",
     NodesReport = "nodes_report",
-    OldNode = "old_node",
     Preferred = "preferred",
     PrimaryReachable = "primary_reachable",
     PrimaryServes = "primary_serves",

@@ -176,7 +176,7 @@ impl AuditTrail {
         self.entries.push_back(Arc::new(entry));
     }
 
-    /// Adds an act, and drops what is beyond the retention, as version 0.3.0 does. The last entry always stays.
+    /// Adds an act, and drops what is beyond the retention. The last entry always stays.
     pub fn append(&mut self, act: Act, retention: Retention) {
         let oldest = act.at.before(Duration::from_secs(retention.days.saturating_mul(86_400)));
         self.push(act);

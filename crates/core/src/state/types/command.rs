@@ -43,7 +43,7 @@ pub struct StartTransition {
     pub lost_time: Option<LossTime>,
     /// Whether an operator accepts any loss.
     pub loss_accepted: bool,
-    /// The lineage of the primary, for Redis; none while a node runs a version before 0.5.0.
+    /// The lineage of the primary, for Redis. A stored entry from before version 0.5.0 has none.
     pub replaced: Option<Lineage>,
     /// Set for a shard whose slots are moving.
     pub slots: Option<SlotRecord>,
@@ -110,7 +110,7 @@ pub enum Command {
         lease_ttl_us: u64,
         /// Set when the leader repeats this command in its term, because all longer leases are over.
         longer_are_over: bool,
-        /// False for a version before 0.5.0, which grants long leases whatever the log says.
+        /// False only in stored entries from before version 0.5.0. Such an entry withdraws all short leases.
         knows_short_leases: bool,
         /// When the command was proposed.
         at: WallTime,
@@ -339,7 +339,7 @@ pub enum Command {
         epoch: Epoch,
         /// The reason.
         reason: BlockReason,
-        /// Since when the group is blocked, if only the reason changes. Nodes before version 0.5.0 would ignore it.
+        /// Since when the group is blocked, if only the reason changes.
         since: Option<WallTime>,
         /// When the command was proposed.
         at: WallTime,
@@ -351,14 +351,14 @@ pub enum Command {
         /// When the command was proposed.
         at: WallTime,
     },
-    /// A command that versions before 0.3.0 do not know. It changes no group by itself.
+    /// A command about the cluster as a whole. It changes no group by itself.
     Admin(Box<AdminCommand>),
 }
 
 /// The commands for settings, approvals, the audit trail and the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminCommand {
-    /// Every node knows these commands. This is the first of them.
+    /// Begins the audit trail and the journal. This is the first of these commands.
     Begin {
         /// When the command was proposed.
         at: WallTime,
@@ -376,6 +376,8 @@ pub enum AdminCommand {
     ChangeSettings(Settings),
     /// Changes the journal, unless it was changed meanwhile.
     Write(super::JournalChange),
+    /// Raises the cluster version. It never falls.
+    RaiseVersion(super::Version),
     /// Changes the archive.
     Archive(super::ArchiveCommand),
     /// A request begins to wait for a second person.

@@ -26,6 +26,7 @@ pub mod sync_standby;
 mod timings;
 mod transition;
 mod user_names;
+mod version;
 mod window;
 
 pub use action::{Action, ActionKey, ActionKind, ActionVerb, Outcome, Promotion, PromotionResult, Tuning};
@@ -68,4 +69,5 @@ pub use transition::{
 pub use user_names::{
     DECLARATION_USER_PREFIX, DEFAULT_USER, LEDGER_USER, REPLICATION_USER_PREFIX, RESTORE_USER, REWIND_USER,
 };
+pub use version::{TooOld, Version};
 pub use window::Window;

@@ -21,8 +21,7 @@ use std::time::Duration;
 /// How long a commit waits for the answers of the coordinators.
 const WITHIN: Duration = Duration::from_secs(3);
 
-/// Stands for the partitions of [`OFFSETS_TOPIC`] that the coordinator may have left out. It also makes a mirror of
-/// 0.4.0 copy the offsets.
+/// Stands for the partitions of [`OFFSETS_TOPIC`] that the coordinator may have left out.
 const HIDDEN_PARTITION: i32 = -1;
 
 /// What one gate has seen of a transaction. Other gates may have seen more.
@@ -73,7 +72,7 @@ impl CommitEvidence {
     pub fn offsets_partitions(&self, places: &Ends) -> Option<BTreeSet<i32>> {
         let shown = places.keys().filter(|(topic, _)| &**topic == OFFSETS_TOPIC);
         let shown: BTreeSet<i32> = shown.map(|(_, partition)| *partition).collect_ordered();
-        // A gate of 0.4.0 does not tell a hidden topic from one that is not written.
+        // If the coordinator knew no open transaction, it has listed no partitions, and that proves nothing.
         let is_known = !shown.contains(&HIDDEN_PARTITION) && (self.started_ms.is_some() || !shown.is_empty());
         is_known.then_some(shown)
     }

@@ -5,7 +5,6 @@
 
 use super::partition::PartitionState;
 use super::{Engine, MirroredTopic};
-use crate::Gaps;
 use crate::context::Survey;
 use primacy_kafka::link::Topology;
 use std::collections::{BTreeMap, BTreeSet};
@@ -126,8 +125,6 @@ impl Engine {
         let place = (name.clone(), partition);
         let mut new = PartitionState::new(place.clone(), now);
         new.saved = self.periodic.saved(&place);
-        // An owner of version 0.3.0 tells such fillers from records by their batches.
-        new.queue.set_joins(self.context.plan.gaps != Gaps::Fill);
         new.queue.set_far(self.context.plan.hold.is_some());
         new.fillers = self.context.plan.gaps.fillers().unwrap_or(new.fillers);
         self.parts.push(new);

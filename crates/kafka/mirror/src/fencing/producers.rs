@@ -93,8 +93,7 @@ impl Producers {
     }
 }
 
-/// The consumer group whose offsets hold the ids. It is separate because nodes of version 0.1.0 could not
-/// parse a saved progress that contains ids.
+/// The consumer group whose offsets hold the ids.
 pub(crate) fn group(context: &Context) -> String {
     format!("{}:producers", context.own_name())
 }

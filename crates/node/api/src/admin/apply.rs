@@ -33,13 +33,9 @@ impl Api {
             state.groups.keys().filter(|name| !prune && !listed.contains(name.as_str())).count()
         };
         within_limit(request.groups.len() + self.consensus.read(kept))?;
-        let mut groups = specs(request.groups.clone())?;
-        // The reports have the versions of the nodes.
+        let groups = specs(request.groups.clone())?;
+        // The checks of the budgets need the reports.
         self.wait_for_first_reports().await;
-        let (mut fitted, mut unfit) = self.versions.fit_budgets(&mut groups);
-        for group in &mut groups {
-            self.versions.fit_mirror(group, &mut fitted, &mut unfit);
-        }
         let term = self.read_as_leader(requester).await?;
         let (mut problems, mut changes, revision) = self.consensus.read(|state| {
             let unlisted = if prune { Unlisted::Pruned } else { Unlisted::Kept };
@@ -49,23 +45,11 @@ impl Api {
         let operation = operation(&changes);
         // Before the inspection, which sends the passwords of this node to the addresses in the request.
         self.guard.permit_all(&requester.caller, AccessRole::Admin, &named(&changes), operation.action)?;
-        problems.extend(self.versions.check_keys(&groups, requester.within).await);
-        problems.extend(self.versions.check_sentinel_name(&groups).await);
-        problems.extend(self.versions.check_failback(&groups).await);
-        problems.extend(self.versions.check_entrance(&groups).await);
-        problems.extend(self.versions.check_users(&groups).await);
-        problems.extend(self.versions.check_rewind(&groups).await);
-        problems.extend(self.versions.check_backup(&groups).await);
-        problems.extend(self.versions.check_kafka_keys(&groups).await);
-        problems.extend(self.versions.check_shards(&groups).await);
-        problems.extend(self.versions.check_canary(&groups).await);
-        problems.extend(self.versions.check_sync_standby(&groups).await);
         problems.extend(
             groups
                 .iter()
                 .filter_map(|spec| budgets::check_standby(&self.consensus, &self.cluster_view, spec)),
         );
-        problems.extend(unfit);
         let foreign = request.groups.iter().filter_map(primacy_wire::foreign_key);
         problems.extend(foreign.map(|v1::Problem { key, reason, remedy }| Problem { key, reason, remedy }));
         problems.extend(self.check_shared_clusters(&groups, prune).await);
@@ -75,7 +59,6 @@ impl Api {
             problems.extend(self.replaced_members(&groups));
         }
         problems.extend(self.consensus.read(|state| unknown_predecessors(state, &groups, prune)));
-        problems.extend(self.versions.check_groups(&groups));
         problems.extend(self.stopped_groups(&groups).await);
         if problems.is_empty() {
             let known = self.consensus.read(members::known);
@@ -88,12 +71,7 @@ impl Api {
             add_notes(&mut changes, self.consensus.read(|state| unreleased(state, &groups, prune)));
             add_notes(
                 &mut changes,
-                fitted.into_iter().chain(budgets::notes(
-                    &self.config,
-                    &self.consensus,
-                    &self.cluster_view,
-                    &groups,
-                )),
+                budgets::notes(&self.config, &self.consensus, &self.cluster_view, &groups),
             );
         }
         if !problems.is_empty() || dry_run {

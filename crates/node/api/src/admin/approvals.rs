@@ -91,9 +91,7 @@ impl Api {
         let second = Caller { identity: Some(second.clone()), ..Caller::default() };
         self.guard.permit_all(&second, approval.role, &approval.groups, "approve")?;
         let shown = decoded(&approval)?;
-        // Version 0.3.0 has stored only the text.
-        let has_same_text = shown.effect.is_empty() && approval.detail == operation.detail;
-        if has_same_text || effect.is_covered_by(&shown.effect, shown.loss_max) {
+        if effect.is_covered_by(&shown.effect, shown.loss_max) {
             return Ok(operation);
         }
         let now = match operation.detail.as_str() {

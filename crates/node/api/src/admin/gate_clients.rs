@@ -8,7 +8,6 @@ use primacy_runtime::timeout;
 use primacy_wire::v1::site_client::SiteClient;
 use primacy_wire::{Refusal, v1};
 use std::time::Duration;
-use tonic::Code;
 
 /// The client library gives up an attempt after two seconds.
 const ANSWER_WITHIN: Duration = Duration::from_millis(1_500);
@@ -52,9 +51,6 @@ impl Api {
             self.services.peers.channel(address).ok_or_else(|| format!("{address} is no address"))?;
         match timeout(within, SiteClient::new(channel).list_clients(request)).await {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
-            Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                Err("the node runs a version before 0.5.0; upgrade it".to_owned())
-            }
             Ok(Err(status)) => Err(format!("the node does not answer: {}", status.message())),
             Err(_) => Err(format!("the node does not answer within {} ms", within.as_millis())),
         }

@@ -417,9 +417,8 @@ impl Api {
         F: Future<Output = Result<v1::ClusterStatusResponse, Status>>,
     {
         let requester = Requester::of(metadata, "unknown");
-        if self.versions.begin_audit(requester.within).await.is_ok() {
-            self.trail.audit(&requester, &operation, ActOutcome::Begun, None).await?;
-        }
+        self.trail.begin(requester.within).await?;
+        self.trail.audit(&requester, &operation, ActOutcome::Begun, None).await?;
         let changed = change(requester.within).await;
         changed.inspect_err(|status| {
             if let Some(

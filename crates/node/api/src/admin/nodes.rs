@@ -51,6 +51,7 @@ impl Api {
             revision: self.consensus.read(|state| state.revision.0),
             leader: self.leader().filter(|_| around.has_leader),
             own_view_of: (around.source == Source::OwnView).then_some(self.config.node.id.0),
+            cluster_version: self.consensus.read(|state| state.version.to_string()),
             nodes: nodes.collect(),
             ..super::assessed::cluster_status(findings)
         }

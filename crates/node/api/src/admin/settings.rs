@@ -28,7 +28,7 @@ impl Api {
         request: v1::ChangeSettingsRequest,
     ) -> Result<Vec<String>, Refusal> {
         let term = self.read_as_leader(requester).await?;
-        self.versions.require_audit(requester.within).await?;
+        self.trail.begin(requester.within).await?;
         let turn = self.turn(term, requester).await?;
         self.guard.permit_all(&requester.caller, AccessRole::Admin, &[], "settings")?;
         let (before, needs_approval) =
@@ -63,7 +63,7 @@ impl Api {
         Ok(lines)
     }
 
-    /// Only a node that is no member retires, and only when every member would store that.
+    /// Only a node that is no member retires.
     fn check_retirement(&self, retired: NodeId) -> Result<(), Refusal> {
         let nodes = self.cluster_status().nodes;
         if let Some(node) = nodes.iter().find(|node| NodeId(node.id).original() == retired) {
@@ -73,15 +73,7 @@ impl Api {
                 "remove it first",
             ));
         }
-        let is_old =
-            |version: &str| ["0.1.", "0.2.", "0.3.", "0.4."].iter().any(|old| version.starts_with(old));
-        nodes.iter().find(|node| node.version.as_deref().is_none_or(is_old)).map_or(Ok(()), |node| {
-            let message = format!(
-                "n{} has not reported version 0.5.0 or later; start it, upgrade it or remove it first",
-                node.id
-            );
-            Err(Refusal::rule("old_node", message))
-        })
+        Ok(())
     }
 }
 

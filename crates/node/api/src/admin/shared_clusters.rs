@@ -21,15 +21,6 @@ impl Api {
             common_writer(&config.kafka, &one.name, &other.name)
                 .or_else(|| common_writer(&config.kafka, &other.name, &one.name))
         }));
-        let committed = |spec: &GroupSpec| state.groups.get(&spec.name).map(|group| &group.spec);
-        let new = pairs.iter().find(|(one, other)| {
-            committed(one)
-                .zip(committed(other))
-                .is_none_or(|(one, other)| !shared_clusters::share(one, other))
-        });
-        if let Some((one, other)) = new {
-            problems.extend(self.versions.check_shared_cluster(&one.name, &other.name).await);
-        }
         problems
     }
 }

@@ -137,7 +137,6 @@ impl TransitionCall {
         futures::join!(api.services.compare_now(compared), api.services.look_now(&groups));
         let term = api.read_as_leader(requester).await?;
         let turn = if takes_a_risk && !dry_run { Some(api.turn(term, requester).await?) } else { None };
-        api.versions.check_transition(&request.group)?;
         let checked = match kind {
             Kind::Switchover if !dry_run => self.check_patiently(&request).await?,
             Kind::Failover(_) if host_is_off => self.check_host(&request, &signs)?,

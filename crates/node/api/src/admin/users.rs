@@ -30,9 +30,8 @@ impl Api {
         if request.dry_run {
             return Ok(self.services.copy_users(&group, (&source, &member), &request).await?);
         }
-        if self.versions.begin_audit(requester.within).await.is_ok() {
-            self.trail.audit(requester, &operation, ActOutcome::Begun, None).await?;
-        }
+        self.trail.begin(requester.within).await?;
+        self.trail.audit(requester, &operation, ActOutcome::Begun, None).await?;
         let copied = self.services.copy_users(&group, (&source, &member), &request).await;
         match &copied {
             Ok(answer) if answer.problems.is_empty() => {}

@@ -4,9 +4,7 @@ use super::{Archivist, head_of};
 use futures::future::join_all;
 use primacy_consensus::archive::Volume;
 use primacy_core::state::apply::archive::{digest, horizon};
-use primacy_core::{
-    AdminCommand, ArchiveCommand, ArchiveSeries, ArchiveState, Moment, NodeId, Seal, State, WallTime,
-};
+use primacy_core::{AdminCommand, ArchiveCommand, ArchiveSeries, Moment, NodeId, Seal, State, WallTime};
 use primacy_rules::upkeep::archive::{self, DueVolume};
 use primacy_runtime::{blocking, now, sleep, wall};
 use primacy_wire::archive::{item_of_entry, item_of_record};
@@ -61,17 +59,13 @@ impl Sealer<'_> {
         }
     }
 
-    /// A node before version 0.4.0 could not read the log afterwards, so every node must have answered.
     async fn begin(&self) {
         let Archivist { consensus, .. } = self.archivist;
         if consensus.read(|state| state.admin.since.is_none()) {
             return;
         }
-        let answered = self.archivist.missing_by_node(&ArchiveState::default()).await;
-        if consensus.membership().nodes.keys().all(|id| answered.contains_key(id)) {
-            let clock = consensus.read(|state| archive::first_clock(&state.admin, wall()));
-            self.commit(ArchiveCommand::AdvanceClock(clock)).await;
-        }
+        let clock = consensus.read(|state| archive::first_clock(&state.admin, wall()));
+        self.commit(ArchiveCommand::AdvanceClock(clock)).await;
     }
 
     /// None if no volume is due. Otherwise whether it was sealed.

@@ -5,14 +5,12 @@ use primacy_core::{Group, GroupName, MemberName};
 use primacy_kafka::{ActiveCluster, Continuity};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 
 #[derive(Default)]
 pub(crate) struct ActiveClusters {
     /// Has a file for each group, in which its continuity outlives the process.
     dir: PathBuf,
     continuities: Mutex<BTreeMap<(GroupName, MemberName), Continuity>>,
-    has_old_gates: AtomicBool,
 }
 
 impl ActiveClusters {
@@ -41,15 +39,6 @@ impl ActiveClusters {
             // A file that stays does no harm, because it names its epoch.
             let _ = std::fs::remove_file(self.file(group));
         }
-    }
-
-    /// Whether gates may tag the ids of transactional producers: no node is known whose gates could not follow.
-    pub(crate) fn tags_producers(&self) -> bool {
-        !self.has_old_gates.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_tags_producers(&self, tags: bool) {
-        self.has_old_gates.store(!tags, Ordering::Relaxed);
     }
 
     fn file(&self, group: &GroupName) -> PathBuf {

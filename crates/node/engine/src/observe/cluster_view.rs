@@ -25,7 +25,7 @@ use primacy_rules::decide::lease;
 use reports::Reports;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -86,7 +86,6 @@ pub struct ClusterView {
     times: SafetyTimes,
     view_state: Mutex<ViewState>,
     wake: Notify,
-    may_pause: AtomicBool,
     is_leaving: AtomicBool,
     /// Each request that this node answers as the leader holds a copy.
     requests: Arc<()>,
@@ -132,21 +131,11 @@ impl ClusterView {
             times,
             view_state: Mutex::default(),
             wake: Notify::new(),
-            may_pause: AtomicBool::new(true),
             is_leaving: AtomicBool::new(false),
             requests: Arc::default(),
             kafka: ActiveClusters::default(),
             vouches: Arc::new(Vouches::new()),
         }
-    }
-
-    /// False while the last known leader has an earlier version, which lets no report count during a pause.
-    pub(crate) fn may_pause(&self) -> bool {
-        self.may_pause.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_may_pause(&self, may_pause: bool) {
-        self.may_pause.store(may_pause, Ordering::Relaxed);
     }
 
     /// Takes in a report of this node's witness connection. True if it has news.
@@ -324,8 +313,6 @@ impl ClusterView {
         let mut view_state = self.lock();
         leader_state.take_in_view_state(self.me, committed, &view_state);
         view_state.leader_state = Some(leader_state);
-        self.set_may_pause(true);
-        self.vouches.set_leader_knows_them(true);
         self.wake.notify_one();
     }
 

@@ -114,8 +114,6 @@ struct Groups {
     all: BTreeMap<GroupName, WatchedGroup>,
     /// The groups that were not at rest at the last look.
     active: BTreeSet<GroupName>,
-    /// Whether the leader lets observations count during a pause.
-    may_pause: bool,
     changes: Changes,
     rechecks: Rechecks,
     /// When vouches are sent and checked next.
@@ -134,14 +132,11 @@ impl Groups {
         let Some(watched) = self.all.get_mut(name) else { return };
         note(&mut watched.pace, at);
         self.active.insert(name.clone());
-        watched.set_pace(self.may_pause.then_some(self.active.len()), at);
+        watched.set_pace(self.active.len(), at);
     }
 
-    fn set_paces(&mut self, may_pause: bool, at: Moment) {
-        let active = may_pause.then_some(self.active.len());
-        if std::mem::replace(&mut self.may_pause, may_pause) != may_pause {
-            self.all.values_mut().for_each(|watched| watched.set_pace(active, at));
-        }
+    fn set_paces(&mut self, at: Moment) {
+        let active = self.active.len();
         self.active.retain(|name| {
             let Some(watched) = self.all.get_mut(name) else { return false };
             watched.set_pace(active, at);
@@ -156,8 +151,7 @@ impl Observer {
         let (sink, mut sightings) = mpsc::channel(SIGHTINGS_MAX);
         let mut revisions = self.consensus.revision_watch();
         let mut reloads = self.config.clone();
-        let mut groups =
-            Groups { may_pause: self.cluster_view.may_pause(), vouches_at: now(), ..Groups::default() };
+        let mut groups = Groups { vouches_at: now(), ..Groups::default() };
         let mut pace_due = sleep_until(slot_within(PACE_EVERY));
         let mut vouches_due = (groups.vouches_at, sleep_until(groups.vouches_at));
         let mut batch = Vec::with_capacity(BATCH_MAX);
@@ -171,13 +165,11 @@ impl Observer {
                 // First what slows the probers down: a node that is short of CPU always has sightings.
                 biased;
                 () = &mut pace_due => {
-                    // A leader of 0.3.0 lets a report count for a shorter time than a turn may take.
-                    self.links.spread_refused(self.cluster_view.vouches.leader_knows_them());
-                    groups.set_paces(self.cluster_view.may_pause(), now());
+                    groups.set_paces(now());
                     pace_due = sleep_until(slot_within(PACE_EVERY));
                 }
                 received = self.cluster_view.vouches.received() => {
-                    for (from, vouches) in received.iter().filter(|_| self.uses_vouches()) {
+                    for (from, vouches) in received.iter().filter(|_| self.hears_leader()) {
                         self.rely(from, vouches, &mut groups);
                     }
                 }
@@ -247,16 +239,12 @@ impl Observer {
         });
     }
 
-    fn uses_vouches(&self) -> bool {
-        self.cluster_view.vouches.leader_knows_them() && self.hears_leader()
-    }
-
     fn hears_leader(&self) -> bool {
         self.consensus.staleness().is_some_and(|age| age <= LEADER_HEARD_WITHIN)
     }
 
     fn rely(&self, from: &SiteName, vouches: &[NamedVouch], groups: &mut Groups) {
-        let (active, at) = (groups.may_pause.then_some(groups.active.len()), now());
+        let (active, at) = (groups.active.len(), now());
         for vouch in vouches {
             let watched = groups.all.get_mut(&vouch.0);
             if watched.is_some_and(|watched| watched.rely(&self.cluster_view, from, vouch, active, at)) {
@@ -266,8 +254,8 @@ impl Observer {
     }
 
     fn send_and_check_vouches(&self, groups: &mut Groups) {
-        let (active, at) = (groups.may_pause.then_some(groups.active.len()), now());
-        let may_vouch = !self.cluster_view.is_leaving() && self.uses_vouches();
+        let (active, at) = (groups.active.len(), now());
+        let may_vouch = !self.cluster_view.is_leaving() && self.hears_leader();
         let (mut vouches, mut members, mut next_at) = (Vec::new(), 0, slot_within(vouch::SEND_EVERY));
         let grace = groups.grace.after_lag(at.since(groups.vouches_at), groups.all.len(), at);
         metrics::gauge!("primacy_vouch_grace_seconds").set(grace.as_secs_f64());

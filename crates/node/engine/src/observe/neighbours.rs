@@ -3,7 +3,6 @@
 //! The questions keep the connections between all nodes open. So neither an election nor a failover waits for a
 //! handshake.
 
-use super::ClusterView;
 use super::gate_table::GateTable;
 use super::node_records::NodeRecords;
 use crate::peers::Peers;
@@ -159,6 +158,7 @@ impl Neighbours {
             knows_sentinel_name: true,
             knows_producer_tags: true,
             knows_unreached_nodes: true,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
             hooks: known.hooks.clone(),
             gates: Vec::new(),
             records: None,
@@ -195,7 +195,6 @@ impl Neighbours {
             known.facts.iter().any(|(other, (facts, at))| {
                 is_steady(other, *at)
                     && at.since(answered_at) > 2 * NODE_SILENCE_MAX
-                    && facts.knows_unreached_nodes
                     && !facts.unreached_nodes.contains(&missed.0)
             })
         };
@@ -226,12 +225,7 @@ impl Neighbours {
     }
 
     /// Asks until it is dropped.
-    pub(crate) async fn run(
-        self: Arc<Self>,
-        consensus: Consensus,
-        peers: Arc<Peers>,
-        cluster_view: Arc<ClusterView>,
-    ) {
+    pub(crate) async fn run(self: Arc<Self>, consensus: Consensus, peers: Arc<Peers>) {
         let (mut ticks, mut looked_up) = (interval(EVERY), 0);
         let (me, this) = (self.config.node.id, self.clone());
         let _listing = primacy_runtime::spawn(async move {
@@ -253,8 +247,6 @@ impl Neighbours {
             }
             join_all(others.iter().map(|peer| self.ask(&consensus, &peers, peer))).await;
             self.note_unreached(&others);
-            let are_known = self.known.lock().facts.values().all(|(facts, _)| facts.knows_producer_tags);
-            cluster_view.kafka.set_tags_producers(are_known);
         }
     }
 
@@ -285,14 +277,9 @@ impl Neighbours {
             self.retired.notify_one();
         }
         let Ok(mut facts) = answer.map(tonic::Response::into_inner) else { return };
+        consensus.meet(peer.id, &facts);
         self.gates.note(peer.id, std::mem::take(&mut facts.gates));
-        let is_leader =
-            consensus.leadership().borrow().leader.as_ref().is_some_and(|leader| leader.id == peer.id);
-        let watched_ago_us = match &facts.records {
-            Some(records) => records.watched_ago_us,
-            // A leader before version 0.5.0 does not say it, and records a gap in its next round.
-            None => consensus.staleness().filter(|_| is_leader).map(|age| age.as_micros() as u64),
-        };
+        let watched_ago_us = facts.records.as_ref().and_then(|records| records.watched_ago_us);
         self.records.note(peer.id, facts.records.take().unwrap_or_default());
         let mut known = self.known.lock();
         known.watched_until =

@@ -1,8 +1,7 @@
 //! Reports from a follower to the leader: one stream, with news at once and other new reports every 100 ms.
 //!
 //! Nothing is queued for long. Without room for a batch its reports wait, and newer ones replace them. A new
-//! leader has no reports of other nodes yet, so it gets all of them first. A leader of an earlier version gets all
-//! of them every 100 ms.
+//! leader has no reports of other nodes yet, so it gets all of them first.
 
 use super::News;
 use super::report_window::ReportWindow;
@@ -97,39 +96,33 @@ impl Reporter<'_> {
         // The term in which the leader keeps reports, and the one in which it has received all.
         let (mut term, mut has_all) = (0, None);
         let mut ticks = interval(BATCH_EVERY);
-        // A leader before version 0.4.0 does not answer each batch.
-        let (mut window, mut answers_each) = (ReportWindow::default(), false);
+        let mut window = ReportWindow::default();
         loop {
-            let is_tick = tokio::select! {
-                biased;
-                ended = self.leads_no_more(address, leadership) => return ended,
-                time = times.message() => match time {
-                    Ok(Some(time)) => {
-                        known = Some(known.map_or(ReceiverTime::new(time), |before| before.or(time)));
-                        (term, answers_each) = (time.term, time.knows_vouches);
-                        self.cluster_view.set_may_pause(term > 0);
-                        self.cluster_view.vouches.set_leader_knows_them(time.knows_vouches);
-                        let was_full = window.is_full();
-                        window.note_answer();
-                        if has_all == Some(term) && !was_full {
-                            continue;
+            tokio::select! {
+                            biased;
+                            ended = self.leads_no_more(address, leadership) => return ended,
+                            time = times.message() => match time {
+                                Ok(Some(time)) => {
+                                    known = Some(known.map_or(ReceiverTime::new(time), |before| before.or(time)));
+                                    term = time.term;
+            let was_full = window.is_full();
+                                    window.note_answer();
+                                    if has_all == Some(term) && !was_full {
+                                        continue;
+                                    }
+                                }
+                                Ok(None) => return ReportEnd::ByLeader,
+                                Err(status) => return refused(address, &status),
+                            },
+                            () = self.news.heard() => {}
+                            () = ticks.tick() => {}
                         }
-                        false
-                    }
-                    Ok(None) => return ReportEnd::ByLeader,
-                    Err(status) => return refused(address, &status),
-                },
-                () = self.news.heard() => false,
-                () = ticks.tick() => true,
-            };
             let (Some(time), false, Ok(room)) = (known, window.is_full(), batches.try_reserve()) else {
                 continue;
             };
             let lacks_all = has_all.replace(term) != Some(term);
-            let batch = self.batch(time, lacks_all || (is_tick && term == 0));
-            if answers_each {
-                window.note_sent(batch.sightings.len());
-            }
+            let batch = self.batch(time, lacks_all);
+            window.note_sent(batch.sightings.len());
             room.send(batch);
         }
     }

@@ -13,7 +13,7 @@ use primacy_wire::v1::site_client::SiteClient;
 use primacy_wire::{v1, vouch};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, broadcast, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -31,7 +31,6 @@ pub struct Vouches {
     outgoing: broadcast::Sender<Arc<[NamedVouch]>>,
     incoming: parking_lot::Mutex<VecDeque<(SiteName, Vec<NamedVouch>)>>,
     arrived: Notify,
-    leader_knows_them: AtomicBool,
     members: AtomicUsize,
 }
 
@@ -41,7 +40,6 @@ impl Vouches {
             outgoing: broadcast::Sender::new(BATCHES_MAX),
             incoming: parking_lot::Mutex::default(),
             arrived: Notify::new(),
-            leader_knows_them: AtomicBool::new(false),
             members: AtomicUsize::new(0),
         }
     }
@@ -63,15 +61,6 @@ impl Vouches {
     pub(super) fn set_members(&self, count: usize) {
         self.members.store(count, Ordering::Relaxed);
         metrics::gauge!("primacy_members_vouched").set(count as f64);
-    }
-
-    /// A leader before version 0.4.0 needs an observation each second, so no vouch counts then.
-    pub(super) fn leader_knows_them(&self) -> bool {
-        self.leader_knows_them.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn set_leader_knows_them(&self, knows: bool) {
-        self.leader_knows_them.store(knows, Ordering::Relaxed);
     }
 
     pub(super) async fn received(&self) -> VecDeque<(SiteName, Vec<NamedVouch>)> {

@@ -101,8 +101,8 @@ impl WatchedGroup {
         self.members.into_keys().collect()
     }
 
-    /// Sets the pauses while so many groups are not idle; `None`: no pauses.
-    pub(super) fn set_pace(&mut self, active: Option<usize>, at: Moment) {
+    /// Sets the pauses while so many groups are not idle.
+    pub(super) fn set_pace(&mut self, active: usize, at: Moment) {
         let relying_pause = self.relying_pause(active, at);
         self.members_vouched = 0;
         for (name, member) in &self.members {
@@ -110,12 +110,8 @@ impl WatchedGroup {
             self.members_vouched += usize::from(vouched_pause.is_some() && member.other_site.is_some());
             match &member.prober {
                 Watcher::Redis(prober) => {
-                    let pause = active
-                        .map(|active| vouched_pause.unwrap_or_else(|| self.pace.pause(name, active, at)));
-                    prober.set_pause(
-                        pause.unwrap_or_default(),
-                        vouched_pause.is_none() && !self.has_detached(),
-                    );
+                    let pause = vouched_pause.unwrap_or_else(|| self.pace.pause(name, active, at));
+                    prober.set_pause(pause, vouched_pause.is_none() && !self.has_detached());
                 }
                 Watcher::Endpoint(prober) | Watcher::Kafka(prober, _) => {
                     prober.set_pause(vouched_pause.unwrap_or_default());

@@ -120,17 +120,10 @@ impl SiteServices {
             }
             AddressProof::Refuted => return,
         }
-        match timeout(ANSWER_WITHIN, client.exchange_addresses(own)).await {
-            Ok(Ok(told)) if told.get_ref().node_id == node.0 => self.note_addresses(told.into_inner()),
-            // For a node of 0.4.0, a standby with an IP address does not follow its primary.
-            Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => {
-                self.note_addresses(v1::NodeAddresses {
-                    node_id: node.0,
-                    needs_names: true,
-                    ..Default::default()
-                });
-            }
-            Ok(_) | Err(_) => {}
+        if let Ok(Ok(told)) = timeout(ANSWER_WITHIN, client.exchange_addresses(own)).await
+            && told.get_ref().node_id == node.0
+        {
+            self.note_addresses(told.into_inner());
         }
     }
 

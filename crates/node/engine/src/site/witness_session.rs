@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// How often a closed witness is reported again: the next one waits for a report that is newer than its last lease.
-/// An open one is reported each [`IDLE_EVERY`], unless the leader has an earlier version.
+/// An open one is reported each [`IDLE_EVERY`].
 const TOLD_EVERY: Duration = Duration::from_millis(250);
 
 /// A witness of one primary under one epoch. Dropping it closes the connection and seals the tail.
@@ -111,7 +111,7 @@ async fn forward_reports(
         }
         attached = status.attached;
         let is_open = status.closed_at.is_none();
-        let every = if is_open && services.cluster_view.may_pause() { IDLE_EVERY } else { TOLD_EVERY };
+        let every = if is_open { IDLE_EVERY } else { TOLD_EVERY };
         let due = services.links.ticks().next(&group, now(), every);
         drop(services);
         if let Ok(Err(_)) = timeout_at(due, changes.changed()).await {

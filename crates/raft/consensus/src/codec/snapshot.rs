@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 /// The version of the encoding of a snapshot's content.
 const FORMAT: u32 = 1;
-/// The snapshot format of a refounded cluster. A version before 0.4.0 must refuse it: it would admit the former nodes.
+/// The snapshot format of a refounded cluster.
 const FORMAT_REFOUNDED: u32 = 2;
 
 pub(crate) fn meta_to(meta: &SnapshotMeta) -> v1::RaftSnapshotMeta {

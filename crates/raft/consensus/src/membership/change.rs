@@ -272,6 +272,7 @@ impl Core {
                 Err(status) => return Err(not_running(node, store.is_some(), status.message())),
             }
         };
+        self.identity.check_joining(node.id, &answer).map_err(|old| refused("old_node", old.to_string()))?;
         self.check_founding_of(node.id, &answer)?;
         if let Some(site) = answer.site.filter(|site| site != node.site.as_str()) {
             let message = format!(

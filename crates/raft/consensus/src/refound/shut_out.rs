@@ -32,25 +32,18 @@ impl Core {
         Ok(())
     }
 
-    /// Refuses to add a node that has the log of another founding, or could not tell two foundings apart.
+    /// Refuses to add a node that has the log of another founding.
     pub(crate) fn check_founding_of(
         &self,
         node: NodeId,
         answer: &v1::IdentifyResponse,
     ) -> Result<(), ChangeError> {
-        let refused = |code, message| Err(ChangeError::Refused { code, message });
-        match (self.refounding_index(), answer.refounding_index) {
-            (0, _) => Ok(()),
-            (own, other) if answer.last_log_index > 0 && other != Some(own) => {
-                refused("shut_out", HaltReason::ShutOut { node }.to_string())
-            }
-            (_, None) => {
-                let message =
-                    format!("a cluster that was founded anew needs version 0.4.0; upgrade node {node} first");
-                refused("old_node", message)
-            }
-            (_, Some(_)) => Ok(()),
+        let own = self.refounding_index();
+        if own > 0 && answer.last_log_index > 0 && answer.refounding_index != Some(own) {
+            let message = HaltReason::ShutOut { node }.to_string();
+            return Err(ChangeError::Refused { code: "shut_out", message });
         }
+        Ok(())
     }
 
     /// Stops if `peer` is of a later founding. One of the two must know the other's data directory: another cluster may
@@ -103,7 +96,7 @@ async fn notify_one(core: &Core, peer: &Peer, survivor: Option<NodeId>) {
         }
     }
     tracing::warn!(node = %peer.id, address = peer.address, "a former node runs, and is told to stop; disable its service");
-    // A version before 0.4.0 knows no founding, but it stops when a request names another data directory.
+    // A node without a state knows no founding, but it stops when a request names another data directory.
     let to_store_id = answer.store_id.checked_add(1).unwrap_or(1);
     let header = v1::RaftHeader { to_store_id, ..core.identity.header(peer.id) };
     let request = v1::VoteRequest { header: Some(header), ..v1::VoteRequest::default() };

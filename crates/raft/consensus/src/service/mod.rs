@@ -1,7 +1,7 @@
 //! Answers the requests of the other nodes.
 //!
-//! Each request is checked first: the name of the cluster, the id of the receiver, and the data directories
-//! of both nodes. A node whose data directory was emptied has forgotten its votes. It must not vote, and
+//! Each request is checked first: the name of the cluster, the id of the receiver, the version of the sender,
+//! and the data directories of both nodes. A node whose data directory was emptied has forgotten its votes. It must not vote, and
 //! other nodes must ignore its requests.
 
 mod append;
@@ -74,6 +74,7 @@ impl Service {
         let from = self.check_header(header)?;
         let header = header.cloned().unwrap_or_default();
         self.core.check_founding(&header)?;
+        self.core.identity.old_peers.check(from)?;
         if let Some(why) = self.core.halt_reason() {
             return Err(stopped(why));
         }
@@ -217,6 +218,7 @@ impl Link for Service {
                 last_log_term: Some(last_log_term),
                 site: Some(core.config().site.to_string()),
                 refounding_index: Some(core.refounding_index()),
+                version: env!("CARGO_PKG_VERSION").to_owned(),
             })
         }
         .boxed()

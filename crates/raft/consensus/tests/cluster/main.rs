@@ -12,4 +12,5 @@ mod restart;
 mod slow_line;
 mod succession;
 mod support;
+mod versions;
 mod wire;

@@ -6,7 +6,7 @@
 //!
 //! `FUNCTION DUMP` includes the mark, and `FUNCTION RESTORE` fails on a name that exists. So where
 //! applications use functions, each mark has a name that was never used, and gets another one after a dump.
-//! Elsewhere it has the plain name, which is the only one that version 0.3.0 reads.
+//! Elsewhere it has the plain name.
 
 use super::settings::Commands;
 use super::{Attempt, Fault};

@@ -343,11 +343,6 @@ impl Links {
         self.store_id.get_or_init(|| store_id);
     }
 
-    /// Whether many members that refuse connections wait for their turn, as they do at first. Their sightings wait too.
-    pub fn spread_refused(&self, spreads: bool) {
-        self.redials.refused.set_on(spreads);
-    }
-
     /// Asks anew for the access of each link. Open connections stay as they are.
     pub fn renew_access(&self) {
         for ((group, _), link) in &*self.registry.lock() {

@@ -6,7 +6,6 @@
 
 use parking_lot::Mutex;
 use primacy_core::Moment;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The number of connections that need not wait.
@@ -26,19 +25,11 @@ pub(crate) struct Redials {
 pub(crate) struct Turns {
     /// When the turns that were taken would end if there were no burst.
     taken_until: Mutex<Moment>,
-    is_off: AtomicBool,
 }
 
 impl Turns {
-    pub(crate) fn set_on(&self, is_on: bool) {
-        self.is_off.store(!is_on, Ordering::Relaxed);
-    }
-
     /// Takes a turn, and returns how long it is away.
     pub(crate) fn take(&self, now: Moment) -> Duration {
-        if self.is_off.load(Ordering::Relaxed) {
-            return Duration::ZERO;
-        }
         let mut taken_until = self.taken_until.lock();
         let ahead = (taken_until.since(now) + APART).min(APART * BURST + WAIT_MAX);
         *taken_until = now.after(ahead);

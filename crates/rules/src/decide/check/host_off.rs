@@ -7,7 +7,7 @@ use crate::decide::detect::host::{SignOfLife, sign_of_life};
 use crate::decide::detect::{self, Health};
 use crate::decide::lost_sites;
 use crate::decide::plan::{Context, silent_writers};
-use primacy_core::view::{NodeVersion, View};
+use primacy_core::view::View;
 use primacy_core::{
     Acknowledgements, Command, Estimate, Evidence, Group, MaxLoss, MemberName, MemberSpec, Moment, Phase,
     Primary, Proof, StartTransition, State, Transition, WallTime,
@@ -139,13 +139,6 @@ fn check_silence(
         )
     };
     list.check(Rule::HostIsOff, objection.is_none(), objection.unwrap_or(risk));
-    // A silent node may be on the host that is off. If an older one leads later, it waits for a real proof.
-    let mut versions = view.versions.iter();
-    if let Some((node, _)) =
-        versions.find(|(node, v)| **v == NodeVersion::Before0_5 && view.is_heard(**node, now))
-    {
-        list.check(Rule::OldNode, false, format!("n{node} runs a version before 0.5.0; upgrade it first"));
-    }
 }
 
 fn check_redis_failover(c: &Context<'_>, request: &Request, off: &[MemberName]) -> CheckResults {

@@ -5,7 +5,7 @@
 
 use super::{Tail, Until};
 use crate::decide::shards;
-use primacy_core::view::{NODE_SILENCE_MAX, View, WitnessReport, group_entries};
+use primacy_core::view::{View, WitnessReport, group_entries};
 use primacy_core::{Group, MemberName, Moment, NodeId, RepliesOn};
 use std::time::Duration;
 
@@ -62,19 +62,8 @@ pub(crate) fn gates_lose_nothing(
         || matches!(until, Until::Gone(at) if copy.at >= at.after(ARRIVED_AFTER))
         || (!copy.covers && view.is_heard(node, now) && super::witness_is_silent(group, view, now));
     (has_ended || tail == Tail::At(node))
-        && !may_rely_on_former_copy(group, view, node)
         && has_degraded_writes(group, view, reach_bytes, now)
         && has_all_of(&|node| view.remote_copies.contains_key(&(name.clone(), node)))
-}
-
-/// Whether a former copy node of version 0.5.0 may not know of its successor `present`. Behind a cut line it gets leases through a
-/// third node, and its copy goes on releasing replies. Its last report then says nothing about their end.
-fn may_rely_on_former_copy(group: &Group, view: &View, present: NodeId) -> bool {
-    let epoch = group.primary.as_ref().map(|primary| primary.epoch);
-    group_entries(&view.remote_copies, &group.spec.name).any(|(key, copy)| {
-        let has_later_lease = view.granted.get(key).is_some_and(|at| at.since(copy.at) > NODE_SILENCE_MAX);
-        key.1 != present && Some(copy.epoch) == epoch && copy.covers && has_later_lease
-    })
 }
 
 /// Whether data up to `reach_bytes` has all that gates acknowledged without a remote copy. A gate that is cut off goes

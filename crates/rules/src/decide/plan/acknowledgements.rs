@@ -10,7 +10,7 @@ use super::{Context, Step};
 use crate::decide::detect::kafka;
 use crate::decide::sync_standby;
 use crate::decide::writes::{self, Writes};
-use primacy_core::view::{Facts, NodeVersion, UNWATCHED_AFTER, group_entries};
+use primacy_core::view::{Facts, UNWATCHED_AFTER, group_entries};
 use primacy_core::{Acknowledgements, Command, Group, Moment, ProducerAnswers, Transition, WallTime};
 use std::time::Duration;
 
@@ -28,8 +28,8 @@ pub(super) fn at_open(group: &Group) -> Acknowledgements {
     }
 }
 
-/// From when writes are acknowledged after a Redis transition is rolled back. The transition records the replaced
-/// lineage only if no node runs an older version, which would never end the outage.
+/// From when writes are acknowledged after a Redis transition is rolled back. Only a transition that replaces a
+/// primary has held them.
 pub(super) fn at_roll_back(group: &Group, t: &Transition) -> Acknowledgements {
     if t.replaced.is_none() || group.was_never_open() {
         Acknowledgements::AtOpen
@@ -50,7 +50,6 @@ pub(super) fn none_has_passed(c: &Context<'_>, t: &Transition) -> bool {
     !t.planned
         && t.from.is_some()
         && c.group.spec.has_only_gate_clients()
-        && c.view.versions.values().all(|version| *version == NodeVersion::Since0_6)
         && gates.peek().is_some()
         && gates.all(|(_, report)| report.shut_since.is_some_and(|since| since <= first_trial))
 }

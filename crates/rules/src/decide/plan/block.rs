@@ -2,7 +2,6 @@
 
 use super::Context;
 use crate::decide::detect;
-use primacy_core::view::NodeVersion;
 use primacy_core::{BlockReason, Command, Hindrance};
 
 /// Why each member cannot be promoted, without numbers that change from plan to plan.
@@ -21,10 +20,7 @@ pub(super) fn block(c: &Context<'_>, reason: BlockReason) -> Option<Command> {
         return None;
     }
     let (group, epoch) = (c.group.spec.name.clone(), c.group.epoch_last());
-    let mut others = c.view.nodes.keys().chain(c.view.learners.keys()).filter(|node| **node != c.view.me);
-    // The version of a node that is down may be unknown. An old one would only show a later time.
-    let is_supported = others.all(|node| c.view.versions.get(node) != Some(&NodeVersion::Before0_5));
-    let since = c.group.blocked.as_ref().filter(|_| is_supported).map(|block| block.since);
+    let since = c.group.blocked.as_ref().map(|block| block.since);
     Some(Command::Block { group, epoch, reason, since, at: c.wall })
 }
 

@@ -106,19 +106,14 @@ fn drain(c: &Context<'_>, t: &Transition) -> Option<Command> {
         }
         return undrained("the lease of the mirror is over");
     };
-    let aborted = ending.aborted.as_deref().and_then(|ids| lost_transaction_words(Some(ids)));
+    let aborted = lost_transaction_words(Some(&ending.aborted));
     let with_aborted = |why: &String| aborted.iter().fold(why.clone(), |why, ids| format!("{why}; {ids}"));
     let uncompared = (t.planned && transaction_boundary::has_uncompared_change(c.group, &t.to, c.view))
         .then(|| "a client has changed settings while the switchover began; try again".to_owned());
     match ending.failure.as_ref().or(uncompared.as_ref()) {
         None => {
-            let doubt = if ending.aborted.is_none() {
-                "; the older node of the mirror may have aborted transactions"
-            } else {
-                ""
-            };
-            let note = format!("{} has every record, and the offsets of the groups{doubt}", t.to);
-            passed(Loss::Records(0), ending.aborted.clone(), note)
+            let note = format!("{} has every record, and the offsets of the groups", t.to);
+            passed(Loss::Records(0), Some(ending.aborted.clone()), note)
         }
         Some(why) if t.planned => Some(give_up(c, t, with_aborted(why))),
         Some(why) => undrained(&with_aborted(why)),

@@ -5,7 +5,7 @@
 
 use super::{RECENT, active_serves, eligible, is_other_cluster, report};
 use crate::decide::detect::{self, Health, kafka};
-use primacy_core::view::{NodeVersion, SyncReport, View};
+use primacy_core::view::{SyncReport, View};
 use primacy_core::{Command, Group, MemberName, Moment, SyncStage, SyncStandby, WallTime};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -57,19 +57,8 @@ impl Choice<'_> {
 
     /// Whether the trouble in this report can stay with its partitions.
     fn can_confine(&self, report: &SyncReport) -> bool {
-        let Choice { group, view, .. } = *self;
-        let others = view.nodes.keys().chain(view.learners.keys()).filter(|node| **node != view.me);
-        let mut versions = others.map(|node| view.versions.get(node));
-        // An older gate would append each retry of a producer.
-        if report.working_at.is_none() || versions.clone().any(|v| v == Some(&NodeVersion::Before0_5)) {
-            return false;
-        }
-        if !group.spec.may_degrade() || report.needed.is_empty() {
-            return true;
-        }
-        let has_begun = group.sync_standby().is_some_and(|standby| !standby.released.is_empty());
-        (has_begun || versions.all(|version| version.is_some()))
-            && report.needed.len() < SyncReport::TROUBLES_MAX
+        report.working_at.is_some()
+            && (!self.group.spec.may_degrade() || report.needed.len() < SyncReport::TROUBLES_MAX)
     }
 
     /// A new appointment: of a standby without this trouble, or of the same one with other topics or without its proof.

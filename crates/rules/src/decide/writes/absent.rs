@@ -58,7 +58,6 @@ pub(crate) fn against_obstacle(group: &Group, obstacle: &Obstacle, view: &View, 
         group.primary.as_ref().map_or_else(|| "the primary".to_owned(), |it| group.spec.locate(&it.member));
     vec![match obstacle {
         Obstacle::Durability => Remedy::edit_groups("set durability = \"site\""),
-        Obstacle::OldNode(id) => Remedy::repair(format!("upgrade {}", node(*id, view))),
         Obstacle::DirectClient => Remedy::repair(format!("connect every client of {primary} to a gate")),
         Obstacle::Relay(..) => {
             Remedy::edit_node("set relay = \"commands\" for that gate, and cert_file if the members use TLS")

@@ -23,15 +23,6 @@ pub(super) fn findings(facts: &Facts<'_>, around: &Surroundings) -> Vec<Finding>
         Finding::new(FindingKind::OpenCluster, detail)
             .remedy(Remedy::edit_node("require [tls], by the steps of deploy/manual/security.md"))
     });
-    let old = named(|node| node.lacks_audit).map(|old| {
-        let nodes = around.nodes.iter().filter(|(_, node)| node.lacks_audit);
-        let hosts: Vec<String> = nodes.map(|(id, _)| around.host(*id)).collect();
-        Finding::new(
-            FindingKind::OldNodes,
-            "There are no roles and no audit trail before every node runs 0.3.0",
-        )
-        .remedy(Remedy::repair(format!("upgrade {old} on {}", hosts.join(", "))))
-    });
     let is_closed = around.nodes.get(&view.me).is_some_and(|node| !node.is_open);
     let no_admin = (is_closed && !state.admin.settings.has_admin()).then(|| {
         Finding::new(FindingKind::NoAdmin, "No identity has the role admin").remedy(Remedy::run(
@@ -41,10 +32,9 @@ pub(super) fn findings(facts: &Facts<'_>, around: &Surroundings) -> Vec<Finding>
     });
     let tokens =
         state.admin.settings.tokens.iter().filter_map(|(name, token)| ending_token(name, token, wall));
-    let single =
-        [open, old, no_admin, emergency(state, wall), alerts(state, wall), forgotten_revocations(around)]
-            .into_iter()
-            .flatten();
+    let single = [open, no_admin, emergency(state, wall), alerts(state, wall), forgotten_revocations(around)]
+        .into_iter()
+        .flatten();
     single
         .chain(tokens)
         .chain(around.nodes.iter().flat_map(|(id, node)| node_findings(around, *id, node)))

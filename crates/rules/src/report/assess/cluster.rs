@@ -62,10 +62,14 @@ pub fn cluster_findings(facts: &Facts<'_>, around: &Surroundings) -> Vec<Finding
 }
 
 pub(super) fn findings(facts: &Facts<'_>, around: &Surroundings) -> Vec<Finding> {
-    let silent = around.nodes.iter().filter(|(_, node)| !node.answers);
+    let silent = around.nodes.iter().filter(|(_, node)| !node.answers && node.too_old.is_none());
+    let old =
+        around.nodes.values().filter_map(|node| node.too_old).map(|old| {
+            Finding::new(FindingKind::OldNodes, old.reason()).remedy(Remedy::repair(old.remedy()))
+        });
     let majority = without_leader(facts, around).or_else(|| last_majority(facts, around));
     let copied = around.nodes.iter().filter(|(_, node)| node.has_copy).map(|(id, _)| node_copied(*id));
-    silent.map(|(id, node)| node_down(around, *id, node)).chain(majority).chain(copied).collect()
+    silent.map(|(id, node)| node_down(around, *id, node)).chain(old).chain(majority).chain(copied).collect()
 }
 
 fn node_down(around: &Surroundings, id: NodeId, node: &NodeFacts) -> Finding {

@@ -1,6 +1,7 @@
 //! What the assessing node knows besides the state and its view.
 
 use crate::report::record::ClusterTimes;
+use primacy_core::TooOld;
 use primacy_core::view::{AddressProof, LogFault};
 use primacy_core::{Address, GroupName, NodeId, SiteName, WallTime};
 use std::collections::BTreeMap;
@@ -57,12 +58,12 @@ pub struct NodeFacts {
     pub has_copy: bool,
     /// The age of its last answer; none if there was none.
     pub silence: Option<Duration>,
-    /// The path of its node.toml on its host; none before version 0.5.0.
+    /// The path of its node.toml on its host.
     pub config_file: Option<String>,
     /// Whether the node admits callers without an identity.
     pub is_open: bool,
-    /// Whether the node's version has no roles and no audit trail.
-    pub lacks_audit: bool,
+    /// Set if this node refuses the other one for its version.
+    pub too_old: Option<TooOld>,
     /// When the node's certificate ends, if that is soon.
     pub certificate_ends_at: Option<WallTime>,
     /// Why the node does not use the present files of `[tls]`.
@@ -75,7 +76,7 @@ pub struct NodeFacts {
     pub gates_without_group: Vec<String>,
     /// The addresses of its gates whose group was removed.
     pub gates_of_removed_groups: Vec<String>,
-    /// The hashes of the revoked certificates that it knows of, the lowest first; none without TLS, and before version 0.6.0.
+    /// The hashes of the revoked certificates that it knows of, the lowest first; none without TLS.
     pub revoked_certificates: Option<Vec<u32>>,
 }
 

@@ -76,13 +76,6 @@ async fn check(action: &Action<'_>, dry: &mut DryRun) -> Result<(), Status> {
                 if let Some(News::Checks(found)) = next.news {
                     dry.to = found.to;
                     dry.checks = found.checks;
-                    // An older leader drops the flag, and would not look at the host.
-                    let is_checked = dry.checks.iter().any(|check| check.name == Rule::HostIsOff.word());
-                    if action.flag("host-is-off").is_some() && !is_checked {
-                        return Err(Status::failed_precondition(
-                            "--host-is-off needs version 0.5.0 on the nodes that run",
-                        ));
-                    }
                 }
             }
         }

@@ -19,7 +19,7 @@ pub(super) fn recent(visit: &Visit) -> Html {
     let mut last = None;
     let shown = all.filter_map(|(at, event)| Some((at, event.group()?, sentence(visit, event)?))).filter(
         |(_, group, words)| {
-            let this = (*group, words.0.clone());
+            let this = (*group, words.clone().into_string());
             last.replace(this.clone()) != Some(this)
         },
     );

@@ -156,7 +156,7 @@ fn affected<'a>(visit: &'a Visit, site: &str) -> Vec<&'a GroupView> {
     groups
 }
 
-/// None while the group does not serve, and from a node before version 0.5.0.
+/// None while the group does not serve.
 fn loss<'a>(group: &'a GroupView, site: &str) -> Option<&'a SiteLossReport> {
     group.status.assessment.site_losses.iter().find(|loss| loss.site == site)
 }

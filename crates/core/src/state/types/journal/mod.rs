@@ -53,7 +53,7 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// The size of all records while there is no archive. Version 0.3.0 has the same bound.
+    /// The size of all records while there is no archive.
     pub const BYTES_MAX: usize = 16 << 20;
 
     /// The key of a transition's record. It is even.
@@ -66,7 +66,7 @@ impl Journal {
         number.saturating_mul(2).saturating_add(1)
     }
 
-    /// Leaves out of a change what this journal has already. A node before version 0.4.0 cannot read the result.
+    /// Leaves out of a change what this journal has already.
     pub fn shorten(&self, change: &mut JournalChange) {
         if change.version == self.version && change.kept.is_none() {
             let before = Progress::clone(&self.progress);

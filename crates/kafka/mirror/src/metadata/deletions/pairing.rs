@@ -18,7 +18,7 @@ const READERS_MAX: usize = 250;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RecopyRequest {
     Absent = 0,
-    /// Version 0.5.0 asks with 1. Its mirror would then delete without saving, and it ignores these numbers.
+    /// No mirror has seen the request yet. A stored 1, of version 0.5.0, is no request.
     Waiting = 2,
     /// A mirror has begun to save what only the standby has. That may take long.
     Accepted = 3,
@@ -51,8 +51,7 @@ pub(super) struct TopicDeletion {
     pub(super) saved_ends: Option<i64>,
 }
 
-/// The consumer group whose offsets hold the pairings. It is separate because nodes of version 0.3.0 could
-/// not parse a saved progress that contains pairings.
+/// The consumer group whose offsets hold the pairings.
 pub(crate) fn pairings_group(group: &str) -> String {
     format!("{}:topics", own_name(group))
 }

@@ -83,9 +83,7 @@ async fn are_deleted(
     let Some(named) = list(&left) else { return Ok(true) };
     if waited >= WITHIN {
         stored.set_recopy_request(standby, &left, RecopyRequest::Absent).await.map_err(with_remedy)?;
-        return Err(format!(
-            "no mirror copies {named} there, or its node runs version 0.5.0 or earlier; {status}"
-        ));
+        return Err(format!("no mirror copies {named} there; {status}"));
     }
     // The mirror may have written over the request.
     let lost = with(RecopyRequest::Absent);

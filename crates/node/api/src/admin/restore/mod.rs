@@ -116,10 +116,7 @@ impl Api {
         let mut operation = Operation::new(ACTION, vec![request.group.clone()], detail);
         self.guard.permit_all(&requester.caller, AccessRole::Admin, &operation.groups, ACTION)?;
         self.permit_source(&requester.caller, &request)?;
-        self.versions.require_audit(requester.within).await?;
-        if request.database.is_some() || request.source.is_some() {
-            self.versions.check_partial_restore()?;
-        }
+        self.trail.begin(requester.within).await?;
         let turn = self.turn(self.read_as_leader(requester).await?, requester).await?;
         let spec = self.backed_up(&request.group)?;
         let (_writing, mut draft) = self.recovery.draft().await;

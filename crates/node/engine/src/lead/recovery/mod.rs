@@ -109,12 +109,7 @@ impl Recovery {
         let config = self.config.borrow().clone();
         let webhooks = config.webhooks.iter().map(|webhook| webhook.name.as_str());
         let mut change = draft.finish(webhooks, primacy_wire::encode_record)?;
-        self.consensus.read(|state| {
-            // The archive begins when every node can read differences too.
-            if state.admin.archive.is_some() {
-                state.admin.journal.shorten(&mut change);
-            }
-        });
+        self.consensus.read(|state| state.admin.journal.shorten(&mut change));
         Some(AdminCommand::Write(change).into())
     }
 

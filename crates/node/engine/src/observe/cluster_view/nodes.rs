@@ -1,7 +1,7 @@
 //! What each node says about itself: its version, whether it is an arbiter or about to stop, and on which stream it reports.
 
 use super::{ClusterView, ViewState};
-use primacy_core::view::NodeVersion;
+use primacy_core::Version;
 use primacy_core::{Moment, NodeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -77,7 +77,7 @@ impl ClusterView {
     pub fn report_version(&self, from: NodeId, version: String) {
         let mut view_state = self.lock();
         if let Some(leader_state) = view_state.leader_state.as_mut() {
-            leader_state.view.versions.insert(from, NodeVersion::of(&version));
+            leader_state.view.versions.insert(from, Version::parse(&version).unwrap_or(Version::EARLY));
         }
         view_state.versions.insert(from, version);
     }

@@ -13,7 +13,7 @@ impl WatchedGroup {
     pub(in crate::observe) fn vouch(
         &mut self,
         group: &GroupName,
-        active: Option<usize>,
+        active: usize,
         at: Moment,
         vouches: &mut Vec<NamedVouch>,
     ) {
@@ -49,7 +49,7 @@ impl WatchedGroup {
         cluster_view: &ClusterView,
         from: &SiteName,
         (group, name, vouch): &NamedVouch,
-        active: Option<usize>,
+        active: usize,
         at: Moment,
     ) -> bool {
         let Some(pause) = self.relying_pause(active, at) else { return false };
@@ -69,7 +69,7 @@ impl WatchedGroup {
     }
 
     /// Ends the vouches that are late, and sets the pace if one has begun or ended.
-    fn follow_vouches(&mut self, has_changed: bool, active: Option<usize>, at: Moment) {
+    fn follow_vouches(&mut self, has_changed: bool, active: usize, at: Moment) {
         if has_changed || self.late_at.is_some_and(|late_at| late_at <= at) {
             self.expire_vouches(active, at);
         } else {
@@ -78,7 +78,7 @@ impl WatchedGroup {
     }
 
     /// Drops the vouches that are late, and sets the pace anew.
-    pub(in crate::observe) fn expire_vouches(&mut self, active: Option<usize>, at: Moment) {
+    pub(in crate::observe) fn expire_vouches(&mut self, active: usize, at: Moment) {
         self.members.values_mut().for_each(|member| member.watch.expire(at.before(self.grace)));
         self.set_pace(active, at);
         self.set_late_at();
@@ -91,8 +91,8 @@ impl WatchedGroup {
 
     /// The pause for a member with vouches; none while this node must probe every member itself. After an event that
     /// is so for a while, unless many groups have one: their probes would take the CPU from their failovers.
-    pub(super) fn relying_pause(&self, active: Option<usize>, at: Moment) -> Option<Duration> {
-        let may_rely = self.pace.is_calm(at) || active > Some(FULL_PACE_GROUPS);
+    pub(super) fn relying_pause(&self, active: usize, at: Moment) -> Option<Duration> {
+        let may_rely = self.pace.is_calm(at) || active > FULL_PACE_GROUPS;
         self.reliance?.pause.filter(|_| may_rely && !self.has_detached())
     }
 

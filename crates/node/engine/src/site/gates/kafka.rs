@@ -90,7 +90,6 @@ fn route(config: &GateConfig, services: &Arc<SiteServices>, group: &Group, at: M
         cluster,
         tls: tls(&node, config),
         until,
-        tags_producers: shared.tags_producers(),
     })
 }
 

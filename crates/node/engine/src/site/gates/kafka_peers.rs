@@ -41,7 +41,7 @@ impl SiteServices {
         v1::KafkaGates { gates }
     }
 
-    /// A node that does not answer has no gates. Nor has one before version 0.4.0, which does not know the question.
+    /// A node that does not answer has no gates.
     async fn ask_for_gates(self: Arc<Self>, node: NodeId, address: String) {
         let Some(channel) = self.peers.channel(&address) else { return };
         let answer =

@@ -64,7 +64,7 @@ impl SiteServices {
             if stops(&failure) {
                 handle.until.end();
             }
-            *handle.ended.lock() = Some(MirrorEnding { epoch, failure, aborted: Some(aborted) });
+            *handle.ended.lock() = Some(MirrorEnding { epoch, failure, aborted });
             if let Some(services) = services.upgrade() {
                 services.report_mirror(&key, handle.report(now()));
             }

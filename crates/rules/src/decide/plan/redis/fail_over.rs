@@ -278,7 +278,7 @@ pub(crate) fn start(
         lost: estimate.lost,
         lost_time: estimate.time,
         loss_accepted: origin.loss_accepted,
-        replaced: super::orphaned::is_measured(c.view).then(|| primary.lineage.clone()),
+        replaced: Some(primary.lineage.clone()),
         slots: shards::record(c.group, c.view),
         detected_at: c
             .view

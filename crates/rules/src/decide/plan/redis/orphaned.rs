@@ -5,14 +5,8 @@
 
 use crate::decide::plan::Context;
 use crate::decide::shards;
-use primacy_core::view::{MemberStatus, NodeVersion, View};
+use primacy_core::view::MemberStatus;
 use primacy_core::{Command, Loss, MemberSpec, Primary};
-
-/// An older node would keep the estimate, and drop the lineage that a measurement needs.
-pub(super) fn is_measured(view: &View) -> bool {
-    let mut nodes = view.nodes.keys().chain(view.learners.keys());
-    nodes.all(|node| view.versions.get(node) != Some(&NodeVersion::Before0_5))
-}
 
 pub(super) fn record(
     c: &Context<'_>,
@@ -42,7 +36,7 @@ pub(super) fn record(
         && !status.accepts_writes()
         && !shards::may_have_stranded_keys(c.group, t);
     // After a drain the surplus has no write of a client.
-    let lost = (is_whole && !t.lost.exact() && is_measured(c.view)).then_some(if bytes == 0 {
+    let lost = (is_whole && !t.lost.exact()).then_some(if bytes == 0 {
         Loss::Exact(0)
     } else {
         Loss::Measured(bytes)

@@ -10,7 +10,7 @@ use super::{fence_quorum, maintain, orphaned};
 use crate::decide::detect::{self, Health};
 use crate::decide::lost_sites::keeps_its_data;
 use crate::decide::plan::{Context, Step, StepKind};
-use primacy_core::view::{MemberStatus, NODE_SILENCE_MAX, NodeVersion};
+use primacy_core::view::{MemberStatus, NODE_SILENCE_MAX};
 use primacy_core::{
     ActionKind, ActionVerb, Command, Group, MemberName, MemberSpec, NodeId, Position, Primary, Proof, Rewind,
     RewindEnd, RewindOrder, Transition,
@@ -87,11 +87,8 @@ impl Diverged<'_> {
     }
 }
 
-/// An older node cannot read the command.
 fn applies(c: &Context<'_>) -> bool {
-    c.group.spec.rewinds()
-        && c.group.paused.is_none()
-        && c.view.versions.values().all(|version| *version == NodeVersion::Since0_6)
+    c.group.spec.rewinds() && c.group.paused.is_none()
 }
 
 fn diverged<'a>(c: &Context<'a>, member: &'a MemberSpec) -> Option<Diverged<'a>> {

@@ -53,7 +53,6 @@ async fn ask(link: &Link) {
         return;
     };
     let refused_topics = std::mem::take(&mut link.refusals.lock().refused).into_iter().collect();
-    // A node of version 0.4.0 takes this for a read of nothing.
     let troubles = Some(TroubleQuestion { refused_topics });
     let request = v1::ConfirmCopyRequest { is_read: true, troubles, ..v1::ConfirmCopyRequest::default() };
     if let Ok(answer) = timeout(WITHIN, link.ask_all(&services, &member, &|| request.clone())).await {
