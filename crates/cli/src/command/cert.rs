@@ -73,7 +73,7 @@ pub(crate) struct CreateNodeArgs {
     place: Place,
 
     /// How long it is valid
-    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "1y")]
+    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "10y")]
     valid: Duration,
 }
 

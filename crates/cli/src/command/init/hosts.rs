@@ -99,7 +99,10 @@ pub(in crate::command) fn node_certificate(
 ) -> Result<[File; 2], Failure> {
     let hosts = BTreeSet::from([name, host, "localhost", "127.0.0.1", "::1"]);
     let hosts: Vec<String> = hosts.into_iter().map(str::to_owned).collect();
-    Ok(pair(&format!("{dir}/certs/node-{id}"), &authority.issue(name, &hosts, WallTime(now_us()), YEAR)?))
+    Ok(pair(
+        &format!("{dir}/certs/node-{id}"),
+        &authority.issue(name, &hosts, WallTime(now_us()), 10 * YEAR)?,
+    ))
 }
 
 fn pair(stem: &str, issued: &IssuedCertificate) -> [File; 2] {
