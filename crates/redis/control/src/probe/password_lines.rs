@@ -10,6 +10,9 @@ use primacy_core::{CollectOrdered, DEFAULT_USER, GroupName, MemberName, REPLICAT
 use std::collections::BTreeSet;
 use std::path::Path;
 
+/// Takes the commands away that change all keys. They name none, so Redis checks no key pattern for them.
+const OF_ALL_KEYS_DENIED: &str = "-flushall -flushdb -swapdb";
+
 /// A user whose passwords a node has in its files.
 #[derive(Clone, Debug)]
 pub struct UserPasswords {
@@ -35,13 +38,18 @@ impl UserPasswords {
     }
 }
 
-/// The words of these rules. No category gives a command that can undo a fence; a later rule that names it does.
+/// The words of these rules. No category gives a command that can undo a fence. Nor does one give a user with only some
+/// keys a command that destroys the keys of all users. A later rule that names such a command gives it.
 pub fn fenced_rules(rules: &str) -> Vec<String> {
-    let limited = rules.split_whitespace().map(|word| {
-        let rule = word.trim_matches(['(', ')']);
-        let is_wide = ["allcommands", "+@all", "+@admin", "+@dangerous", "+@slow"]
-            .contains(&rule.to_lowercase().as_str());
-        if is_wide { word.replace(rule, &format!("{rule} {DEFAULT_DENIED}")) } else { word.to_owned() }
+    let words = || rules.split_whitespace().map(|word| (word, word.trim_matches(['(', ')'])));
+    let is_among = |rule: &str, list: &[&str]| list.iter().any(|one| one.eq_ignore_ascii_case(rule));
+    let has_all_keys = words().any(|(_, rule)| is_among(rule, &["~*", "allkeys", "%RW~*", "%W~*"]));
+    let limited = words().map(|(word, rule)| {
+        let is_wide = is_among(rule, &["allcommands", "+@all", "+@admin", "+@dangerous", "+@slow"]);
+        let may_flush = is_wide || is_among(rule, &["+@write", "+@keyspace", "+@fast"]);
+        let denied =
+            [is_wide.then_some(DEFAULT_DENIED), (may_flush && !has_all_keys).then_some(OF_ALL_KEYS_DENIED)];
+        word.replace(rule, &[Some(rule)].into_iter().chain(denied).flatten().collect::<Vec<_>>().join(" "))
     });
     limited.collect::<Vec<_>>().join(" ").split_whitespace().map(str::to_owned).collect()
 }
@@ -108,4 +116,28 @@ pub(crate) fn quoted(word: &str) -> String {
 
 fn escaped(word: &str) -> String {
     word.replace('\\', "\\\\").replace('"', "\\\"")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_user_with_some_keys_may_flush_only_by_name() {
+        for (rules, last) in [
+            ("~orders:* +@all -@admin", Some("-flushall")),
+            ("~orders:* +@read +@WRITE", Some("-flushall")),
+            ("%R~* (~orders:* +@keyspace)", Some("-flushall")),
+            ("~orders:* +@all +flushall", Some("+flushall")),
+            ("+@all allkeys", None),
+            ("~orders:* +@read", None),
+        ] {
+            let words = fenced_rules(rules);
+            assert_eq!(
+                words.iter().map(String::as_str).rfind(|word| word.ends_with("flushall")),
+                last,
+                "{rules}"
+            );
+        }
+    }
 }
