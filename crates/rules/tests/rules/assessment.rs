@@ -1,11 +1,12 @@
 //! The one assessment: writes, ready standbys, lost sites, and remedies that the checks accept.
 
+use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, gate_report, member, redis, replica_of};
 use primacy_core::state::findings::{FindingKind, Remedy};
 use primacy_core::view::Facts;
 use primacy_core::{
-    Block, BlockReason, Durability, GroupKind, GroupState, Loss, LossTime, MaxLoss, NodeId, OnNoSite, Phase,
-    Profile, Rewind, RewindEnd, Timings, WallTime,
+    Block, BlockReason, Durability, Entrance, GroupKind, GroupState, Loss, LossTime, MaxLoss, NodeId,
+    OnNoSite, Phase, Profile, Rewind, RewindEnd, Timings, WallTime,
 };
 use primacy_rules::decide::{check, detect};
 use primacy_rules::report::assess::{
@@ -384,8 +385,13 @@ fn the_only_node_that_reaches_the_standbys_cannot_leave() {
 
 #[test]
 fn saved_writes_that_no_gate_has_acknowledged_are_to_be_discarded() {
-    for gates_lose_nothing in [true, false] {
+    for (gates_lose_nothing, entrance, advice, offers_replay) in [
+        (true, Entrance::Gate, "no client has lost", false),
+        (true, Entrance::Direct, "so discard them if all clients use gates", true),
+        (false, Entrance::Gate, ".resp", true),
+    ] {
         let mut scene = redis();
+        scene.group.spec.keys().entrance = entrance;
         scene.taken_over(Phase::Settle);
         let t = scene.group.transition.as_mut().unwrap();
         let time = LossTime { gates_lose_nothing, ..LossTime::new(Duration::ZERO, Duration::from_secs(1)) };
@@ -394,7 +400,9 @@ fn saved_writes_that_no_gate_has_acknowledged_are_to_be_discarded() {
         let file = OrphanFile { node: NodeId(1), path, bytes: 200, state: OrphanFileState::Ready };
         let findings = &scene.assessment_with(Source::Leader, vec![file]).groups[&scene.name()].findings;
         let saved = findings.iter().find(|finding| finding.kind == FindingKind::WritesSaved).unwrap();
-        assert_eq!(saved.detail.contains("so discard them"), gates_lose_nothing, "{saved:?}");
+        assert!(saved.detail.contains(advice), "{saved:?}");
+        assert_eq!(saved.detail.ends_with(".resp"), !gates_lose_nothing, "{saved:?}");
+        assert_eq!(saved.remedies.len(), 1 + usize::from(offers_replay), "{saved:?}");
     }
 }
 
