@@ -3,7 +3,7 @@
 use super::{json, report_when};
 use crate::harness::{self, BINARY, eventually};
 use primacy_config::{GroupsFile, NodeConfig, Reads};
-use primacy_core::Rpo;
+use primacy_core::{Durability, Rpo};
 use primacy_testbed::load::StaticLocate;
 use primacy_testbed::{Cli, Deployment, Load, LoadOptions, RedisAddress, Target, Workdir};
 use primacy_wan::{Wan, WanOptions};
@@ -28,6 +28,7 @@ fn lose_the_main_site(scenario: &str, writers: u16, pace: Duration) {
         let groups = GroupsFile::load(&file).unwrap();
         assert_eq!((node.unusable_gates(&groups), node.gates.len()), (vec![], groups.len()));
         assert!(groups[0].has_only_gate_clients());
+        assert_eq!(groups[0].durability(), Durability::Site);
         let (name, policy, text) =
             (groups[0].name.to_string(), &groups[0].policy, std::fs::read_to_string(file).unwrap());
 
@@ -164,4 +165,25 @@ async fn objectives_choose_the_settings_or_are_refused() {
     assert!(init("2s").await.unwrap_err().to_string().contains("choose --rto 4s"));
     assert!(init("4s").await.unwrap().to_string().contains("each write takes 40 ms more"));
     assert!(init("4s").await.unwrap_err().to_string().contains("exists"));
+}
+
+#[tokio::test]
+async fn writes_are_local_only_for_an_rpo_that_outlasts_a_cut() {
+    let cli = Cli { binary: BINARY.into(), endpoints: vec!["127.0.0.1:1".into()], login: vec![] };
+    for (rpo, durability) in [
+        ("1s", Durability::Site),
+        ("5s", Durability::Site),
+        ("1GiB", Durability::Site),
+        ("7s", Durability::Local),
+    ] {
+        let dir = Workdir::create().unwrap();
+        json(&cli, &format!("init --rto 30s --rpo {rpo} {SITES} --dir {}", dir.path().display()))
+            .await
+            .unwrap();
+        assert_eq!(
+            GroupsFile::load(&dir.path().join("groups.toml")).unwrap()[0].durability(),
+            durability,
+            "{rpo}"
+        );
+    }
 }

@@ -12,6 +12,7 @@ use crate::show::access::ChangedReport;
 use clap::{Args, ValueEnum};
 use layout::{Host, Layout};
 use primacy_config::GroupsFile;
+use primacy_core::view::SafetyTimes;
 use primacy_core::{Address, Profile, Rpo, SiteName, Timings};
 use primacy_rules::decide::check::forecast;
 use std::path::PathBuf;
@@ -82,7 +83,7 @@ pub(crate) struct InitArgs {
 enum Scenario {
     /// Orders in Redis, of which none may be lost.
     Trading,
-    /// A feature store that must answer fast, and may lose its last second.
+    /// A feature store that must answer fast.
     Recommendation,
     /// The state of devices in Redis, and their events in Kafka.
     SmartCity,
@@ -137,8 +138,9 @@ pub(crate) fn run(args: InitArgs, screen: Screen) -> Result<(), Failure> {
             );
         }
     };
-    let groups = args.groups();
-    let mut lines = args.costs(&groups, &Timings::of(profile))?;
+    let timings = Timings::of(profile);
+    let groups = args.groups(&timings);
+    let mut lines = args.costs(&groups, &timings)?;
     let files = hosts::files(args, &groups, word)?;
     let existing: Vec<_> =
         files.iter().map(|file| args.dir.join(&file.path)).filter(|path| path.exists()).collect();
@@ -174,6 +176,13 @@ pub(crate) fn run(args: InitArgs, screen: Screen) -> Result<(), Failure> {
     ChangedReport { changes: lines, token: None }.show(screen)
 }
 
+/// A primary that is cut off acknowledges writes until its leases are over, and it has noticed that its replicas are gone.
+/// No size bounds those writes.
+fn local_durability_keeps(rpo: Rpo, timings: &Timings) -> bool {
+    let times = SafetyTimes::of(timings.lease_ttl);
+    matches!(rpo, Rpo::Ms(ms) if Duration::from_millis(ms) >= times.lease_ttl + times.lease_margin + times.passive_bound)
+}
+
 impl InitArgs {
     /// The names of the Redis groups. The n-th is at home at the n-th site.
     fn redis_groups(&self) -> Vec<String> {
@@ -188,7 +197,7 @@ impl InitArgs {
         vec![name.to_owned()]
     }
 
-    fn redis_group(&self, n: u16, name: &str) -> String {
+    fn redis_group(&self, n: u16, name: &str, timings: &Timings) -> String {
         let (seconds, rpo) = match self.scenario {
             Some(Scenario::Trading) | None => (10, Rpo::Bytes(0)),
             Some(Scenario::Recommendation | Scenario::ModelServing | Scenario::ActiveActive) => {
@@ -200,12 +209,12 @@ impl InitArgs {
             humantime::format_duration(self.rto.unwrap_or(Duration::from_secs(seconds))),
             self.rpo.unwrap_or(rpo),
         );
-        let is_held = rpo.is_zero() || matches!(rpo, Rpo::Ms(ms) if Duration::from_millis(ms) <= self.rtt);
+        let is_held = !self.rpo.is_some_and(|rpo| local_durability_keeps(rpo, timings));
         let alone = if is_held && self.layout.data_sites().count() < 3 { DEGRADE_LINE } else { "" };
         let durability = if is_held {
             "\"site\"   # a gate holds each reply until another site has the write: one round trip more"
         } else {
-            "\"local\"  # replies wait for no other site; the loss of a site loses the writes on their way"
+            "\"local\"  # replies wait for no other site; a site that is cut off loses the writes of some seconds"
         };
         let own = match self.scenario {
             Some(Scenario::Trading) => {
@@ -231,9 +240,9 @@ impl InitArgs {
         )
     }
 
-    fn groups(&self) -> String {
+    fn groups(&self, timings: &Timings) -> String {
         let redis: Vec<String> =
-            (0..).zip(self.redis_groups()).map(|(n, name)| self.redis_group(n, &name)).collect();
+            (0..).zip(self.redis_groups()).map(|(n, name)| self.redis_group(n, &name, timings)).collect();
         let redis = redis.join("\n");
         let more = match self.scenario {
             Some(Scenario::ActiveActive) if self.kafka => kafka::groups(self),
