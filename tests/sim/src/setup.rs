@@ -67,7 +67,7 @@ pub(crate) struct Setup {
     pub(crate) spec: GroupSpec,
     /// Whether brokers refuse an older owner of a mirror at once.
     pub(crate) authorizer: bool,
-    /// Set in the runs whose mirrors report trouble by partition. The others report as version 0.4.0 does.
+    /// Set in the runs in which a standby refuses the records of a topic for a while.
     pub(crate) trouble: Option<TopicTrouble>,
     /// The size of the backlog that a primary keeps for replicas that reconnect.
     pub(crate) backlog_bytes: u64,

@@ -288,7 +288,7 @@ impl World {
     /// Returns true if the answer belongs to a mirror.
     pub(crate) fn mirror_answered(&mut self, n: usize, id: u32, answer: &Answer) -> bool {
         let at = self.clock(n);
-        let names_trouble = self.setup.trouble.is_some() && !self.has(Defect::TroubleSpreads);
+        let names_trouble = !self.has(Defect::TroubleSpreads);
         let mirrors = &mut self.nodes[n].mirrors.running;
         let waits = |mirror: &Mirror| mirror.asked.is_some_and(|(asked, _)| asked == id);
         let Some((&m, mirror)) = mirrors.iter_mut().find(|(_, mirror)| waits(mirror)) else { return false };
