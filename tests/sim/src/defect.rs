@@ -48,6 +48,8 @@ defects! {
     /// The safety times leave no margin for clock drift, nor for the time until a primary drops silent
     /// replicas.
     NoMargin,
+    /// The leader does not wait until a silent primary has dropped its silent replicas.
+    NoPassiveBound,
     /// A lease counts from the arrival of its answer, and lasts twice as long.
     LeaseFromReceipt,
     /// Two nodes may be the witness at the same time.
@@ -203,6 +205,7 @@ pub(crate) fn bend_times(defect: Option<Defect>, times: SafetyTimes) -> SafetyTi
         Some(Defect::NoMargin) => {
             SafetyTimes { lease_margin: Duration::ZERO, passive_bound: Duration::from_millis(100), ..times }
         }
+        Some(Defect::NoPassiveBound) => SafetyTimes { passive_bound: Duration::ZERO, ..times },
         _ => times,
     }
 }

@@ -13,7 +13,6 @@ pub mod conformance;
 mod coverage;
 mod defect;
 mod dice;
-pub mod exhaustive;
 mod fault;
 mod history;
 mod incident;

@@ -12,6 +12,7 @@ const FOUND_BY: &[(Defect, u64)] = &[
     (Defect::GrantWithoutQuorum, 80),
     (Defect::NewLeaderSkipsLeases, 56),
     (Defect::NoMargin, 109),
+    (Defect::NoPassiveBound, 136),
     (Defect::LeaseFromReceipt, 10),
     (Defect::TwoWitnesses, 25),
     (Defect::MinOffByOne, 1),
