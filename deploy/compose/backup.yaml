@@ -23,7 +23,7 @@ services:
   # A new volume gets its owner from the first image that mounts it.
   backup-volume:
     <<: *shell
-    image: ${PRIMACY_IMAGE:-localhost/primacy:0.6.0}
+    image: ${PRIMACY_IMAGE:-localhost/primacy:0.7.0}
     command: [--version]
     network_mode: none
     volumes: ["backup:/var/lib/primacy"]

@@ -13,7 +13,7 @@ x-locked: &locked
   security_opt: ["no-new-privileges:true"]
 x-primacy: &primacy
   <<: *locked
-  image: ${PRIMACY_IMAGE:-localhost/primacy:0.6.0}
+  image: ${PRIMACY_IMAGE:-localhost/primacy:0.7.0}
 x-shell: &shell
   <<: *locked
   image: ${REDIS_IMAGE:-valkey/valkey:9.1}

@@ -75,9 +75,11 @@ class Rendering:
     def __init__(self, *values, **options):
         self.objects = parse(helm(SECRET, *values, **options))
         self.files = self.get("ConfigMap")["data"]
-        self.node = tomllib.loads(self.files["node.toml"])
+        annotations = self.get("StatefulSet")["spec"]["template"]["metadata"]["annotations"]
+        self.node_toml, redis_conf = annotations["primacy/node.toml"], annotations["primacy/redis.conf"]
+        self.node = tomllib.loads(self.node_toml)
         self.group = tomllib.loads(self.files["groups.toml"])["redis"][0]
-        self.server = dict(line.split(" ", 1) for line in self.files["redis.conf"].splitlines() if line)
+        self.server = dict(line.split(" ", 1) for line in redis_conf.splitlines() if line)
         self.hooks = [one for one in self.objects if one["kind"] == "Pod"]
         self.hooks.append(self.get("Deployment", "primacy-budget")["spec"]["template"])
         self.pods = [self.get("StatefulSet")["spec"]["template"], *self.hooks]
@@ -88,7 +90,7 @@ class Rendering:
     def in_force(self):
         return self.group.get("durability"), self.server["appendonly"], self.server.get("maxmemory")
 
-    def keys_of_0_5_0(self):
+    def safer_keys(self):
         gate, sentinel = self.node["gate"][0], self.node["sentinel"]
         of_group = map(self.group.get, ("users", "entrance"))
         return *of_group, gate.get("on_missed_messages"), sentinel.get("primary")
@@ -147,7 +149,7 @@ class Values(unittest.TestCase):
             "backup": {"url": "s3://backups", "existingSecret": "key"},
             "gates": [{"group": "a", "port": 1}],
         }
-        written = Rendering(given).files["node.toml"]
+        written = Rendering(given).node_toml
         keys = {}
         for section in re.split(r"\n### ", page):
             headers = re.findall(r"(?m)^(?:Keys of )?`(\[\S+\])`", section)
@@ -197,14 +199,14 @@ class Defaults(unittest.TestCase):
 
     def test_an_upgrade_keeps_what_0_4_0_made_of_the_values(self):
         new = Rendering()
-        self.assertEqual(new.keys_of_0_5_0(), ("copy", "gate", "close", "gate"))
+        self.assertEqual(new.safer_keys(), ("copy", "gate", "close", "gate"))
         self.assertNotIn("entrance", Rendering({"redis": {"sentinelPrimary": "server"}}).group)
         reused = shutil.copytree(CHART, SCRATCH / "reused")
         shutil.copy(HERE / "values-0.4.0.yaml", reused / "values.yaml")
         for chart in (CHART, reused):
             for values, expected in (({}, ("site", "yes", None)), (ONE_LINE_EACH, (None, "no", None))):
                 upgrade = Rendering(LIMIT, values, chart=chart, flags=["--is-upgrade"])
-                self.assertEqual((upgrade.in_force(), upgrade.keys_of_0_5_0()), (expected, (None,) * 4))
+                self.assertEqual((upgrade.in_force(), upgrade.safer_keys()), (expected, (None,) * 4))
         self.assertEqual(Rendering(chart=reused).pods[0]["spec"], new.pods[0]["spec"])
 
     def test_only_a_new_installation_rewinds(self):
@@ -212,19 +214,23 @@ class Defaults(unittest.TestCase):
         self.assertIs(new.group["rewind"], True)
         self.assertIs(Rendering({"redis": {"settings": "rewind = false"}}).group["rewind"], False)
         self.assertNotIn("rewind", Rendering({"redis": {"settings": 'fence = "none"'}}).group)
-        self.assertNotIn("rewind = true", str(helm(SECRET, {"image": {"tag": "0.5.0"}})))
         self.assertNotIn("rewind", Rendering(flags=["--is-upgrade"]).group)
-        of_0_5_0 = new.files | {"chosen": new.files["chosen"].replace('rewind: "yes"\n', "")}
-        self.assertEqual(new.demands(of_0_5_0), ["redis.rewind=no"])
+        self.assertEqual(new.demands(Rendering({"redis": {"rewind": "no"}}).files), ["redis.rewind=no"])
+
+    def test_a_release_or_an_image_before_0_6_0_is_refused(self):
+        self.assertRaisesRegex(AssertionError, "chart 0.6.0", helm, SECRET, {"image": {"tag": "0.5.0"}})
+        new = Rendering()
+        older = {name: text for name, text in new.files.items() if name != "peers.toml"}
+        self.assertEqual(new.demands(older), ["0.6.0"])
 
     def test_a_hook_refuses_a_change_that_no_value_asks_for(self):
-        groups = "[[redis]]\nrto = '30s'\n[[redis.member]]\n[[kafka]]\ndurability = 'site'\n"
-        earlier = {"groups.toml": groups, "redis.conf": "maxmemory 200mb\nmaxmemory-policy noeviction\n"}
+        values = {"redis": {"settings": "rto = '30s'", "config": "maxmemory 200mb"}}
+        earlier = Rendering(values, flags=["--is-upgrade"]).files
         new = Rendering()
         self.assertEqual(new.demands({}) + new.demands(new.files), [])
         demands = new.demands(earlier)
         kept = Rendering(flags=["--set", ",".join(demands)])
-        self.assertEqual((kept.in_force(), kept.keys_of_0_5_0()), ((None, "no", "200mb"), (None,) * 4))
+        self.assertEqual((kept.in_force(), kept.safer_keys()), ((None, "no", "200mb"), (None,) * 4))
         self.assertEqual((kept.demands(earlier), new.demands(kept.files)), ([], demands))
         self.assertEqual(Rendering({"clusterName": "other"}).demands(new.files), [new.files["fixed"]])
         secured = Rendering({"tls": {"servers": "require", "existingSecret": "own"}})

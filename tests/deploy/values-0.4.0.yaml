@@ -1,4 +1,4 @@
-# The defaults of the chart 0.4.0, which `helm upgrade --reuse-values` takes in place of the present ones.
+# The defaults of the chart 0.4.0, which a release still has if each of its upgrades had --reuse-values.
 image:
   repository: localhost/primacy
   tag: ""

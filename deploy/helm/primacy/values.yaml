@@ -101,8 +101,9 @@ redis:
   shareConnections: ""
 
   # If one of the next eight is empty, a new installation takes its first word, and an upgrade keeps what the release has.
-  # That holds also after you remove a value. 0.4.0 has server, ignore, compare, direct and no maxmemory.
-  # `helm template` assumes a new installation, or with --is-upgrade one of 0.4.0. Its hook needs sh in this image.
+  # That holds also after you remove a value.
+  # `helm template` assumes a new installation. With --is-upgrade it assumes none, server, ignore, compare, direct and no
+  # for maxmemory to rewind. Its hook needs sh in this image.
   # `durability` of the group: site, local or async.
   durability: ""
   # The append-only file: yes or no.

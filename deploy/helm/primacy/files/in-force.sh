@@ -6,42 +6,26 @@
 set -fu
 [ -f groups.toml ] || exit 0
 
-# word FILE KEY DEFAULT: the value of the last line with this key, before the first member. Needs a subshell.
-word() {
-    found=$3 IFS="$IFS=:\"'"
-    while read -r line && [ "$line" != '[[redis.member]]' ]; do
-        words=''
-        for part in $line; do words="$words${part:+$part }"; done
-        case $words in "$2 "*) words=${words#* } && found=${words%% *} ;; esac
-    done <"$1"
-    echo "$found"
-}
+if [ ! -f peers.toml ]; then
+    echo "This release has a chart before 0.6.0. First upgrade it with the chart 0.6.0"
+    exit 1
+fi
 
-# A release of 0.4.0 has only its files. One of 0.5.0 has chosen all but `rewind`.
+# in_force KEY: the word that the release has chosen.
 in_force() {
-    if [ -f chosen ]; then
-        word chosen "$1" no
-        return
-    fi
-    case $1 in
-    durability) word groups.toml durability local ;;
-    users) word groups.toml users compare ;;
-    entrance) echo direct ;;
-    rewind) echo no ;;
-    appendonly) word redis.conf appendonly no ;;
-    maxmemory) word redis.conf maxmemory none ;;
-    onMissedMessages) echo ignore ;;
-    sentinelPrimary) echo server ;;
-    esac
+    while read -r name word; do
+        word=${word#\"}
+        [ "$name" != "$1:" ] || echo "${word%\"}"
+    done <chosen
 }
 
-status=0 were=$1 before=none
-[ ! -f fixed ] || read -r were <fixed
+status=0
+read -r were <fixed
 if [ "$were" != "$1" ] && [ "$were" != "${PREVIOUS:-}" ]; then
     echo "clusterName, redis.group and localSite cannot change. To change sites, set previousSites to the list in $were"
     status=1
 fi
-[ ! -f tls.servers ] || read -r before <tls.servers
+read -r before <tls.servers
 case $before-$2 in none-require | require-none)
     echo "The pods could not reach each other during this rollout. First roll out tls.servers=allow"
     status=1

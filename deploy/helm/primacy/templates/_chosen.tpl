@@ -19,31 +19,20 @@ redis.config, what the release has, and the default of a new installation.
 {{- $kept := dict }}
 {{- if ($found.data).chosen }}
 {{- $kept = fromYaml $found.data.chosen }}
-{{- else if $found }}
-{{- /* A release of 0.4.0 has only its files. The group of the chart is the first. */}}
-{{- $group := get $found.data "groups.toml" | splitList "[[redis.member]]" | first }}
-{{- if hasPrefix (printf "[[redis]]\nname = %q" $redis.group) $group }}
-{{- $kept = merge (include "primacy.readLines" (dict "settings" $group "config" (get $found.data "redis.conf")) | fromJson) $withoutLine }}
-{{- end }}
-{{- $_ := set $kept "sentinelPrimary" "server" }}
 {{- else if and .Release.IsUpgrade (not (include "primacy.canLookUp" .)) }}
-{{- /* What the chart of 0.4.0 has made of these values. */}}
+{{- /* The release may have begun with 0.4.0, and still have what that chart made of these values. */}}
 {{- $kept = deepCopy $withoutLine }}
 {{- if kindIs "invalid" $redis.settings }}{{ $_ := unset $kept "durability" }}{{ end }}
 {{- if kindIs "invalid" $redis.config }}{{ $_ := unset $kept "appendonly" }}{{ end }}
 {{- else if lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" (include "primacy.name" .)) }}
 {{- /* The data of an uninstalled release may not fit into a derived size. */}}
 {{- $kept = pick $withoutLine "maxmemory" }}
-{{- else if hasPrefix "0.4" (toString .Values.image.tag) }}
-{{- $kept = pick $withoutLine "users" "onMissedMessages" "sentinelPrimary" }}
 {{- end }}
 
-{{- /* The image of an earlier release may have no shell. */}}
-{{- if $found }}{{ $_ := merge $kept (pick $withoutLine "supervised") }}{{ end }}
 {{- $isNew := not $kept }}
 {{- /* Only a new installation is known to have no client that uses a server itself. */}}
 {{- if or $kept (eq (get $named "sentinelPrimary") "server") }}{{ $_ := merge $kept (pick $withoutLine "entrance") }}{{ end }}
-{{- if or (not $isNew) (hasPrefix "0.5" (toString .Values.image.tag)) }}{{ $_ := merge $kept (pick $withoutLine "rewind") }}{{ end }}
+{{- if not $isNew }}{{ $_ := merge $kept (pick $withoutLine "rewind") }}{{ end }}
 {{- $chosen := merge dict $named $kept $defaults }}
 {{- range $key, $value := dict "found" $found "named" $named "defaults" $defaults "chosen" $chosen }}
 {{- $_ := set $ $key $value }}

@@ -1,4 +1,4 @@
-{{/* node.toml and groups.toml. A key of a later version has no line for its default, because an earlier node refuses it. */}}
+{{/* node.toml and groups.toml. */}}
 
 {{/* A section of node.toml. Takes its header, the chart's keys, and those of the values. An empty key has no line. */}}
 {{- define "primacy.section" }}
@@ -50,12 +50,11 @@
 {{- /* A listener on all addresses of IPv6 takes IPv4 too. */}}
 {{- $any := ternary "[::]:" "0.0.0.0:" (regexMatch "IPv6|DualStack" (print .Values.service.ipFamilies .Values.service.ipFamilyPolicy)) }}
 
-{{- $node := dict "data_dir" "/var/lib/primacy" "rejoin" .Values.rejoin "groups_file" "groups.toml" }}
+{{- $node := dict "data_dir" "/var/lib/primacy" "rejoin" .Values.rejoin "groups_file" "groups.toml" "peers_file" "peers.toml" }}
 {{- range $key, $port := dict "listen" "7101" "witness" "7102" "http" "7103" "sentinel" "26379" }}
 {{- $_ := set $node $key (print $any $port) }}
 {{- end }}
-{{- if include "primacy.isCurrent" . }}{{ $_ := set $node "peers_file" "peers.toml" }}{{ end }}
-{{- if and (include "primacy.isCurrent" .) (include "primacy.isSupervised" .) }}{{ $_ := set $node "server_error_file" "/run/server/error" }}{{ end }}
+{{- if include "primacy.isSupervised" . }}{{ $_ := set $node "server_error_file" "/run/server/error" }}{{ end }}
 {{- if include "primacy.isArbiter" . }}{{ $_ := set $node "arbiter" true }}{{ end }}
 {{- include "primacy.table" (list . "node" $node) | trim }}
 

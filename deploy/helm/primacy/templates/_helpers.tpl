@@ -1,8 +1,8 @@
 {{/*
 Names and labels.
 
-`helm upgrade --reuse-values` takes the defaults of the earlier chart. So in all templates, a value that 0.4.0 did not
-have may be missing.
+`helm upgrade --reuse-values` takes the defaults of the release, and stores them again. So a release may still have the
+defaults of its first chart, and in all templates a value that 0.4.0 did not have may be missing.
 */}}
 
 {{- define "primacy.name" -}}
@@ -28,11 +28,6 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 
 {{- define "primacy.secret" -}}
 {{ tpl (.Values.existingSecret | default "") . | default (include "primacy.name" .) }}
-{{- end }}
-
-{{/* Not empty unless the image of the node has a version before 0.6.0, which lacks some keys, paths and commands. */}}
-{{- define "primacy.isCurrent" -}}
-{{ if not (regexMatch `^0\.[45]($|[^0-9])` (toString .Values.image.tag)) }}true{{ end }}
 {{- end }}
 
 {{/* The ports of a range such as 6401-6416, as a JSON list. */}}

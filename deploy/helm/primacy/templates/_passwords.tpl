@@ -18,9 +18,8 @@
       - {key: app.password.old, path: app.password.old}
 {{- end }}
 
-{{/* The section of node.toml with which the nodes follow the Secrets. 0.4.0 refuses it. */}}
-{{- define "primacy.passwords" -}}
-{{- if not (hasPrefix "0.4" (toString .Values.image.tag)) }}
+{{/* The section of node.toml with which the nodes follow the Secrets. */}}
+{{- define "primacy.passwords" }}
 [passwords]
 {{- if .Values.redis.enabled }}
 {{- $section := printf "passwords.%q" .Values.redis.group }}
@@ -36,7 +35,6 @@ password_file = "/etc/primacy/secret/app.password"
 name          = {{ quote $name }}
 password_file = {{ print "/etc/primacy/users/" ($user.passwordKey | default $name) | quote }}
 rules         = {{ quote $user.permissions }}
-{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

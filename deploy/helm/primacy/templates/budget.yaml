@@ -16,7 +16,6 @@ spec:
       - key: app.kubernetes.io/name
         operator: In
         values: {{ pluck "app.kubernetes.io/name" $sites $own | toJson }}
-{{- if include "primacy.isCurrent" . }}
 {{- $wait := include "primacy.waitForWhole" . | fromJsonArray }}
 ---
 # The pod of a site is ready while its gate serves, whatever its server does. This pod is ready only while every site
@@ -52,5 +51,4 @@ spec:
             periodSeconds: 3
             timeoutSeconds: 10
             failureThreshold: 1
-{{- end }}
 {{- end }}

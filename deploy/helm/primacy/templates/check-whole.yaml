@@ -9,7 +9,7 @@ hangs, or a change of sites, may be the repair. The pod of the budget shows that
 {{- $isSettled := and $status.readyReplicas (eq $status.currentRevision $status.updateRevision) }}
 {{- $keepsSites := eq (include "primacy.nodesBefore" .) (include "primacy.nodes" .) }}
 {{- $isWanted := not (has false (list (.Values.check).enabled (.Values.check).whole)) }}
-{{- if and $isWanted $rolls $isSettled $keepsSites (include "primacy.isCurrent" .) (lookup "apps/v1" "Deployment" .Release.Namespace (print $name "-budget")) }}
+{{- if and $isWanted $rolls $isSettled $keepsSites (lookup "apps/v1" "Deployment" .Release.Namespace (print $name "-budget")) }}
 apiVersion: v1
 kind: Pod
 metadata:

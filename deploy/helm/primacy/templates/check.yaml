@@ -9,7 +9,7 @@ The upgrade may be about to create the Secrets, so these pods make passwords and
 {{- /* The chart alone writes the sections of the backup, and they need its Secret. */}}
 {{- $files := dict "node.toml" (include "primacy.nodeToml" . | replace (include "primacy.backupToml" .) "") "groups.toml" (include "primacy.groupsToml" .) }}
 {{- $pods := list "check" }}
-{{- if and (include "primacy.hasServer" .) (not (hasPrefix "0.4" (toString .Values.image.tag))) }}
+{{- if include "primacy.hasServer" . }}
 {{- $pods = append $pods "check-redis" }}
 {{- $_ := set $files "redis.conf" (include "primacy.redisConf" .) }}
 {{- end }}

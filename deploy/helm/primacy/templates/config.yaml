@@ -1,4 +1,9 @@
 {{- include "primacy.choose" . }}
+{{- /* The ConfigMap has peers.toml since the chart 0.6.0. */}}
+{{- $data := .found.data | default dict }}
+{{- if or (and (hasKey $data "groups.toml") (not (hasKey $data "peers.toml"))) (regexMatch `^0\.[45]($|[^0-9])` (toString .Values.image.tag)) }}
+{{- fail "this chart needs a release and an image.tag of 0.6.0 or later; first upgrade with the chart 0.6.0 and its image" }}
+{{- end }}
 {{- $name := include "primacy.name" . }}
 {{- $fixed := include "primacy.fixed" . }}
 {{- include "primacy.checkSites" . }}
@@ -7,9 +12,6 @@
 {{- fail (printf "clusterName, redis.group and localSite cannot change; they were %q, %q and %q" (first $before) (index $before 1) (last $before)) }}
 {{- end }}
 {{- with and (not (include "primacy.mayCorrectSites" .)) (include "primacy.whySitesCannotChange" .) }}{{ fail (print "sites: " .) }}{{ end }}
-{{- if and (not (include "primacy.isCurrent" .)) (or (include "primacy.isArbiter" .) (ne (include "primacy.nodesBefore" .) (include "primacy.nodes" .))) }}
-{{- fail "sites: an arbiter and a change of sites need the version 0.6.0; raise image.tag first" }}
-{{- end }}
 
 {{- if and .Release.IsUpgrade (not .found) }}
 {{- range (lookup "v1" "ConfigMap" .Release.Namespace "").items }}
@@ -29,12 +31,6 @@
 {{- if and .found .Values.redis.enabled (ne $tls $tlsBefore) (ne $tls "allow") (or (ne $tlsBefore "allow") (and $isRolling (eq $tls "require"))) }}
 {{- fail "tls.servers: the pods could not reach each other during this rollout; upgrade with tls.servers=allow first, and wait until all pods have it" }}
 {{- end }}
-
-{{- /* Pods have these two files in their annotations. Only those of 0.4.0 read them here, and keep theirs. */}}
-{{- $files := dict "node.toml" (include "primacy.nodeToml" . | replace (include "primacy.passwords" .) "") "redis.conf" (include "primacy.redisConf" .) }}
-{{- if and .found (or $isRolling (not .found.data.chosen)) }}
-{{- $files = pick .found.data "node.toml" "redis.conf" }}
-{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -53,10 +49,6 @@ data:
   pods: {{ include "primacy.podsDigest" . | quote }}
   retiredIds: {{ include "primacy.retiredIds" . | quote }}
   tls.servers: {{ $tls }}
-  {{- range $file, $text := $files }}
-  {{ $file }}: |
-    {{- trim $text | nindent 4 }}
-  {{- end }}
   groups.toml: |
     {{- include "primacy.groupsToml" . | trim | nindent 4 }}
   peers.toml: |

@@ -33,7 +33,7 @@
 {{- $_ := set $data (print $stem ".key") (b64enc $pair.Key) }}
 {{- end }}
 {{- end }}
-{{- /* A rollback would restore the passwords of a manifest, but not those of a hook. One to 0.4.0 needs the manifest. */}}
+{{- /* A rollback would restore the passwords of a manifest, but not those of a hook. A Secret that the chart of 0.4.0 has generated stays in the manifest. */}}
 {{- $isInManifest := or (and .Values.renderSecret (not $found)) (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $found) }}
 {{- if or $isInManifest (not (deepEqual $data $found.data)) }}
 apiVersion: v1

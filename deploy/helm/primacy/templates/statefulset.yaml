@@ -4,7 +4,6 @@
 {{- $own := and .Values.localSite (first $local) | default dict }}
 {{- $hasServer := include "primacy.hasServer" . }}
 {{- $isSupervised := include "primacy.isSupervised" . }}
-{{- $isCurrent := include "primacy.isCurrent" . }}
 {{- $image := include "primacy.nodeImage" . }}
 {{- $config := "/etc/primacy/config/node.toml" }}
 {{- $env := list (dict "name" "PRIMACY_AS_NODE" "value" $config) (dict "name" "PRIMACY_ID" "value" ($own.id | default "")) }}
@@ -185,14 +184,12 @@ spec:
           env: {{ toJson $env }}
           resources: {{ .Values.initResources | default .Values.resources | include "primacy.resources" }}
           volumeMounts: {{ toJson $mounts }}
-        {{- if not (hasPrefix "0.4" (toString .Values.image.tag)) }}
         # A server that starts with its first append-only file would ignore its snapshot.
         - name: redis-prepare
           {{- $image | nindent 10 }}
-          args: [redis-prepare, /etc/primacy/config/redis.conf{{ if and $isSupervised $isCurrent }}, --error-file=/run/server/unprepared{{ end }}]
+          args: [redis-prepare, /etc/primacy/config/redis.conf{{ if $isSupervised }}, --error-file=/run/server/unprepared{{ end }}]
           resources: {{ .Values.initResources | default .Values.resources | include "primacy.resources" }}
           volumeMounts: {{ toJson $redisMounts }}
-        {{- end }}
         # A sidecar stops after the node, which has moved the primary away by then.
         - name: redis
           restartPolicy: Always
@@ -219,18 +216,16 @@ spec:
           {{- $directory := ternary "node" (print "node-" $own.id) (empty $own.generation) }}
           volumeMounts: {{ toJson (append $mounts (dict "name" "data" "mountPath" "/var/lib/primacy" "subPath" $directory)) }}
           {{- $inSync := ternary "/readyz" (print "/ready/" .Values.redis.group (and $own.member (print "?member=" $own.member) | default "")) (empty $hasServer) }}
-          {{- if $isCurrent }}
           # A rollout waits for this. A full copy may take any time.
           startupProbe:
             httpGet: {path: {{ quote $inSync }}, port: http}
             periodSeconds: 1
             failureThreshold: 2000000000
-          {{- end }}
           livenessProbe:
             httpGet: {path: /healthz, port: http}
             {{- merge dict (.Values.livenessProbe | default dict) (dict "timeoutSeconds" 5 "failureThreshold" 6) | toYaml | nindent 12 }}
           readinessProbe:
-            httpGet: {path: {{ ternary $inSync "/gate" (empty $isCurrent) | quote }}, port: http}
+            httpGet: {path: /gate, port: http}
             {{- merge dict (.Values.readinessProbe | default dict) (dict "periodSeconds" 1 "failureThreshold" 3) | toYaml | nindent 12 }}
           {{- if $hasServer }}
           lifecycle:

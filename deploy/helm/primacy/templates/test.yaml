@@ -15,7 +15,7 @@ spec:
   {{- include "primacy.hookPod" . | nindent 2 }}
   activeDeadlineSeconds: 120
   {{- $client := list "redis-cli" "-e" "-h" $name }}
-  {{- $testsBackup := and (include "primacy.isCurrent" .) (include "primacy.backupSecret" .) (not .Values.backup.readOnly) }}
+  {{- $testsBackup := and (include "primacy.backupSecret" .) (not .Values.backup.readOnly) }}
   {{- $volumes := and $testsBackup (include "primacy.identityVolumes" . | fromJsonArray) | default list }}
   {{- if .Values.tls.enabled }}
   {{- $client = concat $client (list "--tls" "--cacert" "/tls/ca.crt" "--cert" "/tls/tls.crt" "--key" "/tls/tls.key") }}
