@@ -28,10 +28,10 @@ def package(pattern):
 
 
 def released():
-    """The directory with the program and the unit of 0.4.0."""
-    if not (IMAGES / "released-0.4.0/primacy").exists():
-        raise unittest.SkipTest("there is no program of 0.4.0")
-    return IMAGES / "released-0.4.0"
+    """The directory with the program and the unit of 0.6.0."""
+    if not (IMAGES / "released-0.6.0/primacy").exists():
+        raise unittest.SkipTest("there is no program of 0.6.0")
+    return IMAGES / "released-0.6.0"
 
 
 def manual_commands(page, after):

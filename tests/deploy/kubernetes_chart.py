@@ -1,4 +1,4 @@
-"""An upgrade from the chart of 0.4.0, and the chart under the rules of a company."""
+"""An upgrade from the chart of 0.6.0, and the chart under the rules of a company."""
 
 import base64
 import json
@@ -15,7 +15,19 @@ import redis
 from common import Writer, package, released, sh, wait_for
 from release import CHART, UNPLANNED_PAUSE_MAX_S, VALKEY, Release, alone
 
-RELEASED = "9a95119"
+RELEASED = "43c3fdce"
+# What a release has in force if it began before the safer defaults.
+KEPT = {
+    "durability": "local",
+    "appendonly": "no",
+    "maxmemory": "none",
+    "sentinelPrimary": "server",
+    "onMissedMessages": "ignore",
+    "users": "compare",
+    "entrance": "direct",
+    "rewind": "no",
+    "supervised": "no",
+}
 
 
 class OwnRelease(unittest.TestCase):
@@ -71,11 +83,13 @@ class EarlierChart(OwnRelease):
     @alone
     def test_an_upgrade_keeps_what_is_in_force_and_its_warnings_lead_to_the_defaults(self):
         release = self.release = Release("earlier")
-        self.import_image("localhost/primacy:0.4.0", released() / "primacy")
+        self.import_image("localhost/primacy:0.6.0", released() / "primacy")
         sh(f"git archive {RELEASED} deploy/helm deploy/prometheus | tar -x -C {self.files}")
         values = f"{VALKEY},redis.config='timeout 0',redis.settings='rto = \"30s\"'"
         values += ",redis.resources.limits.memory=1Gi"
-        release.helm(f"install primacy {self.files}/deploy/helm/primacy --create-namespace --wait {values}")
+        named = ",".join(f"redis.{key}={word}" for key, word in KEPT.items())
+        chart = self.files / "deploy/helm/primacy"
+        release.helm(f"install primacy {chart} --create-namespace --wait {values},{named}")
         self.addCleanup(release.remove)
         wait_for("a write", lambda: self.client().set("before", "kept"))
 
@@ -87,7 +101,8 @@ class EarlierChart(OwnRelease):
         self.assertIn("redis.appendonly=no", release.kubectl("logs primacy-in-force").stdout)
 
         warnings = release.install(f"{values} --dry-run=server").stdout.partition("WARNING")[2]
-        notes = self.upgrade_under_writes("the upgrade from 0.4.0", "")
+        unnamed = ",".join(f"redis.{key}=" for key in KEPT)
+        notes = self.upgrade_under_writes("the upgrade from 0.6.0", f"--set {unnamed}")
         self.assertEqual(notes.partition("WARNING")[2], warnings)
         self.assertEqual(self.in_force(), ("local", "no", 0, 6379))
         self.assertRaisesRegex(AssertionError, "cannot change", self.upgrade, "--set fullnameOverride=other")

@@ -85,8 +85,8 @@ class Hosts(unittest.TestCase):
             boots(host)
         sh(f"tar -xf {package('primacy-*-linux-*.tar.gz')} -C {self.dir} bin")
 
-    def init(self, options=""):
-        sh(f"bin/primacy init --sites {SITES} {options}", cwd=self.dir)
+    def init(self, options="", program="bin/primacy"):
+        sh(f"{program} init --sites {SITES} {options}", cwd=self.dir)
         for host in HOSTS:
             sh(f"podman cp {self.dir}/{host} {host}:/root/")
 
@@ -256,7 +256,8 @@ class Hosts(unittest.TestCase):
         self.assertIn("serves_alone", primacy("status -o json").stdout)
 
     def test_upgrade_from_the_released_version_by_deb_and_rpm(self):
-        self.init()
+        """The files lack the keys that an installation lacks if it began before their defaults."""
+        self.init(program=released() / "primacy")
         for host in HOSTS:
             sh(f"podman cp {released()} {host}:/root/released")
             on(
@@ -283,9 +284,9 @@ class Hosts(unittest.TestCase):
             wait_for("a switchover", lambda: primacy("switchover features"))
             writer.goes_on()
         whole(primacy)
-        self.assertNotIn("0.4.0", primacy("cluster status").stdout)
+        wait_for("the new version", lambda: "0.6.0" not in primacy("cluster status").stdout)
         follow_remedy("power_cut_loses")
-        writer.finish("the upgrade from 0.4.0, with a switchover after each host")
+        writer.finish("the upgrade from 0.6.0, with a switchover after each host")
         cut_power()
         self.assertGreaterEqual(
             wait_for("a read", lambda: writer.gate.scard(writer.key)), len(writer.acknowledged)

@@ -1,4 +1,5 @@
-//! An installation of release 0.5.0 is upgraded node by node under load, and goes back.
+//! An installation of release 0.6.0 is upgraded node by node under load. It goes back once, which is possible
+//! only while a node still runs 0.6.0.
 
 use crate::backup::BackedUp;
 use crate::harness::{self, BINARY, GROUP, PATIENCE, eventually, writes_go_on};
@@ -8,8 +9,8 @@ use primacy_testbed::{Cli, Deployment, Load, LoadOptions, Signal, Target};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn released_alone_nodes_of_0_5_are_upgraded_under_load_and_go_back() {
-    let earlier = std::env::var("PRIMACY_TEST_0_5_0").expect("scripts/test --deploy released runs this test");
+async fn released_alone_nodes_are_upgraded_under_load_and_go_back_before_the_last_one() {
+    let earlier = std::env::var("PRIMACY_RELEASED").expect("scripts/test --deploy released runs this test");
     let mut group = BackedUp::start_with(|options| {
         options.cluster.binary = (&earlier).into();
         options.cluster.leader_moves = false;
@@ -18,8 +19,8 @@ async fn released_alone_nodes_of_0_5_are_upgraded_under_load_and_go_back() {
     .await;
     let load = writers(&group.deployment);
     let mut primaries = ["north-a", "west-a", "east-a"].into_iter().cycle();
-    for program in [BINARY, &earlier] {
-        for id in 1..=3 {
+    for (program, ids) in [(BINARY, 1..=2), (earlier.as_str(), 1..=2), (BINARY, 1..=3)] {
+        for id in ids {
             let d = &mut group.deployment;
             let before = records(d.cluster.cli()).await;
             replace(d, id, program, Signal::SIGTERM).await;

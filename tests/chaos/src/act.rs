@@ -88,7 +88,7 @@ pub(crate) struct Act {
     pub(crate) shards: Vec<String>,
     /// The writes of the history that are missing.
     pub(crate) missing: MissingWrites,
-    /// What the applications saw. It is empty if a node of the old release ran until the end.
+    /// What the applications saw.
     pub(crate) calls: CallLog,
     /// What the checks of the applications found.
     pub(crate) findings: Findings,
@@ -225,9 +225,9 @@ struct ActRun {
 }
 
 impl ActRun {
-    /// Starts the applications once all nodes are new, because the promise to them begins then.
+    /// Starts the applications, unless they run already.
     async fn start_applications(&mut self, world: &World) -> Result<()> {
-        if self.applications.is_some() || world.address_book.all().iter().any(|node| node.is_old) {
+        if self.applications.is_some() {
             return Ok(());
         }
         let without = leaks::look(world).await?;

@@ -65,7 +65,7 @@ struct Args {
     /// The program under test. The `primacy` beside this program when not given.
     #[arg(long, env = "PRIMACY_BINARY")]
     binary: Option<PathBuf>,
-    /// The program of release 0.4.0. With it, half of the acts of a Redis group or of plain --kafka have nodes of both versions.
+    /// The program of release 0.6.0. With it, half of the acts of a Redis group or of plain --kafka have nodes of both versions.
     #[arg(long, env = "PRIMACY_OLD_BINARY")]
     old_binary: Option<PathBuf>,
     /// Breaks a Kafka group with three clusters and `durability = "site"` instead of a Redis group.

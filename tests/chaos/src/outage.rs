@@ -35,9 +35,11 @@ pub(crate) async fn measure(
     step: &Step,
 ) -> Result<Vec<Outage>> {
     let nodes = world.address_book.all();
-    let new = nodes.iter().enumerate().filter(|(_, node)| !node.is_old);
-    let mut gates: Vec<_> =
-        new.map(|(site, node)| (site, Pulse::start(node.gate(Level::Strong).to_owned()))).collect();
+    let mut gates: Vec<_> = nodes
+        .iter()
+        .enumerate()
+        .map(|(site, node)| (site, Pulse::start(node.gate(Level::Strong).to_owned())))
+        .collect();
     sleep(Duration::from_millis(step.at_ms)).await;
     let servers = world.groups().flat_map(RedisGroup::servers).map(|server| server.process().pid());
     // This process has the clients and the router between the sites.
@@ -47,8 +49,7 @@ pub(crate) async fn measure(
     let (site, _) = nemesis.sites(step.fault);
     nemesis.hold(world, step, site)?;
     let began = Instant::now();
-    let old: Vec<bool> = nodes.iter().map(|node| node.is_old).collect();
-    let forecast = match Forecast::read(&status, step.fault, site, &old) {
+    let forecast = match Forecast::read(&status, step.fault, site) {
         Ok(forecast) => forecast,
         Err(why) => {
             record.note("outage without a forecast", None, format!("not judged: {why}"));

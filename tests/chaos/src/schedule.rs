@@ -119,14 +119,14 @@ pub(crate) struct Setting {
     pub(crate) profile: &'static str,
     /// Whether the nodes require TLS of each other and of the clients of their API.
     pub(crate) tls: bool,
-    /// Whether new gates share connections at any load. The clients are too few to keep a gate busy.
+    /// Whether gates share connections at any load. The clients are too few to keep a gate busy.
     pub(crate) shares: bool,
     /// If set, the old release founds the cluster, and the node at this site is upgraded before the first fault.
     pub(crate) upgraded_first: Option<usize>,
 }
 
 impl Setting {
-    /// This setting with the given entrance and topology. The old release knows neither `entrance` nor shards.
+    /// This setting with the given entrance and topology. Only a plain group with direct clients has two versions.
     pub(crate) fn with(self, entrance: Entrance, topology: Topology) -> Setting {
         match (entrance, topology) {
             (Entrance::Direct, Topology::Group) => self,

@@ -43,8 +43,6 @@ pub(crate) struct NodeAddresses {
     pub(crate) grpc: String,
     /// `host:port` of HTTP.
     pub(crate) http: String,
-    /// Whether the node runs the old release.
-    pub(crate) is_old: bool,
     /// `host:port` of its gates, in the order of [`Level::ALL`].
     gates: Vec<String>,
 }
@@ -103,8 +101,6 @@ pub(crate) struct World {
     pub(crate) dialer: Dialer,
     /// The program under test.
     binary: PathBuf,
-    /// The lines of each gate that only that program knows.
-    new_gate_lines: &'static str,
     /// How often each node was reloaded, by its id.
     reloads: BTreeMap<u64, usize>,
     link: WanLink,
@@ -135,8 +131,7 @@ impl World {
         cluster.redis =
             Some(Credentials { username: REDIS_LOGIN[0].into(), password: REDIS_LOGIN[1].into() });
         cluster.gates = Level::ALL.map(|_| GROUP.to_owned()).into();
-        cluster.gate_lines =
-            maintenance::gate_lines(maintenance::new_gate_lines(old_binary.unwrap_or(act.binary), setting)?);
+        cluster.gate_lines = maintenance::gate_lines(setting);
         setting.configure(cluster);
         cluster.hosts = wan.hosts().to_vec();
         cluster.env = vec![marked.clone()];
@@ -158,7 +153,6 @@ impl World {
         let mut world = Self {
             dialer: Dialer::new(&d.cluster)?,
             binary: act.binary.to_owned(),
-            new_gate_lines: maintenance::new_gate_lines(act.binary, setting)?,
             reloads: BTreeMap::new(),
             d,
             other_shards,
@@ -282,9 +276,8 @@ impl World {
             Topology::Cluster => node.gates().map(|listen| shard_gate(listen, 1)).collect::<Result<_>>()?,
         };
         let (grpc, http) = (node.address().to_owned(), node.http().to_owned());
-        let is_old = node.binary() != self.binary;
         self.address_book
-            .set(site, NodeAddresses { id: node.id(), pid: node.process().pid(), grpc, http, is_old, gates });
+            .set(site, NodeAddresses { id: node.id(), pid: node.process().pid(), grpc, http, gates });
         Ok(())
     }
 }

@@ -4,9 +4,9 @@ mod bad_day;
 mod bucket;
 mod catch_up;
 mod fence;
+mod missing_store;
 mod moments;
 mod upkeep;
-mod versions;
 mod writer;
 
 use crate::harness::{self, GROUP, PATIENCE, eventually};

@@ -11,7 +11,6 @@ use anyhow::ensure;
 use primacy_testbed::{Cluster, ClusterOptions, Deployment, DeploymentOptions, EndpointGroups};
 use primacy_wan::Verdict;
 use serde_json::Value;
-use std::os::unix::fs::PermissionsExt;
 
 /// Waits until each of these nodes has relied on vouches for so many members.
 pub(crate) async fn wait_relying(cluster: &Cluster, nodes: &[(u64, u64)]) {
@@ -161,24 +160,4 @@ async fn every_site_finds_that_an_endpoint_with_vouches_has_ended() {
     wait_reached_from(&cluster, "model", &["east", "north", "west"]).await;
     drop(endpoints);
     wait_reached_from(&cluster, "model", &[]).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn released_a_node_of_version_0_3_neither_vouches_nor_leads_nodes_that_rely() {
-    let earlier = std::env::var("PRIMACY_TEST_0_3_0").expect("scripts/test --deploy released runs this test");
-    let (dir, mut options) = (tempfile::tempdir().unwrap(), manual_placement(options()));
-    let program = dir.path().join("primacy");
-    std::fs::write(&program, format!("#!/bin/sh\nexec \"${{PROGRAM:-{BINARY}}}\" \"$@\"\n")).unwrap();
-    std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
-    options.cluster.binary = program;
-    options.cluster.node_env = vec![(3, vec![("PROGRAM".to_owned(), earlier)])];
-    let d = Deployment::start_serving(options).await.unwrap();
-    for (leader, members) in [(2, 2), (3, 0), (2, 2)] {
-        let_lead(&d, leader).await;
-        wait_relying(&d.cluster, &[(1, members), (2, members)]).await;
-        wait_reached_from(&d.cluster, GROUP, &["east", "north", "west"]).await;
-    }
-    assert_eq!(transitions(&d, 1).await.len(), 1);
-    d.group.member("east-a").unwrap().freeze().unwrap();
-    wait_other(&d, "east-a").await;
 }

@@ -1,7 +1,7 @@
 //! Pods whose name service is down, and whose addresses change.
 
 use super::pods::{Layout, Outage, Pods, SPARES, name};
-use crate::harness::{BINARY, PATIENCE, eventually, writes_go_on};
+use crate::harness::{PATIENCE, eventually, writes_go_on};
 use anyhow::ensure;
 use primacy_testbed::load::StaticLocate;
 use primacy_testbed::{Load, LoadOptions, Process, Target};
@@ -41,7 +41,7 @@ async fn addresses_are_saved(pods: &Pods) {
 
 #[test]
 fn failovers_switchovers_restarts_and_new_addresses_need_no_name_service() {
-    Pods::run(Layout::OneCluster, BINARY, async |mut pods| {
+    Pods::run(Layout::OneCluster, async |mut pods| {
         let load = load(&pods).await;
         addresses_are_saved(&pods).await;
         for outage in [Outage::NoSuchName, Outage::Refuses, Outage::Silent] {
@@ -55,7 +55,7 @@ fn failovers_switchovers_restarts_and_new_addresses_need_no_name_service() {
             pods.switch_to(0).await;
         }
 
-        (0..3).for_each(|n| pods.start_node(n, BINARY));
+        (0..3).for_each(|n| pods.start_node(n));
         pods.settled().await;
         writes_go_on(&load, 50).await;
 
@@ -68,7 +68,7 @@ fn failovers_switchovers_restarts_and_new_addresses_need_no_name_service() {
         pods.set_outage(Some(Outage::Silent));
         for n in [0, 1] {
             pods.start_server(n);
-            pods.start_node(n, BINARY);
+            pods.start_node(n);
         }
         pods.settled().await;
         pods.switch_to(1).await;
@@ -79,7 +79,7 @@ fn failovers_switchovers_restarts_and_new_addresses_need_no_name_service() {
 
 #[test]
 fn a_server_of_another_group_at_the_last_address_of_the_primary_is_left_alone() {
-    Pods::run(Layout::OneCluster, BINARY, async |mut pods| {
+    Pods::run(Layout::OneCluster, async |mut pods| {
         let load = load(&pods).await;
         pods.switch_to(0).await;
         pods.settled().await;
@@ -108,7 +108,7 @@ fn a_server_of_another_group_at_the_last_address_of_the_primary_is_left_alone() 
 
 #[test]
 fn a_tail_is_rescued_over_tls_without_a_name_service_where_own_names_are_loopback() {
-    Pods::run(Layout::ClusterPerSite, BINARY, async |mut pods| {
+    Pods::run(Layout::ClusterPerSite, async |mut pods| {
         // As after an adoption: a standby follows the name.
         let old = pods.settled().await;
         let mut control = pods.server((old + 1) % 3).connect().await.unwrap();
@@ -160,31 +160,4 @@ async fn witness_has_all(pods: &Pods, primary: usize) {
         Ok(())
     })
     .await;
-}
-
-#[test]
-fn released_standbys_follow_names_while_a_node_has_version_0_4() {
-    let earlier = std::env::var("PRIMACY_TEST_0_4_0").expect("scripts/test --deploy released runs this test");
-    Pods::run(Layout::OneCluster, &earlier, async |mut pods| {
-        let load = load(&pods).await;
-        for n in [0, 2] {
-            pods.start_node(n, BINARY);
-            pods.settled_at(name).await;
-        }
-        for (leader, primary) in [(2_u64, 2), (3, 0)] {
-            eventually("that leader", async || {
-                let status: Value = serde_json::from_str(&pods.cli("status -o json").await?)?;
-                if status["leader"]["id"] != leader {
-                    pods.cli(&format!("cluster transfer --to {leader}")).await?;
-                }
-                Ok(())
-            })
-            .await;
-            pods.switch_to(primary).await;
-            pods.settled_at(name).await;
-        }
-        pods.start_node(1, BINARY);
-        pods.settled().await;
-        nothing_is_lost(&pods, load).await;
-    });
 }

@@ -50,8 +50,8 @@ pub struct Pods {
 }
 
 impl Pods {
-    /// Runs a test when the group serves, with that program as the nodes.
-    pub fn run(layout: Layout, program: &str, test: impl AsyncFnOnce(Pods) + Send) {
+    /// Runs a test when the group serves.
+    pub fn run(layout: Layout, test: impl AsyncFnOnce(Pods) + Send) {
         let options =
             WanOptions { hosts: SPARES.map(str::to_owned).to_vec(), ..WanOptions::with_rtt(Duration::ZERO) };
         Wan::run(&options, async |wan| {
@@ -71,7 +71,7 @@ impl Pods {
                 fs::write(pods.all[n].dir.join("node.toml"), pods.node_toml(n)).unwrap();
                 pods.configure_server(n, GROUP).await;
                 pods.start_server(n);
-                pods.start_node(n, program);
+                pods.start_node(n);
             }
             pods.ok(&format!("apply -f {}/groups.toml", pods.dir.path().display())).await;
             pods.ok("switchover features --dry-run").await;
@@ -138,9 +138,9 @@ impl Pods {
     }
 
     /// Kills the node first, if it runs.
-    pub fn start_node(&mut self, n: usize, program: &str) {
+    pub fn start_node(&mut self, n: usize) {
         self.all[n].node = None;
-        self.all[n].node = Some(self.start(n, "node", &[program, "serve", "-c", "node.toml"]));
+        self.all[n].node = Some(self.start(n, "node", &[BINARY, "serve", "-c", "node.toml"]));
     }
 
     pub async fn cli(&self, words: &str) -> Result<String> {
@@ -167,11 +167,6 @@ impl Pods {
 
     /// Waits until a running server is the primary, and the others are ready and follow its IP address. Returns it.
     pub async fn settled(&self) -> usize {
-        self.settled_at(|primary| self.ip(primary)).await
-    }
-
-    /// Like `settled`, but the standbys must follow the host that `source` gives for the primary.
-    pub async fn settled_at(&self, source: impl Fn(usize) -> String) -> usize {
         eventually("the standbys to follow", async || {
             let status: Value = serde_json::from_str(&self.cli("status -o json").await?)?;
             let (group, running) =
@@ -190,7 +185,7 @@ impl Pods {
                 let info: InfoDict = self.ask(standby, "INFO replication").await?;
                 let found = ["master_host", "master_link_status"].map(|field| info.get::<String>(field));
                 ensure!(
-                    found == [Some(source(primary)), Some("up".to_owned())],
+                    found == [Some(self.ip(primary)), Some("up".to_owned())],
                     "{}: {found:?}",
                     SITES[standby]
                 );

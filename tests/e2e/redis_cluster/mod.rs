@@ -10,7 +10,6 @@ mod reshard;
 mod restore;
 mod slots;
 mod tables;
-mod upgrade;
 mod versions;
 
 use crate::harness::{BINARY, PATIENCE, eventually};

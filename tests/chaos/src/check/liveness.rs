@@ -31,14 +31,9 @@ pub(crate) struct Forecast {
 }
 
 impl Forecast {
-    /// The forecast for a fault at a site, or why there is none. `old` says which sites run the old release.
-    pub(crate) fn read(status: &Value, fault: Fault, site: usize, old: &[bool]) -> Result<Self, String> {
-        let (group, leader) = (&status["groups"][0], &status["leader"]["site"]);
-        let outlook = &group["outlook"];
-        let may_lead = |other: &str| leader == other || leader == SITES[site];
-        if SITES.iter().zip(old).any(|(other, is_old)| *is_old && may_lead(other)) {
-            return Err("a node of the old release leads, or may lead next".to_owned());
-        }
+    /// The forecast for a fault at a site, or why there is none.
+    pub(crate) fn read(status: &Value, fault: Fault, site: usize) -> Result<Self, String> {
+        let outlook = &status["groups"][0]["outlook"];
         let links = || outlook["links"].as_array().into_iter().flatten();
         if !links().any(|link| link["site"] != SITES[site] && link["processing_ms"].is_number()) {
             return Err("no standby at a healthy site is in sync".to_owned());
@@ -206,14 +201,11 @@ mod tests {
                 { "fault": "site lost", "ms": 5_000 },
             ],
         }}]});
-        let ms = |fault, site, old: &[bool]| {
-            Some(Forecast::read(&status, fault, site, old).ok()?.time.as_millis())
-        };
-        assert_eq!(ms(Fault::KillRedis(Primary), 0, &[]), Some(101));
-        assert_eq!(ms(Fault::LoseSite(Primary), 0, &[true, false, true]), Some(5_001));
-        assert_eq!(ms(Fault::KillRedis(Primary), 2, &[]), Some(5_000), "a standby");
-        assert_eq!(ms(Fault::KillRedis(Primary), 1, &[]), None, "the only standby in sync");
-        assert_eq!(ms(Fault::FreezeRedis(Primary), 0, &[]), None, "needs an operator");
-        assert_eq!(ms(Fault::LoseSite(Primary), 0, &[false, true, false]), None, "an old leader");
+        let ms = |fault, site| Some(Forecast::read(&status, fault, site).ok()?.time.as_millis());
+        assert_eq!(ms(Fault::KillRedis(Primary), 0), Some(101));
+        assert_eq!(ms(Fault::LoseSite(Primary), 0), Some(5_001));
+        assert_eq!(ms(Fault::KillRedis(Primary), 2), Some(5_000), "a standby");
+        assert_eq!(ms(Fault::KillRedis(Primary), 1), None, "the only standby in sync");
+        assert_eq!(ms(Fault::FreezeRedis(Primary), 0), None, "needs an operator");
     }
 }

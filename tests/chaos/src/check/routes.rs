@@ -50,7 +50,7 @@ impl Routes {
 }
 
 async fn look_at_standbys(world: &World, primary: &str, found: &mut Counts) -> Result<()> {
-    for (site, node) in world.address_book.all().iter().enumerate().filter(|(_, node)| !node.is_old) {
+    for (site, node) in world.address_book.all().iter().enumerate() {
         let before = wait_for("the metrics", WITHIN, || counts(world, node, http::reads_by_standby)).await?;
         let what = format!("the standby at {} to answer session and eventual reads", SITES[site]);
         let now = wait_for(&what, WITHIN, async || {
@@ -67,7 +67,7 @@ async fn look_at_standbys(world: &World, primary: &str, found: &mut Counts) -> R
 }
 
 async fn look_at_sharing(world: &World, found: &mut Counts) -> Result<()> {
-    for (site, node) in world.address_book.all().iter().enumerate().filter(|(_, node)| !node.is_old) {
+    for (site, node) in world.address_book.all().iter().enumerate() {
         let before = wait_for("the metrics", WITHIN, || counts(world, node, http::shared_requests)).await?;
         let now = wait_for(&format!("each gate at {} to share", SITES[site]), WITHIN, async || {
             let now = counts(world, node, http::shared_requests).await?;

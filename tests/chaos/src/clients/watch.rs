@@ -101,7 +101,7 @@ impl Watcher {
             WatchContent::Progress
         } else {
             let events = response.events.iter().map(watch_event).collect();
-            WatchContent::Batch { events, text: text_of(&response.events) }
+            WatchContent::Batch { events, text: format!("{:?}", response.events) }
         };
         self.write(revision, first, seen);
         self.last = Some(revision);
@@ -118,11 +118,6 @@ impl Watcher {
         let line = WatchLine { at: Instant::now(), watcher: self.number, first, revision, seen };
         self.record.recorded().watched.push(line);
     }
-}
-
-/// Each node words the note of a phase itself, and 0.4.0 calls an estimated loss "at most". The amounts must still agree.
-fn text_of(events: &[v1::Event]) -> String {
-    format!("{events:?}").replace("at most ", "an estimated ")
 }
 
 fn watch_event(event: &v1::Event) -> WatchEvent {

@@ -150,7 +150,7 @@ fn describe_level(text: &mut String, act: &Act, level: Level) {
 fn describe_applications(text: &mut String, act: &Act) {
     let (log, findings) = (&act.calls, &act.findings);
     let Some(first) = log.calls.first() else {
-        let _ = writeln!(text, "  applications did not run: they start once all nodes are new");
+        let _ = writeln!(text, "  applications did not run");
         return;
     };
     let _ = writeln!(

@@ -1,9 +1,8 @@
 //! Changes the program and the files of a node, as an operator does for an upgrade or a reload.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use primacy_testbed::{Node, Signal, wait_for};
 
 use super::World;
@@ -17,28 +16,15 @@ const RELOAD_MARK: &str = " # until the next reload";
 const CONNECTIONS_MAX: usize = 1_000;
 
 /// The lines of each gate in node.toml.
-pub(super) fn gate_lines(new_gate_lines: &str) -> Vec<String> {
-    Level::ALL.map(|level| format!("reads = \"{level}\"\n{new_gate_lines}")).into()
-}
-
-/// The lines that have a gate close subscribers that may have missed messages, and share connections. They are empty
-/// for a program before 0.5.0, which refuses the keys.
-pub(super) fn new_gate_lines(binary: &Path, setting: Setting) -> Result<&'static str> {
-    let said = String::from_utf8(Command::new(binary).arg("--version").output()?.stdout)?;
-    let mut numbers = said.split([' ', '.']).filter_map(|word| word.parse::<u32>().ok());
-    let version = numbers.next().zip(numbers.next());
-    let version = version.with_context(|| format!("{} names no version: {said:?}", binary.display()))?;
-    Ok(match (version >= (0, 5), setting.shares) {
-        (true, true) => "on_missed_messages = \"close\"\nshare_connections = \"always\"",
-        (true, false) => "on_missed_messages = \"close\"",
-        (false, _) => "",
-    })
+pub(super) fn gate_lines(setting: Setting) -> Vec<String> {
+    let sharing = if setting.shares { "\nshare_connections = \"always\"" } else { "" };
+    Level::ALL.map(|level| format!("reads = \"{level}\"\non_missed_messages = \"close\"{sharing}")).into()
 }
 
 impl World {
     /// Upgrades the command line, and then the node at a site.
     pub(super) async fn begin_upgrade(&mut self, site: usize) -> Result<()> {
-        self.d.cluster.set_binary(&self.binary, gate_lines(self.new_gate_lines));
+        self.d.cluster.set_binary(&self.binary, gate_lines(self.setting));
         let process = self.node(site)?.process();
         process.signal(Signal::SIGTERM)?;
         wait_for("the old node to end", BOUND, async || {
@@ -58,14 +44,6 @@ impl World {
             return Ok(false);
         }
         node.set_binary(&self.binary);
-        let line = self.new_gate_lines;
-        edit(node, |text| {
-            if text.contains(line) {
-                text
-            } else {
-                node.gates().fold(text, |text, gate| add_to_gate(&text, gate, line))
-            }
-        })?;
         Ok(true)
     }
 
