@@ -1,9 +1,10 @@
 //! An installation of release 0.6.0 is upgraded node by node under load. It goes back once, which is possible
-//! only while a node still runs 0.6.0.
+//! only while a node still runs 0.6.0. Afterwards the cluster version rises, and that release refuses the data directory.
 
 use crate::backup::BackedUp;
 use crate::harness::{self, BINARY, GROUP, PATIENCE, eventually, writes_go_on};
 use anyhow::ensure;
+use primacy_core::Version;
 use primacy_testbed::load::StaticLocate;
 use primacy_testbed::{Cli, Deployment, Load, LoadOptions, Signal, Target};
 use std::time::Duration;
@@ -22,6 +23,7 @@ async fn released_alone_nodes_are_upgraded_under_load_and_go_back_before_the_las
     for (program, ids) in [(BINARY, 1..=2), (earlier.as_str(), 1..=2), (BINARY, 1..=3)] {
         for id in ids {
             let d = &mut group.deployment;
+            assert_eq!(cluster_version(d).await, "0.6.0");
             let before = records(d.cluster.cli()).await;
             replace(d, id, program, Signal::SIGTERM).await;
             // Each version gets leadership from the other one, by a transfer and by an election.
@@ -44,6 +46,27 @@ async fn released_alone_nodes_are_upgraded_under_load_and_go_back_before_the_las
         eventually("one audit trail", async || cli.run(["audit", "--verify"]).await?.success()).await;
     }
     harness::reckon(&group.deployment, load, 0).await;
+
+    let d = &mut group.deployment;
+    assert_eq!(cluster_version(d).await, Version::own().to_string());
+    let node = d.cluster.node_mut(3).unwrap();
+    node.set_binary(earlier.as_ref());
+    let refusal = format!("{:#}", node.restart(PATIENCE).await.unwrap_err());
+    assert!(refusal.contains("update this node first"), "{refusal}");
+    node.set_binary(BINARY.as_ref());
+    node.restart(PATIENCE).await.unwrap();
+    d.wait_settled(PATIENCE).await.unwrap();
+}
+
+async fn cluster_version(d: &Deployment) -> String {
+    let cli = Cli { binary: BINARY.into(), ..d.cluster.cli() };
+    let status =
+        eventually("the status", async || cli.run(["cluster", "status", "-o", "json"]).await?.success())
+            .await;
+    serde_json::from_str::<serde_json::Value>(&status.stdout).unwrap()["cluster_version"]
+        .as_str()
+        .unwrap()
+        .to_owned()
 }
 
 /// Writers that go to the next gate when theirs fails.

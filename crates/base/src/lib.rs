@@ -1,6 +1,6 @@
 //! The types that the rules share with the crates for IO: names, times, addresses, identities and losses.
 //!
-//! The rules in `primacy-core` change often, and every crate above them is then built again. A crate that needs only
+//! The state in `primacy-core` changes often, and every crate above them is then built again. A crate that needs only
 //! these types depends on this one instead. `primacy-core` exports them too.
 //!
 //! This crate must not know the state of a cluster, IO, clocks or randomness.

@@ -334,7 +334,7 @@ fn the_pages_have_every_word_for_a_state() {
         "core/src/state/types/kind/redis",
         "core/src/state/types/proof",
         "core/src/state/types/transition",
-        "core/src/decide/detect/mod",
+        "rules/src/decide/detect/mod",
     ];
     for source in files.map(|file| read(&format!("crates/{file}.rs"))) {
         let words = quoted(&source, "=>").filter(|word| word.chars().all(|c| c.is_lowercase() || c == '_'));

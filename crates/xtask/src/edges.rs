@@ -92,7 +92,9 @@ fn may_use(package: &str, library: &str, dev: bool) -> bool {
         }
         "rdkafka" => dev || matches!(package, "canary" | "chaos"),
         _ if library.starts_with("openraft") => matches!(package, "storage" | "consensus"),
-        _ if library.starts_with("tonic") => !matches!(package, "core" | "runtime" | "storage" | "redis"),
+        _ if library.starts_with("tonic") => {
+            !matches!(package, "core" | "rules" | "runtime" | "storage" | "redis")
+        }
         _ => true,
     }
 }

@@ -1,6 +1,6 @@
 //! Deliberate mistakes around the rules. Each tests the simulation itself: an invariant must find it.
 //!
-//! The mistakes are in the adapters of this crate and never in `primacy-core`, which is simulated as it
+//! The mistakes are in the adapters of this crate and never in `primacy-rules`, which is simulated as it
 //! ships. This file bends the arguments and results of core. The adapters ask `World::has` for all other
 //! mistakes.
 

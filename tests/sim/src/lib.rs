@@ -1,7 +1,7 @@
 //! Simulates the rules that ship, from seeds and in virtual time.
 //!
 //! The problem: a cluster fails through sequences of events that no test author thinks of. The idea: one
-//! thread, one clock, one seed. The simulation uses `primacy-core` as it ships and models its environment: a
+//! thread, one clock, one seed. The simulation uses `primacy-rules` as it ships and models its environment: a
 //! log whose leaders are deposed, stale or late, links, clocks, Redis, gates and clients. It checks the
 //! invariants after every event. The seed of a run reproduces a violation bit for bit.
 //!

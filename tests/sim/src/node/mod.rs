@@ -1,6 +1,6 @@
 //! A coordinator node: the code that `crates/node/engine` has around core, on simulated parts.
 //!
-//! `primacy-core` decides everything. This module only passes observations in and performs the steps that
+//! `primacy-rules` decides everything. This module only passes observations in and performs the steps that
 //! come out, in the order and within the time limits of `crates/node/engine`. A node knows what other processes have
 //! told it. It must not know the true time or the true state of the servers.
 
