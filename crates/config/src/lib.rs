@@ -46,7 +46,7 @@ pub use timings::lease_arithmetic;
 pub use tls::RENEW_BEFORE;
 pub use tls::{TlsFiles, TlsMode, TlsSection};
 pub use web::WebSection;
-pub use webhook::{HttpServer, Proxy, Webhook, WebhookFormat};
+pub use webhook::{Webhook, WebhookFormat};
 
 #[cfg(test)]
 mod tests;

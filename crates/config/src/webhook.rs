@@ -5,17 +5,16 @@
 mod headers;
 mod proxy;
 
-pub use proxy::Proxy;
-
 use super::credentials::{Secret, file_of, warn_if_open};
 use super::section::{Findings, Section, ValueError, duration, parsed, string, word};
 use super::text;
-use hyper::{HeaderMap, Uri};
 use primacy_core::GroupName;
+use proxy::Proxy;
+use reqwest::header::HeaderMap;
+use reqwest::{Client, Url};
+use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
-use rustls::{ClientConfig, RootCertStore};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 const EXAMPLE: &str = "\"https://alerts.example/api/v2/alerts\"";
@@ -27,10 +26,8 @@ const SEVERITIES: [&str; 3] = ["info", "warning", "critical"];
 pub struct Webhook {
     /// Unique in node.toml. The journal keeps its progress under this name.
     pub name: String,
-    /// The receiver.
-    pub server: HttpServer,
-    /// The path and the query of the URL.
-    pub path: Secret,
+    /// The receiver. Its path and its query may hold a token.
+    pub url: Secret,
     /// What the receiver understands.
     pub format: WebhookFormat,
     /// The login and the operator's other headers, all marked as sensitive.
@@ -39,10 +36,8 @@ pub struct Webhook {
     pub secret: Option<Secret>,
     /// How often the receiver is told that the cluster has a leader.
     pub heartbeat: Option<Duration>,
-    /// None for a direct connection.
-    pub proxy: Option<Proxy>,
-    /// Set if the receiver or the proxy has `https`.
-    pub tls: Option<Arc<ClientConfig>>,
+    /// Has the proxy and the authorities of this webhook.
+    pub client: Client,
     /// The severities below `severity_min`.
     unwanted: &'static [&'static str],
 }
@@ -68,34 +63,6 @@ pub enum WebhookFormat {
         /// The key of the integration.
         routing_key: Secret,
     },
-}
-
-/// The part of a URL that is no secret.
-#[derive(Clone, Debug)]
-pub struct HttpServer {
-    /// An IPv6 address has its brackets.
-    pub host: String,
-    /// The port in the URL, or else the default port of the scheme.
-    pub port: u16,
-    /// Host and port as the URL has them.
-    pub authority: String,
-    /// Whether the server speaks TLS.
-    pub is_https: bool,
-}
-
-impl HttpServer {
-    /// None unless the URL is for HTTP.
-    fn of(url: &Uri) -> Option<HttpServer> {
-        let is_https = url.scheme_str().filter(|scheme| ["http", "https"].contains(scheme))? == "https";
-        let host = url.host().filter(|host| !host.is_empty())?;
-        let authority = url.authority()?.as_str().rsplit('@').next()?;
-        let port = match authority.strip_prefix(host)? {
-            "" if is_https => 443,
-            "" => 80,
-            _ => url.port_u16()?,
-        };
-        Some(HttpServer { host: host.to_owned(), port, authority: authority.to_owned(), is_https })
-    }
 }
 
 /// A section, and what is needed to read the files that it names.
@@ -159,7 +126,7 @@ fn read(keys: Keys<'_>) -> Option<Webhook> {
     let section = &keys.section;
     let name =
         section.required("name", "name = \"pager\"", |v| parsed::<GroupName>(v, "a name", "\"pager\""));
-    let (server, path) = keys.url(["url", "url_file"], receiver).unzip();
+    let url = keys.url(["url", "url_file"], receiver);
     if !keys.has("url") && !keys.has("url_file") {
         let remedy = format!("add a line such as url = {EXAMPLE}, or url_file");
         section.wrong("url", ValueError::new("it is missing", remedy));
@@ -175,34 +142,39 @@ fn read(keys: Keys<'_>) -> Option<Webhook> {
         section.optional("severity_min", |v| word(v, &SEVERITIES.into_iter().zip(0..).collect::<Vec<_>>()));
     let unwanted = &SEVERITIES[..below.unwrap_or(usize::from(pages))];
     let (headers, secret) = (headers::read(&keys), keys.secret("secret_file"));
-    let proxy = proxy::read(&keys, server.as_ref());
+    let proxy = proxy::read(&keys, url.as_ref());
     let ca_file = section.optional("ca_file", |v| file_of(v, keys.base));
-    let is_https = server.iter().chain(proxy.as_ref().map(|proxy| &proxy.server)).any(|one| one.is_https);
-    let tls = is_https.then(|| client(ca_file).map_err(|wrong| section.wrong("ca_file", wrong))).transpose();
+    let is_https = url.iter().any(|url| url.scheme() == "https") || proxy.iter().any(|proxy| proxy.is_https);
+    let roots = if is_https { authorities(ca_file) } else { Ok(RootCertStore::empty()) };
+    let roots = roots.map_err(|wrong| section.wrong("ca_file", wrong)).ok();
+    let client =
+        roots.and_then(|roots| client(roots, proxy).map_err(|wrong| section.wrong("proxy", wrong)).ok());
     keys.section.finish();
     Some(Webhook {
         name: name?.to_string(),
-        server: server?,
-        path: path?,
+        url: Secret::new(String::from(url?)),
         format: format?,
         headers,
         secret,
         heartbeat,
-        proxy,
-        tls: tls.ok()?,
+        client: client?,
         unwanted,
     })
 }
 
-/// The server and the path of a receiver's URL.
-fn receiver(text: &str) -> Result<(HttpServer, Secret), ValueError> {
+fn receiver(text: &str) -> Result<Url, ValueError> {
     let wrong = || ValueError::new("it is no http or https URL", format!("write one such as {EXAMPLE}"));
-    let url: Uri = text.parse().map_err(|_| wrong())?;
-    if url.authority().is_some_and(|authority| authority.as_str().contains('@')) {
+    let url = http_url(text).ok_or_else(wrong)?;
+    if url.authority().contains('@') {
         return Err(ValueError::new("it has a login", "give that as username and password_file"));
     }
-    let query = url.query().map_or_default(|query| format!("?{query}"));
-    Ok((HttpServer::of(&url).ok_or_else(wrong)?, Secret::new(format!("{}{query}", url.path()))))
+    Ok(url)
+}
+
+/// The parser alone would encode a blank, which is more likely a mistake.
+fn http_url(text: &str) -> Option<Url> {
+    let url = Url::parse(text).ok().filter(|_| !text.contains(char::is_whitespace))?;
+    ["http", "https"].contains(&url.scheme()).then_some(url)
 }
 
 fn read_format(keys: &Keys<'_>) -> Option<WebhookFormat> {
@@ -223,8 +195,16 @@ fn read_format(keys: &Keys<'_>) -> Option<WebhookFormat> {
     })
 }
 
-/// Trusts the authorities in the file, or else those of the system.
-fn client(ca_file: Option<PathBuf>) -> Result<Arc<ClientConfig>, ValueError> {
+fn client(authorities: RootCertStore, proxy: Option<Proxy>) -> Result<Client, ValueError> {
+    let client = primacy_http::client(authorities, |client| match proxy {
+        Some(proxy) => client.proxy(proxy.setting),
+        None => client,
+    });
+    client.map_err(|error| ValueError::new(error.to_string(), "set it to another proxy, or to \"none\""))
+}
+
+/// The authorities in the file, or else those of the system.
+fn authorities(ca_file: Option<PathBuf>) -> Result<RootCertStore, ValueError> {
     let (certificates, lacking) = match ca_file {
         Some(file) => (
             CertificateDer::pem_slice_iter(&text::read_pem(&file)?).flatten().collect(),
@@ -243,9 +223,7 @@ fn client(ca_file: Option<PathBuf>) -> Result<Arc<ClientConfig>, ValueError> {
     };
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates);
-    let builder = ClientConfig::builder_with_provider(primacy_tls::provider());
-    let builder = builder.with_safe_default_protocol_versions().ok().filter(|_| !roots.is_empty());
-    Ok(Arc::new(builder.ok_or(lacking)?.with_root_certificates(roots).with_no_client_auth()))
+    if roots.is_empty() { Err(lacking) } else { Ok(roots) }
 }
 
 #[cfg(test)]

@@ -28,7 +28,8 @@ const PERMITTED: &[(&str, &str)] = &[
     ("runtime", "base"),
     ("wire", "core"),
     ("tls", "base"),
-    ("backup-store", "base runtime resp tls"),
+    ("http", "runtime tls"),
+    ("backup-store", "base runtime resp tls http"),
     ("backup-recorder", "base runtime resp backup-store"),
     ("backup-restore", "base runtime resp tls backup-store backup-recorder"),
     ("show", "core rules wire"),
@@ -42,10 +43,10 @@ const PERMITTED: &[(&str, &str)] = &[
     ("kafka-gate", "base runtime relay kafka tls"),
     ("redis-gate", "core runtime resp relay redis tls"),
     ("sentinel", "core runtime resp"),
-    ("config", "core runtime tls redis kafka backup-store backup-restore"),
+    ("config", "core runtime tls http redis kafka backup-store backup-restore"),
     (
         "node",
-        "config core rules runtime wire tls resp consensus redis relay kafka kafka-mirror kafka-gate redis-gate sentinel canary-protocol \
+        "config core rules runtime wire tls http resp consensus redis relay kafka kafka-mirror kafka-gate redis-gate sentinel canary-protocol \
          backup-store backup-recorder backup-restore",
     ),
     ("node-grpc", "base runtime"),

@@ -26,7 +26,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "crates/node/engine/src",
         &[
-            "changes credentials http_request latest_config open_files peers ports start_error telemetry timers",
+            "changes credentials latest_config open_files peers ports start_error telemetry timers",
             "observe",
             "site",
             "archive lead",

@@ -4,8 +4,7 @@ use super::Keys;
 use crate::section::{ValueError, string};
 use crate::text;
 use base64::prelude::{BASE64_STANDARD, Engine};
-use hyper::HeaderMap;
-use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue};
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use std::path::Path;
 
 /// A second value would break the request.
@@ -20,11 +19,6 @@ pub(super) fn read(keys: &Keys<'_>) -> HeaderMap {
     headers
 }
 
-/// The header for `user:password`.
-pub(super) fn basic(login: &[u8]) -> Option<HeaderValue> {
-    sensitive(&format!("Basic {}", BASE64_STANDARD.encode(login)))
-}
-
 fn login(keys: &Keys<'_>) -> Option<HeaderValue> {
     for (has, lacks) in [("username", "password_file"), ("password_file", "username")] {
         if keys.has(has) && !keys.has(lacks) {
@@ -37,7 +31,10 @@ fn login(keys: &Keys<'_>) -> Option<HeaderValue> {
         name => Ok(name.to_owned()),
     });
     match (username.zip(keys.secret("password_file")), keys.secret("token_file")) {
-        (Some((username, password)), _) => basic(format!("{username}:{}", password.expose()).as_bytes()),
+        (Some((username, password)), _) => {
+            let login = BASE64_STANDARD.encode(format!("{username}:{}", password.expose()));
+            sensitive(&format!("Basic {login}"))
+        }
         (None, token) => sensitive(&format!("Bearer {}", token?.expose())),
     }
 }

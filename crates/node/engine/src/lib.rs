@@ -18,7 +18,6 @@ mod changes;
 pub mod credentials;
 mod dial;
 mod engine;
-mod http_request;
 mod latest_config;
 pub mod lead;
 pub mod observe;

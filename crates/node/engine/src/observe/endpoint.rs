@@ -8,11 +8,14 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use primacy_core::view::{ConnectFailure, MemberStatus};
 use primacy_core::{Address, GroupName, MemberName, Moment, Probe};
+use primacy_http::{Cause, RequestError};
 use primacy_redis::Sighting;
-use primacy_runtime::{Stream, Task, Unsent, now, spawn, timeout_at};
+use primacy_runtime::{Task, Unsent, now, spawn, timeout_at};
+use reqwest::Client;
+use rustls::RootCertStore;
 use std::future::ready;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -23,6 +26,13 @@ const HTTP_EVERY: Duration = Duration::from_millis(200);
 const GIVE_UP: Duration = Duration::from_secs(10);
 /// The most late probes that keep their connections. Further ones are given up.
 const LATE_PROBES_MAX: usize = 3;
+
+/// Sends the health checks of all endpoints. It keeps no connection.
+static CLIENT: LazyLock<Result<Client, RequestError>> = LazyLock::new(|| {
+    primacy_http::client(RootCertStore::empty(), |client| {
+        client.connect_timeout(GIVE_UP).pool_max_idle_per_host(0)
+    })
+});
 
 /// Starts the prober of one endpoint.
 pub(super) fn watch(
@@ -91,15 +101,14 @@ impl Eye {
 
 async fn ask(address: &Address, probe: &Probe) -> Result<(), Failure> {
     let authority = address.authority();
-    let stream = connect(&authority).await?;
     match probe {
-        Probe::Tcp | Probe::Native | Probe::Cluster { .. } => Ok(()),
-        Probe::Http { path } => get(stream, &authority, path).await,
+        Probe::Tcp | Probe::Native | Probe::Cluster { .. } => connect(&authority).await,
+        Probe::Http { path } => get(&authority, path).await,
     }
 }
 
-async fn connect(authority: &str) -> Result<Box<dyn Stream>, Failure> {
-    primacy_runtime::connect(authority, GIVE_UP, Unsent::Delivered).await.map_err(|error| {
+async fn connect(authority: &str) -> Result<(), Failure> {
+    primacy_runtime::connect(authority, GIVE_UP, Unsent::Delivered).await.map(drop).map_err(|error| {
         let detail = error.to_string();
         let kind = match error.kind() {
             io::ErrorKind::ConnectionRefused => ConnectFailure::Refused,
@@ -111,11 +120,25 @@ async fn connect(authority: &str) -> Result<Box<dyn Stream>, Failure> {
 }
 
 /// Sends a GET. A status from 200 to 399 is a success.
-async fn get(stream: Box<dyn Stream>, authority: &str, path: &str) -> Result<(), Failure> {
-    let failed = |detail| Failure { ended: None, connect: Some(ConnectFailure::Protocol), detail };
-    let answer = crate::http_request::send(stream, authority, hyper::Request::get(path), String::new());
-    let status = answer.await.map_err(|error| failed(format!("GET {path}: {error}")))?.status.as_u16();
-    if (200..=399).contains(&status) { Ok(()) } else { Err(failed(format!("GET {path}: status {status}"))) }
+async fn get(authority: &str, path: &str) -> Result<(), Failure> {
+    let (kind, detail) = match status_of(format!("http://{authority}{path}")).await {
+        Ok(200..=399) => return Ok(()),
+        Ok(status) => (ConnectFailure::Protocol, format!("GET {path}: status {status}")),
+        Err(error) => match error.cause {
+            Cause::NameUnknown => (ConnectFailure::NameUnknown, error.to_string()),
+            Cause::Refused => (ConnectFailure::Refused, error.to_string()),
+            Cause::Unreachable => (ConnectFailure::Unreachable, error.to_string()),
+            Cause::Invalid | Cause::Tls | Cause::Exchange => {
+                (ConnectFailure::Protocol, format!("GET {path}: {error}"))
+            }
+        },
+    };
+    Err(Failure { ended: None, connect: Some(kind), detail })
+}
+
+async fn status_of(url: String) -> Result<u16, RequestError> {
+    let request = CLIENT.clone()?.get(url).header("connection", "close");
+    Ok(request.send().await?.status().as_u16())
 }
 
 #[cfg(test)]
