@@ -138,16 +138,16 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_encoding_is_named() {
+    fn another_encoding_is_refused_with_its_line() {
         assert_eq!(
             reason(b"a = 1\n# f\xfcr alle"),
-            "it has a character in line 2 that is not UTF-8, but perhaps Latin-1; save the file as UTF-8"
+            "it has bytes in line 2 that are no text in UTF-8; save the file as UTF-8"
         );
-        let unmarked = "it is not UTF-8, but UTF-16 or no text; save the file as UTF-8";
+        let unmarked = "it has bytes in line 1 that are no text in UTF-8; save the file as UTF-8";
         assert_eq!(reason(b"a\0=\x001\0"), unmarked);
         assert_eq!(
             reason(b"\xff\xfea\0\0\xd8"),
-            "it begins as UTF-16 and goes on in another encoding; save the file as UTF-8"
+            "it has bytes in line 1 that are no text in UTF-16LE; save the file as UTF-8"
         );
     }
 

@@ -81,6 +81,7 @@ const PREFIX: &str = "primacy-";
 fn may_use(package: &str, library: &str, dev: bool) -> bool {
     match library {
         _ if package == "features" => true,
+        "encoding_rs" => package == "base",
         _ if matches!(package, "base" | "core" | "rules") && !dev => {
             matches!(library, "thiserror" | "sha2" | "smol_str" | "jiff" | "humantime")
         }
