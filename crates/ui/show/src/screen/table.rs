@@ -1,6 +1,16 @@
 //! Tables without borders: columns two spaces apart, aligned, no trailing blanks.
 
-use comfy_table::{Cell as GridCell, CellAlignment, Color, ContentArrangement, Table as Grid};
+use comfy_table::presets::NOTHING;
+use comfy_table::{
+    Cell as GridCell, CellAlignment, Color, ColumnConstraint, ContentArrangement, LineStyle, Table as Grid,
+    Width,
+};
+use unicode_width::UnicodeWidthStr;
+
+/// The spaces between two columns.
+const GAP: u16 = 2;
+/// The library draws a line of this character between two rows, which tells where a row ends.
+const ROW_END: char = '\x1e';
 
 /// What the colour of a cell means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,8 +115,39 @@ impl Table {
         if self.rows.is_empty() {
             return String::new();
         }
+        join_lines(self.grid(coloured).lines())
+    }
+
+    /// The text of each row, in lines of at most `width` columns. The first text begins with the headings. Cells
+    /// break at spaces, and must have no control characters.
+    pub fn rows_within(&self, width: u16, coloured: bool) -> Vec<String> {
+        let mut grid = self.grid(coloured);
+        grid.load_style(NOTHING.row_separator(LineStyle::none().fill(ROW_END)));
+        grid.set_content_arrangement(ContentArrangement::Dynamic).set_width(width);
+        for (column, least) in grid.column_iter_mut().zip(self.least_widths(width)) {
+            let padded = least + column.padding_width();
+            column.set_constraint(ColumnConstraint::LowerBoundary(Width::Fixed(padded)));
+        }
+        let lines: Vec<String> = grid.lines().collect();
+        lines.split(|line| line.starts_with(ROW_END)).map(join_lines).collect()
+    }
+
+    /// The longest word of each column, as far as all of them fit. No word claims more than a third of the width.
+    fn least_widths(&self, width: u16) -> Vec<u16> {
+        let longest_word = |(index, column): (usize, &Column)| {
+            let texts =
+                self.rows.iter().filter_map(|row| Some(&*row.get(index)?.text)).chain([column.heading]);
+            texts.flat_map(|text| text.split(' ')).map(str::width).max().unwrap_or(0)
+        };
+        let words: Vec<usize> = self.columns.iter().enumerate().map(longest_word).collect();
+        let up_to = |most: u16| words.iter().map(|word| (*word).min(most.into()) as u16).collect::<Vec<_>>();
+        let fit = |widths: &Vec<u16>| widths.iter().map(|width| width + GAP).sum::<u16>() <= width + GAP;
+        (1..=width / 3).rev().map(up_to).find(fit).unwrap_or_default()
+    }
+
+    fn grid(&self, coloured: bool) -> Grid {
         let mut grid = Grid::new();
-        grid.load_style(comfy_table::presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
+        grid.load_style(NOTHING).set_content_arrangement(ContentArrangement::Disabled);
         if coloured {
             grid.enforce_styling();
         } else {
@@ -121,19 +162,18 @@ impl Table {
         for (index, column) in self.columns.iter().enumerate() {
             if let Some(grid_column) = grid.column_mut(index) {
                 let last = index + 1 == self.columns.len();
-                grid_column.set_padding((0, if last { 0 } else { 2 }));
+                grid_column.set_padding((0, if last { 0 } else { GAP }));
                 if column.right {
                     grid_column.set_cell_alignment(CellAlignment::Right);
                 }
             }
         }
-        let mut text = String::new();
-        for line in grid.lines() {
-            text.push_str(line.trim_end());
-            text.push('\n');
-        }
-        text
+        grid
     }
+}
+
+fn join_lines(lines: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    lines.into_iter().fold(String::new(), |text, line| text + line.as_ref().trim_end() + "\n")
 }
 
 fn grid_cell(Cell { text, tone }: &Cell, coloured: bool) -> GridCell {
@@ -195,6 +235,17 @@ mod tests {
                              primacy failover x
         "]]
         .assert_eq(&table.text(false));
+    }
+
+    #[test]
+    fn a_narrow_table_breaks_between_words_and_tells_its_rows_apart() {
+        let mut table = Table::new([left("GROUP"), left("STATE")]);
+        table.row(["features", "west is unreachable since noon"]);
+        table.row(["x", "serving"]);
+        assert_eq!(
+            table.rows_within(30, false),
+            ["GROUP     STATE\nfeatures  west is unreachable\n          since noon\n", "x         serving\n"]
+        );
     }
 
     #[test]
