@@ -4,11 +4,11 @@
 //! leader, the client asks that leader next. The pauses between rounds grow. The client repeats a request
 //! that may have been executed only where that is safe.
 
-use crate::ClientError;
 use crate::endpoint::{Attempt, Endpoint};
 use crate::error::AttemptError;
 use crate::pool::Pool;
-use backon::{BackoffBuilder, ExponentialBuilder};
+use crate::{ClientError, backoff};
+use backon::BackoffBuilder;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt, TryFutureExt};
@@ -78,12 +78,8 @@ impl Pool {
     ) -> BoxFuture<'a, Result<AnyAnswer, ClientError>> {
         Box::pin(async move {
             let deadline = Instant::now() + self.settings.deadline;
-            let mut pauses = ExponentialBuilder::new()
-                .with_min_delay(self.settings.backoff_min)
-                .with_max_delay(self.settings.backoff_max)
-                .without_max_times()
-                .with_jitter()
-                .build();
+            let mut pauses =
+                backoff::pauses(self.settings.backoff_min, self.settings.backoff_max).with_jitter().build();
             let mut record = Record::default();
             loop {
                 if let Some(done) = self.round(policy, ask, deadline, &mut record).await? {

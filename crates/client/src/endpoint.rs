@@ -1,5 +1,6 @@
 //! One node: its channel, and the circuit breaker that skips the node while it keeps failing.
 
+use crate::backoff::nth_pause;
 use crate::builder::Settings;
 use crate::channel::{self, Channel};
 use crate::error::AttemptError;
@@ -36,7 +37,7 @@ impl Endpoint {
             .half_open_len(1)
             .open_wait(settings.open_wait)
             .open_wait_strategy(|failures: u32, wait: Duration| {
-                wait * 2u32.saturating_pow(failures).min(OPEN_WAITS_MAX)
+                nth_pause(wait, wait * OPEN_WAITS_MAX, failures)
             })
             .build();
         Self { address, settings: settings.clone(), channel: OnceLock::new(), breaker: breaker.into() }

@@ -1,6 +1,7 @@
 //! A watch that survives broken connections. It remembers the last revision that it delivered, and continues
 //! from there at any node that answers.
 
+use crate::backoff::nth_pause;
 use crate::call::{RetryPolicy, answer};
 use crate::endpoint::Endpoint;
 use crate::error::AttemptError;
@@ -98,8 +99,7 @@ impl Follow {
     async fn pause(&mut self) {
         let settings = &self.pool.settings;
         if self.breaks > 0 {
-            let pause = settings.backoff_min * 2u32.saturating_pow(self.breaks.min(16));
-            sleep(pause.min(settings.backoff_max)).await;
+            sleep(nth_pause(settings.backoff_min, settings.backoff_max, self.breaks)).await;
         }
         self.breaks = self.breaks.saturating_add(1);
     }

@@ -20,6 +20,7 @@
 
 mod access;
 mod admin;
+mod backoff;
 mod backups;
 mod builder;
 mod cache;

@@ -10,6 +10,7 @@
 //! This crate must not know what runs on it: no Raft, no gRPC, no Redis.
 
 mod backend;
+mod backoff;
 mod disk;
 mod inbox;
 mod listener;
@@ -21,6 +22,7 @@ mod time;
 pub mod watch;
 
 pub use backend::{Backend, Installed, Job, install};
+pub use backoff::Backoff;
 pub use disk::free_disk_bytes;
 pub use inbox::Inbox;
 pub use listener::{BackendListener, Listener, listen};

@@ -8,7 +8,7 @@ use crate::shared::{Job, Shared};
 use crate::{Options, Standby, Trouble, base};
 use primacy_backup_store::{Base, Catalogue, Damage, Result};
 use primacy_base::{Moment, WallTime};
-use primacy_runtime::{now, timeout, wall};
+use primacy_runtime::{Backoff, now, timeout, wall};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -39,11 +39,10 @@ struct Keeper {
     /// A new request does not wait for the pause after a failure.
     attempted_requests: u64,
     attempted_at: Moment,
-    pause: Duration,
+    failures_in_a_row: u32,
 }
 
 pub(crate) async fn run(shared: Arc<Shared>, options: Options) {
-    let (attempted_at, pause) = (now(), Duration::ZERO);
     let mut keeper = Keeper {
         shared,
         options,
@@ -55,8 +54,8 @@ pub(crate) async fn run(shared: Arc<Shared>, options: Options) {
         foreign_base: None,
         served_requests: 0,
         attempted_requests: 0,
-        attempted_at,
-        pause,
+        attempted_at: now(),
+        failures_in_a_row: 0,
     };
     loop {
         if keeper.survey_and_report().await {
@@ -209,8 +208,9 @@ impl Keeper {
                     || (age >= OUTGROWN_AGE_MIN && stream_bytes > base.rdb_bytes.max(OUTGROWN_BYTES_MIN))
             });
         let store_works = !state.is_failing(Job::Upload) && self.shared.backup.trouble().is_none();
+        let pause = Backoff::new(TICK / 2, PAUSE_MAX).pause_after(self.failures_in_a_row);
         let may_try =
-            state.base_requests > self.attempted_requests || now().since(self.attempted_at) >= self.pause;
+            state.base_requests > self.attempted_requests || now().since(self.attempted_at) >= pause;
         let is_ready = is_listed && store_works && may_try;
         let standby = state.reading.clone().filter(|_| is_due && is_ready);
         drop(state);
@@ -251,13 +251,13 @@ impl Keeper {
                 }
                 // Another recorder may have removed the parts while this process was frozen.
                 state.listed_at = None;
-                (self.served_requests, self.pause) = (self.attempted_requests, Duration::ZERO);
+                (self.served_requests, self.failures_in_a_row) = (self.attempted_requests, 0);
             }
             Err(why) => {
                 let trouble =
                     if why.is::<primacy_backup_store::Error>() { Trouble::Store } else { Trouble::Base };
                 self.shared.fails(Job::TakeBase, trouble, &format!("no base from {}: {why}", standby.name));
-                self.pause = (2 * self.pause).clamp(TICK / 2, PAUSE_MAX);
+                self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
                 if self.look_for_leftovers().await.is_err() {
                     self.shared.state.lock().listed_at = None;
                 }

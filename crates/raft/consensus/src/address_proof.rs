@@ -10,6 +10,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use primacy_core::view::AddressProof;
 use primacy_core::{Moment, NodeId};
+use primacy_runtime::Backoff;
 use primacy_wire::v1;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,7 +40,7 @@ impl Callers {
 /// Asks the nodes for a call until one arrives.
 pub(crate) async fn ask_for_call(core: Arc<Core>) {
     let asking = async {
-        let (mut pause, mut logged_at) = (ROUND_MIN, primacy_runtime::now());
+        let (mut backoff, mut logged_at) = (Backoff::new(ROUND_MIN, ROUND_MAX), primacy_runtime::now());
         loop {
             if core.identity.finds_other_process(core.members()).await {
                 core.note_copy();
@@ -48,8 +49,7 @@ pub(crate) async fn ask_for_call(core: Arc<Core>) {
                 logged_at = primacy_runtime::now();
                 core.waiting().inspect(|why| tracing::warn!(node = %core.node(), "{why}"));
             }
-            primacy_runtime::sleep(pause).await;
-            pause = (pause * 2).min(ROUND_MAX);
+            backoff.wait().await;
         }
     };
     tokio::select! {

@@ -13,6 +13,7 @@ use futures::future::join_all;
 use openraft::errors::{InitializeError, RaftError};
 use primacy_core::view::AddressProof;
 use primacy_core::{CollectOrdered, NodeId};
+use primacy_runtime::Backoff;
 use primacy_storage::NodeInfo;
 use primacy_wire::v1;
 use std::collections::BTreeMap;
@@ -158,7 +159,7 @@ impl Identity {
 
 /// Asks the founding nodes until this node knows whether to found the cluster or to wait for its leader.
 pub(crate) async fn settle(core: Arc<Core>) {
-    let mut pause = ROUND_MIN;
+    let mut backoff = Backoff::new(ROUND_MIN, ROUND_MAX);
     let mut round = 0_u32;
     while !core.is_open() && core.halt_reason().is_none() {
         let finding = core.identity.ask_founders().await;
@@ -179,8 +180,7 @@ pub(crate) async fn settle(core: Arc<Core>) {
             log_waiting(&core);
         }
         let jitter = Duration::from_millis(primacy_runtime::random_u64() % 20);
-        primacy_runtime::sleep(pause + jitter).await;
-        pause = (pause * 2).min(ROUND_MAX);
+        primacy_runtime::sleep(backoff.next_pause() + jitter).await;
     }
 }
 

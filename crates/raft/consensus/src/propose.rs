@@ -10,6 +10,7 @@ use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader};
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
 use primacy_core::{Event, Moment, Revision, Term};
+use primacy_runtime::Backoff;
 use primacy_storage::{ApplyResult, Proposal, TypeConfig};
 use std::time::Duration;
 
@@ -55,7 +56,7 @@ impl Core {
         within: Duration,
     ) -> Result<CommitResult, ProposeError> {
         let deadline = primacy_runtime::now().after(within);
-        let mut pause = RETRY_FIRST;
+        let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         loop {
             match self.attempt(proposal.clone(), term, deadline).await {
                 Attempt::Applied(applied) => {
@@ -64,12 +65,12 @@ impl Core {
                 }
                 Attempt::Failed(error) => return Err(error),
                 Attempt::NoLease => {
+                    let pause = backoff.next_pause();
                     if primacy_runtime::now().after(pause) >= deadline {
                         let reason = "this node leads, but no quorum answers it";
                         return Err(ProposeError::Unavailable { reason: reason.to_owned() });
                     }
                     primacy_runtime::sleep(pause).await;
-                    pause = (pause * 2).min(RETRY_MAX);
                 }
             }
         }

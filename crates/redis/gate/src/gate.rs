@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use primacy_core::Address;
 use primacy_redis::{Server, TrialWrite};
 use primacy_relay::{GateStats, Port, add};
-use primacy_runtime::{Listener, Socket, Task, now, sleep, spawn, timeout, watch};
+use primacy_runtime::{Backoff, Listener, Socket, Task, now, sleep, spawn, timeout, watch};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -303,8 +303,10 @@ async fn read_commands(shared: &Shared, primary: &Server) {
     if shared.view().commands.knows_reads() {
         sleep(TABLE_KEPT_FOR).await;
     }
-    let (mut pause, pause_max) = TABLE_PAUSES;
+    let (pause_min, pause_max) = TABLE_PAUSES;
+    let mut backoff = Backoff::new(pause_min, pause_max);
     loop {
+        let pause = backoff.next_pause();
         match primary.commands().await {
             Ok(commands) => {
                 let commands = Arc::new(Commands::new(&commands, &shared.options.standby_commands));
@@ -321,6 +323,5 @@ async fn read_commands(shared: &Shared, primary: &Server) {
             Err(_) => {}
         }
         sleep(pause).await;
-        pause = (pause * 2).min(pause_max);
     }
 }

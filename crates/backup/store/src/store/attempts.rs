@@ -9,7 +9,7 @@ use futures::future::{BoxFuture, select_all};
 use futures::{FutureExt, future};
 use parking_lot::Mutex;
 use primacy_base::Moment;
-use primacy_runtime::{now, random_u64, sleep_until, timeout};
+use primacy_runtime::{Backoff, now, random_u64, sleep_until, timeout};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -63,7 +63,7 @@ impl Attempts {
         action: &(dyn Fn() -> String + Sync),
         attempt: &(dyn Fn() -> BoxFuture<'a, MediumResult<T>> + Sync),
     ) -> Result<T, String> {
-        let (began, mut open, mut pause) = (now(), Vec::new(), PAUSE_MIN);
+        let (began, mut open, mut backoff) = (now(), Vec::new(), Backoff::new(PAUSE_MIN, PAUSE_MAX));
         let (mut reason, mut reported) = ("it does not answer".to_owned(), None);
         loop {
             if open.len() < 2 {
@@ -83,8 +83,7 @@ impl Attempts {
                     }
                     Err(error) => reason = self.passing_reason(&*error, now().since(began))?,
                 }
-                next_at = now().after(pause.mul_f64(0.5 + (random_u64() % 500) as f64 / 1e3));
-                pause = (2 * pause).min(PAUSE_MAX);
+                next_at = now().after(backoff.next_pause().mul_f64(0.5 + (random_u64() % 500) as f64 / 1e3));
             }
             let waited = now().since(began);
             if waited >= PATIENCE {

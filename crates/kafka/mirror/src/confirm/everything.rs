@@ -6,6 +6,7 @@ use futures::future::BoxFuture;
 use primacy_kafka::calls::{OffsetSpec, TopicPartition, ends};
 use primacy_kafka::hold::Ends;
 use primacy_kafka::link::TopicSelection;
+use primacy_runtime::Backoff;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -20,13 +21,13 @@ impl Confirmer {
     /// Returns when the target has all held records that the source has now, and the offsets of the groups.
     pub fn has_everything(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let (_attempts, mut pause) = (ProofAttempts(&self.context.confirming), LOOK_EVERY);
+            let _attempts = ProofAttempts(&self.context.confirming);
+            let mut backoff = Backoff::new(LOOK_EVERY, PAUSE_MAX);
             self.context.confirming.plain.ask_anew(&self.context).await;
             let mut done = BTreeSet::new();
             while let Err(why) = self.prove(&mut done).await {
                 *self.context.confirming.unproven_because.lock() = Some(why);
-                sleep(pause).await;
-                pause = PAUSE_MAX.min(2 * pause);
+                sleep(backoff.next_pause()).await;
             }
         })
     }

@@ -8,6 +8,7 @@
 use crate::timers::Timers;
 use primacy_core::view::{LinkEnd, MemberRole, Observation, Reach};
 use primacy_core::{Address, GroupName, MemberName, Moment};
+use primacy_runtime::Backoff;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -33,7 +34,7 @@ struct Group {
 struct Claim {
     host: String,
     port: u16,
-    next: Option<(Moment, Duration)>,
+    next: Option<(Moment, Backoff)>,
 }
 
 impl Rechecks {
@@ -79,9 +80,8 @@ impl Rechecks {
         for name in self.timers.take_due(now) {
             let Some(group) = self.groups.get_mut(&name) else { continue };
             for (member, claim) in &mut group.claims {
-                let Some((at, pause)) = claim.next.filter(|(at, _)| *at <= now) else { continue };
-                let longer = (pause * 2).min(LONGEST);
-                claim.next = Some((at.max(now).after(longer), longer));
+                let Some((at, backoff)) = claim.next.as_mut().filter(|(at, _)| *at <= now) else { continue };
+                *at = now.after(backoff.next_pause());
                 due.push((name.clone(), member.clone()));
             }
             group.give_up(now);
@@ -93,7 +93,7 @@ impl Rechecks {
 
 impl Group {
     fn next_at(&self) -> Option<Moment> {
-        self.claims.values().filter_map(|claim| claim.next.map(|(at, _)| at)).min()
+        self.claims.values().filter_map(|claim| claim.next.as_ref().map(|(at, _)| *at)).min()
     }
 
     fn claim(&mut self, member: &MemberName, role: &MemberRole) {
@@ -121,7 +121,8 @@ impl Group {
             };
             let contradicted = ended.values().any(gone);
             if contradicted && claim.next.is_none() {
-                claim.next = Some((now.after(FIRST), FIRST));
+                let mut backoff = Backoff::new(FIRST, LONGEST);
+                claim.next = Some((now.after(backoff.next_pause()), backoff));
             } else if !contradicted {
                 claim.next = None;
             }

@@ -11,7 +11,7 @@ use crate::link::{DialError, Link, Quiet};
 use futures::FutureExt;
 use futures::future::{FusedFuture, OptionFuture};
 use primacy_core::view::LinkEnd;
-use primacy_runtime::{now, sleep, sleep_until};
+use primacy_runtime::{Backoff, now, sleep, sleep_until};
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -72,7 +72,7 @@ async fn over(socket: &Socket) {
 }
 
 async fn attach_for_ever(shared: &Shared, link: &Link) {
-    let mut pause = Duration::ZERO;
+    let mut failures = 0_u32;
     loop {
         let began = now();
         let outcome = attach_and_stream(shared, link).await;
@@ -81,7 +81,7 @@ async fn attach_for_ever(shared: &Shared, link: &Link) {
             Ok(end) => {
                 shared.ended(end);
                 if now().since(began) >= LASTING {
-                    pause = Duration::ZERO;
+                    failures = 0;
                 }
             }
             Err(Off { detail, wait }) => {
@@ -91,10 +91,10 @@ async fn attach_for_ever(shared: &Shared, link: &Link) {
                 }
             }
         }
-        if !pause.is_zero() {
-            sleep(pause).await;
+        if failures > 0 {
+            sleep(Backoff::new(PAUSE_MIN, PAUSE_MAX).pause_after(failures)).await;
         }
-        pause = (pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
+        failures = failures.saturating_add(1);
     }
 }
 

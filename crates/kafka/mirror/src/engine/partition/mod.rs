@@ -21,6 +21,7 @@ use primacy_kafka::calls::TopicPartition;
 use primacy_kafka::progress::saved::{SavedProgress, TranslatedProgress};
 use primacy_kafka::progress::translation::Translation;
 use primacy_kafka::wire::fetch::Position;
+use primacy_runtime::Backoff;
 use queue::BatchQueue;
 use sequencer::Sequencer;
 use source_log::SourceLog;
@@ -33,6 +34,7 @@ const QUEUED_BYTES_MAX: usize = 4 << 20;
 
 /// How long a partition first pauses after it released its share of the buffer.
 const RELEASE_PAUSE: Duration = Duration::from_secs(3);
+const RELEASE_PAUSE_MAX: Duration = Duration::from_secs(24);
 
 /// What happens with a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -245,8 +247,8 @@ impl PartitionState {
 
     /// Releases its share of the buffer, and pauses. The pause grows while the target still accepts nothing.
     pub(super) fn release_buffer(&mut self, now: Instant) {
-        self.restart(now + RELEASE_PAUSE * (1 << self.buffer_releases.min(3)));
         self.buffer_releases += 1;
+        self.restart(now + Backoff::new(RELEASE_PAUSE, RELEASE_PAUSE_MAX).pause_after(self.buffer_releases));
     }
 
     /// Skips offsets without a record. From here on, the target has other offsets.

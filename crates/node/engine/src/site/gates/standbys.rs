@@ -11,7 +11,7 @@ use metrics::{Counter, counter};
 use primacy_core::{Group, GroupName, MemberName, MemberSpec, Primary};
 use primacy_redis::Server;
 use primacy_rules::decide::standby_confirmation::{self, StandbyAnswer};
-use primacy_runtime::{sleep, timeout};
+use primacy_runtime::{Backoff, sleep, timeout};
 use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -89,7 +89,7 @@ impl Standbys {
     }
 
     async fn joins(&self, server: &Server) -> bool {
-        let (mut pause, mut failures) = (PAUSE_MIN, 0);
+        let (mut backoff, mut failures) = (Backoff::new(PAUSE_MIN, PAUSE_MAX / 4), 0);
         // A leader closes the control connections of other nodes before it acts, so one failure says nothing.
         while failures < 2 {
             match timeout(ANSWERS_WITHIN + self.hesitation, server.position()).await {
@@ -99,8 +99,7 @@ impl Standbys {
                 Ok(Err(_)) => failures += 1,
                 Err(_) => return false,
             }
-            sleep(pause).await;
-            pause = (PAUSE_MAX / 4).min(pause * 2);
+            backoff.wait().await;
         }
         false
     }
@@ -124,7 +123,7 @@ impl Standbys {
     }
 
     async fn ask(&self, member: &MemberName, server: &Server, offset: u64) -> io::Result<u64> {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         loop {
             let silent = |error| io::Error::other(format!("{member} does not answer: {error}"));
             let position = server.position().await.map_err(silent)?;
@@ -139,8 +138,7 @@ impl Standbys {
             if applied >= offset {
                 return Ok(applied);
             }
-            sleep(pause).await;
-            pause = PAUSE_MAX.min(pause * 2);
+            backoff.wait().await;
         }
     }
 

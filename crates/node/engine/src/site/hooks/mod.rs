@@ -19,7 +19,7 @@ use futures::stream::FuturesUnordered;
 use metrics::{counter, gauge};
 use primacy_config::Hook;
 use primacy_core::{Group, GroupName, Moment, State};
-use primacy_runtime::{blocking, interval, now, sleep_until, wall};
+use primacy_runtime::{Backoff, blocking, interval, now, sleep_until, wall};
 use primacy_wire::v1;
 use program::Failure;
 use record::{Record, Success};
@@ -225,7 +225,7 @@ impl Runner<'_> {
         // A script for Sentinel asks for a retry with 1, and declines one with a higher status.
         let retries = *attempts <= hook.retries && !(hook.is_for_sentinel && code > Some(1));
         warn!(hook = hook.name, %group, primary = run.member, epoch, attempts, retries, "the hook failed: {reason}");
-        let pause = PAUSE_MIN.saturating_mul(2_u32.saturating_pow(attempts - 1)).min(PAUSE_MAX);
+        let pause = Backoff::new(PAUSE_MIN, PAUSE_MAX).pause_after(*attempts);
         run.stage = if retries { Stage::RetryAt(now().after(pause)) } else { Stage::Failed };
         (run.since_us, run.error) = (wall().0, Some(reason));
         self.runs.insert(key.clone(), run);

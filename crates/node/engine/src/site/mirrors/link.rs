@@ -18,7 +18,7 @@ use primacy_kafka::hold::{CopyAnswer, CopyQuestion, Hold, StandbyLink, Waiter};
 use primacy_kafka::{Cluster, Patterns};
 use primacy_kafka_mirror::{LogSource, Logs, OnTrouble};
 use primacy_rules::decide::sync_standby;
-use primacy_runtime::{Task, now, sleep, spawn, timeout};
+use primacy_runtime::{Backoff, Task, now, sleep, spawn, timeout};
 use primacy_wire::v1;
 use primacy_wire::v1::site_client::SiteClient;
 use refusals::Refusals;
@@ -244,15 +244,14 @@ impl Link {
     ) -> v1::ConfirmCopyResponse {
         let keep_asking = async |node: NodeId| {
             // The mirror of a new epoch begins just after the gates.
-            let mut pause = AGAIN_AFTER / 10;
+            let mut backoff = Backoff::new(AGAIN_AFTER / 10, AGAIN_AFTER);
             loop {
                 if let Some(answer) = self.ask(services, node, member, request()).await {
                     *self.answered_last.lock() = Some(node);
                     return answer;
                 }
                 self.answered_last.lock().take_if(|last| *last == node);
-                sleep(pause).await;
-                pause = AGAIN_AFTER.min(2 * pause);
+                backoff.wait().await;
             }
         };
         let last = *self.answered_last.lock();

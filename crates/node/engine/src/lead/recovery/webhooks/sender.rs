@@ -19,7 +19,7 @@ use super::post::{Failure, ReceiverClock, post};
 use metrics::{Counter, Gauge, counter, gauge};
 use primacy_config::{Webhook, WebhookFormat};
 use primacy_core::{Alert, AlertStatus, Moment, Progress};
-use primacy_runtime::{now, sleep, wall};
+use primacy_runtime::{Backoff, now, sleep, wall};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -287,7 +287,7 @@ impl Drop for Sender<'_> {
     }
 }
 
-/// Doubles with each failure.
+/// Doubles with each failure. A node that no longer leads pauses too, although no request has failed.
 fn pause(failures: u32) -> Duration {
-    PAUSE_MIN.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(PAUSE_MAX)
+    Backoff::new(PAUSE_MIN, PAUSE_MAX).pause_after(failures.max(1))
 }
