@@ -40,7 +40,7 @@ x-redis: &redis
   stop_grace_period: 1m
 x-kafka: &kafka
   profiles: [kafka]
-  image: ${KAFKA_IMAGE:-apache/kafka:4.1.1}
+  image: ${KAFKA_IMAGE:-apache/kafka:4.4.0}
   entrypoint: [sh, /etc/primacy/kafka.sh]
   command: []
   stop_grace_period: 30s

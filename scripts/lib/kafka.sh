@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # Installs real Kafka for tests into a cache outside the checkout: the jars of a broker, its tools and
 # MirrorMaker 2, by tests/support/kafka/pom.xml. Adds an archive of loaded classes, which halves the time to
-# start a broker. Sourced by setup. crates/testbed starts a broker with the files `classpath` and
-# `bootstrap.checkpoint` there.
+# start a broker. Sourced by setup. crates/testbed starts a broker with the file `classpath` and the
+# directory `formatted` there.
 
 readonly KAFKA_POM=tests/support/kafka/pom.xml
 # The time limit for a broker to start, and again to stop, while its classes are archived.
@@ -30,11 +30,11 @@ fetch_kafka() {
     # Sorted, because an archive of classes is valid for one class path only.
     printf '%s\n' "$home"/lib/*.jar | LC_ALL=C sort | paste -sd: - >"$home/classpath" || return 1
     archive_classes "$home" || warn "there is no class archive for Kafka $1: brokers start more slowly"
-    [[ -s $home/bootstrap.checkpoint ]] || return 1
+    [[ -s $home/formatted/meta.properties ]] || return 1
     printf '%s' "$stamp" >"$home/complete"
 }
 
-# archive_classes HOME: formats and starts a broker once. Keeps its first records, and the classes that it loaded.
+# archive_classes HOME: formats and starts a broker once. Keeps its new data directory, and the classes that it loaded.
 archive_classes() {
     local home=$1 scratch broker class_path status=1 waited=0
     class_path=$(<"$home/classpath")
@@ -53,7 +53,7 @@ PROPERTIES
     local jvm=(java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$class_path")
     if "${jvm[@]}" kafka.tools.StorageTool format -t AAAAAAAAAAAAAAAAAAAAAQ -c "$scratch/server.properties" \
         >"$scratch/log" 2>&1 </dev/null; then
-        cp "$scratch/data/bootstrap.checkpoint" "$home/"
+        cp -r "$scratch/data" "$home/formatted"
         "${jvm[@]}" "-XX:ArchiveClassesAtExit=$home/classes.jsa" kafka.Kafka "$scratch/server.properties" \
             >"$scratch/log" 2>&1 </dev/null &
         broker=$!

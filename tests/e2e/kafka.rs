@@ -64,7 +64,7 @@ impl World {
         let args = args.iter().map(Into::into).collect();
         let log = self.dir.path().join(log);
         Process::start(
-            &java(KafkaVersion::V4_1, &Jvm::small(), main_class, args, self.dir.path(), &log).unwrap(),
+            &java(KafkaVersion::V4_4, &Jvm::small(), main_class, args, self.dir.path(), &log).unwrap(),
         )
         .unwrap()
     }

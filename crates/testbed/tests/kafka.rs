@@ -65,7 +65,7 @@ async fn writes_survive_a_kill(version: KafkaVersion) {
 
 #[tokio::test]
 async fn long_a_killed_broker_keeps_its_records() {
-    writes_survive_a_kill(KafkaVersion::V4_1).await;
+    writes_survive_a_kill(KafkaVersion::V4_4).await;
 }
 
 #[tokio::test]

@@ -114,7 +114,7 @@ impl KafkaWorld {
         }
         let gates = d.gates(&[1, 2, 3])?;
         let start = |library| Application::start(library, d.dir.path(), &gates, TOPIC, 20);
-        let applications = vec![start("java-4.1")?, start("librdkafka")?];
+        let applications = vec![start("java-4.4")?, start("librdkafka")?];
         let world = KafkaWorld { applications, north, d, wan, killed: Vec::new() };
         world.clients_go_on().await?;
         Ok(world)

@@ -128,7 +128,7 @@ async fn heavy_a_connect_worker_keeps_its_connectors_and_their_offsets() {
     std::fs::write(dir.join("worker.properties"), settings).unwrap();
     let (class, log) = ("org.apache.kafka.connect.cli.ConnectDistributed", dir.join("worker.log"));
     let spec =
-        java(KafkaVersion::V4_1, &Jvm::small(), class, vec!["worker.properties".into()], dir, &log).unwrap();
+        java(KafkaVersion::V4_4, &Jvm::small(), class, vec!["worker.properties".into()], dir, &log).unwrap();
     let mut worker = Process::start(&spec).unwrap();
     for (name, config) in [
         ("source", r#"{"connector.class": "FileStreamSource", "file": "in.txt", "topic": "orders"}"#),

@@ -88,10 +88,7 @@ async fn a_cluster_that_has_lost_its_data_is_closed_and_its_standby_stays_whole(
         if lost == "east" {
             copy(&backup, &data);
         } else {
-            std::fs::create_dir(&data).unwrap();
-            copy(&backup.join("bootstrap.checkpoint"), &data);
-            let meta = "version=1\ncluster.id=AnotherClusterIdAAAAAQ\nnode.id=1\n";
-            std::fs::write(data.join("meta.properties"), meta).unwrap();
+            cluster.brokers()[0].format_like(&backup, "AnotherClusterIdAAAAAQ").unwrap();
         }
         // This record waits at the gate, which must not pass it to the cluster that comes back.
         let waiting = producer.clone();

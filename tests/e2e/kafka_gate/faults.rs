@@ -88,7 +88,7 @@ fn a_site_that_is_cut_off_accepts_no_write_once_another_cluster_is_promoted() {
         let producers = [("east", 1), ("west", 3)].map(|(site, node)| {
             let gate = d.gates(&[node]).unwrap();
             let spec =
-                Client::producer(KafkaVersion::V4_1, d.dir.path(), &gate, TOPIC, node as u32, 100).unwrap();
+                Client::producer(KafkaVersion::V4_4, d.dir.path(), &gate, TOPIC, node as u32, 100).unwrap();
             Client(Process::start_at(Some(&host(site)), &spec).unwrap())
         });
         tokio::join!(goes_on(&producers[0]), goes_on(&producers[1]));

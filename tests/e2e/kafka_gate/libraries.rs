@@ -11,7 +11,7 @@ async fn alone_every_library_follows_a_switchover_and_a_failover() {
     let automatic = "topics = [\".*\"]\nfailover = \"automatic\"";
     let mut d = deployment(|options| automatic.clone_into(&mut options.group)).await;
     let (gates, mut applications) = (d.gates(&[1, 3]).unwrap(), Vec::new());
-    // Java 4.1 has tests of its own.
+    // Java 4.4 has tests of its own.
     for library in LIBRARIES.into_iter().filter(|library| !library.starts_with("java-4")) {
         create(&gates, library).await;
         applications.push(Application::start(library, d.dir.path(), &gates, library, 20).unwrap());

@@ -121,7 +121,7 @@ async fn a_java_consumer_moves_to_a_gate_that_was_away_when_it_started() {
     announces(0).await;
 
     let producer: FutureProducer = client(&d.gates(&[3]).unwrap()).create().unwrap();
-    let java = Application::start_reading("java-4.1", d.dir.path(), &gate, TOPIC).unwrap();
+    let java = Application::start_reading("java-4.4", d.dir.path(), &gate, TOPIC).unwrap();
     let reads = async |value: &str| {
         send(&producer, TOPIC, value.to_owned()).await.unwrap();
         eventually(&format!("Java to read {value:?}"), async || {
@@ -196,7 +196,7 @@ fn clients_leave_a_gate_that_alone_is_cut_off_from_the_active_cluster() {
         let gate = d.gates(&[2]).unwrap();
         announced_by(&gate).await;
         let writer = Writer::start(&gate);
-        let java = Application::start("java-4.1", d.dir.path(), &gate, TOPIC, 5).unwrap();
+        let java = Application::start("java-4.4", d.dir.path(), &gate, TOPIC, 5).unwrap();
         java.goes_on(PATIENCE).await.unwrap();
         writer.goes_on().await;
 

@@ -21,7 +21,7 @@ fn tool(d: &KafkaDeployment, name: &str, settings: &str) -> Process {
     let args =
         ["--bootstrap-server", &gate, "--command-config", &config, "--describe"].map(Into::into).to_vec();
     let (class, log) = ("org.apache.kafka.tools.TopicCommand", dir.join(format!("{name}.log")));
-    Process::start(&java(KafkaVersion::V4_1, &Jvm::small(), class, args, dir, &log).unwrap()).unwrap()
+    Process::start(&java(KafkaVersion::V4_4, &Jvm::small(), class, args, dir, &log).unwrap()).unwrap()
 }
 
 async fn wait_logged(log: &Path, words: &str) {
@@ -72,7 +72,7 @@ async fn alone_clients_log_in_through_a_gate_with_mutual_tls_and_never_get_the_n
     };
     let right = login("secret") + &identity;
 
-    let spec = Client::producer(KafkaVersion::V4_1, &dir, &d.gates(&[1]).unwrap(), TOPIC, 1, 100).unwrap();
+    let spec = Client::producer(KafkaVersion::V4_4, &dir, &d.gates(&[1]).unwrap(), TOPIC, 1, 100).unwrap();
     let defaults = std::fs::read_to_string(dir.join("producer.properties")).unwrap();
     write(&dir, "producer.properties", &(defaults + &right));
     let producer = Client::start(&spec).unwrap();

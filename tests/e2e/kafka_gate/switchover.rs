@@ -16,7 +16,7 @@ async fn clients_follow_switchovers_to_and_fro_and_lose_nothing() {
     d.east.restart().await.unwrap();
     let (gates, dir) = (d.gates(&[1, 3]).unwrap(), d.dir.path());
     let producer =
-        Client::start(&Client::producer(KafkaVersion::V4_1, dir, &gates, TOPIC, 1, 200).unwrap()).unwrap();
+        Client::start(&Client::producer(KafkaVersion::V4_4, dir, &gates, TOPIC, 1, 200).unwrap()).unwrap();
     // The last one commits after each poll, and prints its commits.
     let groups = [
         ("classic", "--group-protocol classic --enable-autocommit"),
@@ -24,7 +24,7 @@ async fn clients_follow_switchovers_to_and_fro_and_lose_nothing() {
         ("prompt", ""),
     ];
     let consumers = groups.map(|(group, more)| {
-        Client::start(&Client::consumer(KafkaVersion::V4_1, dir, &gates, TOPIC, group, more).unwrap())
+        Client::start(&Client::consumer(KafkaVersion::V4_4, dir, &gates, TOPIC, group, more).unwrap())
             .unwrap()
     });
     let (writer, reader, mut read_so_far) = (Writer::start(&gates), assigned(&gates, TOPIC), Records::new());

@@ -55,7 +55,7 @@ impl Writer {
     }
 }
 
-/// librdkafka. `PRIMACY_TEST_LIBRARIES=java-4.1,franz-go` adds these, which needs a machine without other tests.
+/// librdkafka. `PRIMACY_TEST_LIBRARIES=java-4.4,franz-go` adds these, which needs a machine without other tests.
 pub(super) struct Writers(Writer, Vec<Application>);
 
 impl Writers {

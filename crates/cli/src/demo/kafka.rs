@@ -23,7 +23,7 @@ use std::ffi::OsString;
 use std::time::{Duration, Instant};
 
 const TOPIC: &str = "orders";
-const LIBRARIES: [&str; 2] = ["java-4.1", "librdkafka"];
+const LIBRARIES: [&str; 2] = ["java-4.4", "librdkafka"];
 const RECORDS_PER_SECOND: u32 = 500;
 const SETTINGS: &str = "topics = [\"orders\", \"primacy-canary-events\"]\ndurability = \"site\"\non_no_site = \"degrade\"\ncanary = \"drills\"";
 /// The topics of [`SETTINGS`], as one pattern.
@@ -230,7 +230,7 @@ impl Demo {
         let args = args.into_iter().flat_map(|(key, value)| [OsString::from(key), value.into()]);
         let args = args.chain(["--from-beginning".into()]).collect();
         let tool = "org.apache.kafka.tools.consumer.ConsoleConsumer";
-        let reader = Process::start(&java(KafkaVersion::V4_1, &Jvm::small(), tool, args, dir, &log)?)?;
+        let reader = Process::start(&java(KafkaVersion::V4_4, &Jvm::small(), tool, args, dir, &log)?)?;
         reader.wait_exit(2 * PATIENCE).await?;
         let record = |line: &str| {
             let [timestamp, partition, offset, value] =

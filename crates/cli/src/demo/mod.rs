@@ -58,9 +58,9 @@ async fn run_steps(
 /// Runs the demo of a Kafka group. Fails when more is lost than reported, or when the clusters differ at the
 /// end.
 pub(crate) async fn run_kafka(screen: Screen) -> Result<Remains, Failure> {
-    if !KafkaVersion::V4_1.is_installed() {
+    if !KafkaVersion::V4_4.is_installed() {
         let message =
-            format!("the demo needs a real Kafka, and {} is not there", KafkaVersion::V4_1.number());
+            format!("the demo needs a real Kafka, and {} is not there", KafkaVersion::V4_4.number());
         return Err(Failure::failed(message)
             .remedy("in a clone of the repository, run scripts/demo --kafka, which installs it"));
     }

@@ -27,7 +27,7 @@ fn mirror_maker(pair: &Pair, other: &KafkaCluster, dir: &Workdir) -> Process {
     let class = "org.apache.kafka.connect.mirror.MirrorMaker";
     let log = dir.path().join("mm2.log");
     Process::start(
-        &java(KafkaVersion::V4_1, &Jvm::small(), class, vec![file.into()], dir.path(), &log).unwrap(),
+        &java(KafkaVersion::V4_4, &Jvm::small(), class, vec![file.into()], dir.path(), &log).unwrap(),
     )
     .unwrap()
 }

@@ -52,7 +52,7 @@ async fn shell(line: &str) {
     let dir = Workdir::create().unwrap();
     std::fs::write(dir.path().join("admin.properties"), ADMIN_PROPERTIES).unwrap();
     let java =
-        java(KafkaVersion::V4_1, &Jvm::small(), "Tool", Vec::new(), dir.path(), &dir.path().join("log"))
+        java(KafkaVersion::V4_4, &Jvm::small(), "Tool", Vec::new(), dir.path(), &dir.path().join("log"))
             .unwrap();
     let script =
         vec!["-c".into(), format!("{TOOLS}\n{line}").into(), "bash".into(), java.program.into_os_string()];

@@ -264,7 +264,7 @@ async fn first_shared(cluster: &KafkaCluster, topic: &str, group: &str) -> i64 {
     let (class, log) =
         ("org.apache.kafka.tools.consumer.ConsoleShareConsumer", dir.path().join("consumer.log"));
     let words = words.split(' ').map(Into::into).collect();
-    let consumer = java(KafkaVersion::V4_1, &Jvm::small(), class, words, dir.path(), &log).unwrap();
+    let consumer = java(KafkaVersion::V4_4, &Jvm::small(), class, words, dir.path(), &log).unwrap();
     let consumer = Process::start(&consumer).unwrap();
     consumer.wait_exit(DEADLINE).await.unwrap();
     let printed = std::fs::read_to_string(log).unwrap();

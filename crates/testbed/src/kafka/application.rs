@@ -10,10 +10,10 @@ use super::{Client, KafkaVersion, Seen};
 use crate::programs::{self, now_ms};
 use crate::wait_for;
 
-/// The client libraries. `java-4.1-848` uses the group protocol of KIP-848.
+/// The client libraries. `java-4.4-848` uses the group protocol of KIP-848.
 pub const LIBRARIES: [&str; 9] = [
-    "java-4.1",
-    "java-4.1-848",
+    "java-4.4",
+    "java-4.4-848",
     "java-3.9",
     "librdkafka",
     "franz-go",
@@ -154,5 +154,5 @@ impl Application {
 fn java(library: &str) -> Option<KafkaVersion> {
     library
         .strip_prefix("java-")
-        .map(|rest| if rest == "3.9" { KafkaVersion::V3_9 } else { KafkaVersion::V4_1 })
+        .map(|rest| if rest == "3.9" { KafkaVersion::V3_9 } else { KafkaVersion::V4_4 })
 }

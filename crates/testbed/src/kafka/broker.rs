@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 
 use super::cluster::KafkaOptions;
-use super::install::java;
+use super::install::{KafkaVersion, java};
 use crate::host::Host;
 use crate::process::{Process, ProcessSpec};
 use crate::wait::wait_for;
@@ -20,8 +20,6 @@ const START_DEADLINE: Duration = Duration::from_mins(2);
 const SESSION_MS: u32 = 3_000;
 const HEARTBEAT_MS: u32 = 500;
 const READY: &str = "Kafka Server started";
-/// The file in a new data directory that names the features of the cluster.
-const FIRST_RECORDS: &str = "bootstrap.checkpoint";
 
 /// The ports of one broker.
 #[derive(Clone, Copy, Debug)]
@@ -36,14 +34,15 @@ pub(super) struct BrokerPorts {
 enum Format {
     /// By Kafka's tool, which takes as long as the start of a broker.
     Tool(ProcessSpec),
-    /// With a copy of the first records of a cluster, and this text of meta.properties.
-    Copy { records: PathBuf, meta: String },
+    /// With a copy of the first records in the data directory `model`.
+    Copy { model: PathBuf, cluster_id: String },
 }
 
 /// A broker of a [`KafkaCluster`](super::KafkaCluster). Dropping it kills it.
 #[derive(Debug)]
 pub struct Broker {
     id: i32,
+    version: KafkaVersion,
     address: String,
     internal_address: String,
     host: Option<Host>,
@@ -64,11 +63,11 @@ impl Broker {
             .with_context(|| format!("cannot write {}", file.display()))?;
         let log = dir.join("broker.log");
         let has_other_disks = options.config.iter().any(|line| line.starts_with("log.dirs="));
-        let meta = format!("version=1\ncluster.id={}\nnode.id={id}\n", options.cluster_id);
+        let (version, cluster_id) = (options.version, options.cluster_id.clone());
         let format = if options.format.is_empty() && !has_other_disks {
-            Format::Copy { records: options.version.home()?.join(FIRST_RECORDS), meta }
+            Format::Copy { model: version.home()?.join("formatted"), cluster_id }
         } else if id > 1 && !has_other_disks {
-            Format::Copy { records: options.dir.join("broker-1/data").join(FIRST_RECORDS), meta }
+            Format::Copy { model: options.dir.join("broker-1/data"), cluster_id }
         } else {
             let mut words =
                 vec!["format".into(), "-t".into(), options.cluster_id.as_str().into(), "-c".into()];
@@ -82,19 +81,14 @@ impl Broker {
         let (ip, ports) = (ip(options, id), port_of(ports, id)?);
         let (address, internal_address) =
             (format!("{ip}:{}", ports.client), format!("{ip}:{}", ports.internal));
-        Ok(Self { id, address, internal_address, host, format, spec, process: None, log_before: 0 })
+        Ok(Self { id, version, address, internal_address, host, format, spec, process: None, log_before: 0 })
     }
 
     /// Formats the data directory, which must be new. That of broker 1 comes first.
     pub(super) async fn format(&self) -> Result<()> {
         let process = match &self.format {
             Format::Tool(tool) => Process::start(tool)?,
-            Format::Copy { records, meta } => {
-                std::fs::create_dir_all(self.data())?;
-                std::fs::copy(records, self.data().join(FIRST_RECORDS))
-                    .with_context(|| format!("cannot copy {}: run scripts/setup", records.display()))?;
-                return Ok(std::fs::write(self.data().join("meta.properties"), meta)?);
-            }
+            Format::Copy { model, cluster_id } => return self.format_like(model, cluster_id),
         };
         let status = process.wait_exit(START_DEADLINE).await?;
         ensure!(
@@ -104,6 +98,18 @@ impl Broker {
             process.log_tail(20)
         );
         Ok(())
+    }
+
+    /// Formats the data directory, which must be new, for the cluster `cluster_id`. The cluster gets the features
+    /// with which the data directory `model` was formatted.
+    pub fn format_like(&self, model: &Path, cluster_id: &str) -> Result<()> {
+        let records = self.version.first_records();
+        let (from, to) = (model.join(records), self.data().join(records));
+        std::fs::create_dir_all(to.parent().context("the first records are in no directory")?)?;
+        std::fs::copy(&from, &to)
+            .with_context(|| format!("cannot copy {}: run scripts/setup", from.display()))?;
+        let meta = format!("version=1\ncluster.id={cluster_id}\nnode.id={}\n", self.id);
+        Ok(std::fs::write(self.data().join("meta.properties"), meta)?)
     }
 
     /// The broker's node id.

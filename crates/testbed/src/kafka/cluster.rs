@@ -53,7 +53,7 @@ impl KafkaOptions {
             name: name.into(),
             dir: dir.into(),
             brokers: 1,
-            version: KafkaVersion::V4_1,
+            version: KafkaVersion::V4_4,
             cluster_id: random_id(),
             ports: Vec::new(),
             protocol: "PLAINTEXT".to_owned(),

@@ -180,7 +180,7 @@ impl KafkaDeployment {
     pub async fn missing(&self, topic: &str, mut records: Vec<Seen>) -> Result<Vec<Seen>> {
         let (gates, group) = (self.gates(&[2])?, format!("judge-{topic}-{}", crate::programs::now_ms()));
         let reader = Client::start(&Client::consumer(
-            KafkaVersion::V4_1,
+            KafkaVersion::V4_4,
             self.dir.path(),
             &gates,
             topic,

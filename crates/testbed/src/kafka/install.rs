@@ -11,9 +11,9 @@ use crate::process::ProcessSpec;
 /// A version that `scripts/setup` installs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KafkaVersion {
-    /// 4.1.1, which every test may use.
-    V4_1,
-    /// 3.9.1, of the last series that supports ZooKeeper. A test first requires [`crate::Tool::Kafka3`].
+    /// 4.4.0, which every test may use.
+    V4_4,
+    /// 3.9.2, of the last series that supports ZooKeeper. A test first requires [`crate::Tool::Kafka3`].
     V3_9,
 }
 
@@ -21,14 +21,22 @@ impl KafkaVersion {
     /// The full version number.
     pub fn number(self) -> &'static str {
         match self {
-            Self::V4_1 => "4.1.1",
-            Self::V3_9 => "3.9.1",
+            Self::V4_4 => "4.4.0",
+            Self::V3_9 => "3.9.2",
         }
     }
 
     /// Whether `scripts/setup` installed it.
     pub fn is_installed(self) -> bool {
         self.home().is_ok_and(|home| home.join("complete").exists())
+    }
+
+    /// The file in a new data directory that names the features of the cluster.
+    pub(super) fn first_records(self) -> &'static str {
+        match self {
+            Self::V4_4 => "__cluster_metadata-0/00000000000000000000-0000000000.checkpoint",
+            Self::V3_9 => "bootstrap.checkpoint",
+        }
     }
 
     pub(super) fn home(self) -> Result<PathBuf> {

@@ -137,7 +137,7 @@ async fn read_rate(dir: &Path, bootstrap: &str, topic: &str, records: u64) -> Re
 async fn tool(dir: &Path, class: &str, words: &str, topic: &str) -> Result<String> {
     let (log, args) = (dir.join(format!("{class}-{topic}.log")), words.split(' ').map(Into::into).collect());
     let class = format!("org.apache.kafka.tools.{class}");
-    let process = Process::start(&java(KafkaVersion::V4_1, &Jvm::fast(512), &class, args, dir, &log)?)?;
+    let process = Process::start(&java(KafkaVersion::V4_4, &Jvm::fast(512), &class, args, dir, &log)?)?;
     process.wait_exit(DEADLINE).await?;
     Ok(std::fs::read_to_string(log)?)
 }

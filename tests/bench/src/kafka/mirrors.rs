@@ -75,7 +75,7 @@ impl MirrorProcess {
         std::fs::write(&file, properties).with_context(|| format!("cannot write {}", file.display()))?;
         let log = dir.join(format!("{alias}.log"));
         let class = "org.apache.kafka.connect.mirror.MirrorMaker";
-        let spec = java(KafkaVersion::V4_1, &Jvm::fast(1024), class, vec![file.into()], dir, &log)?;
+        let spec = java(KafkaVersion::V4_4, &Jvm::fast(1024), class, vec![file.into()], dir, &log)?;
         let process = Process::start_at(host, &spec)?;
         Ok(Self { process, topic: format!("{alias}.{topic}") })
     }

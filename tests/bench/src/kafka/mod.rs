@@ -164,7 +164,7 @@ fn writer(clusters: &Clusters, topic: &str, records: u64, size: usize, rate: i64
     let dir = clusters.dir.path();
     let log = dir.join(format!("writer-{topic}.log"));
     let tool = "org.apache.kafka.tools.ProducerPerformance";
-    let spec = java(KafkaVersion::V4_1, &Jvm::fast(256), tool, args, dir, &log)?;
+    let spec = java(KafkaVersion::V4_4, &Jvm::fast(256), tool, args, dir, &log)?;
     Process::start_at(clusters.writers_at.as_ref(), &spec)
 }
 

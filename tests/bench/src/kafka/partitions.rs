@@ -42,7 +42,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
 
     ends::create(&d.east, BUSY, BUSY_PARTITIONS).await?;
     add_topics(&d, 1_000..2_475).await?;
-    let mut spec = Client::producer(KafkaVersion::V4_1, d.dir.path(), &d.gates(&[1, 3])?, BUSY, 1, 200)?;
+    let mut spec = Client::producer(KafkaVersion::V4_4, d.dir.path(), &d.gates(&[1, 3])?, BUSY, 1, 200)?;
     spec.args.extend(["--repeating-keys".into(), "1000".into()]);
     let producer = Client::start(&spec)?;
     let outages = site_switchover::switch(&d, &producer, plan.kafka.rounds).await?;

@@ -20,7 +20,7 @@ use crate::plan::Plan;
 use crate::progress;
 
 /// The libraries that run in every deployment. The others take turns, because two cores have no room for all.
-const ALWAYS: [&str; 3] = ["java-4.1", "librdkafka", "franz-go"];
+const ALWAYS: [&str; 3] = ["java-4.4", "librdkafka", "franz-go"];
 const PER_SECOND: u32 = 50;
 
 /// The losses of one deployment. Its applications end after ten minutes.
@@ -87,7 +87,7 @@ async fn deployment(
     std::fs::write(&properties, "isolation.level=read_committed")?;
     let committed = format!("--consumer.config {}", properties.display());
     let counts =
-        Client::start(&Client::consumer(KafkaVersion::V4_1, &dir, &gate, "counts", "counts", &committed)?)?;
+        Client::start(&Client::consumer(KafkaVersion::V4_4, &dir, &gate, "counts", "counts", &committed)?)?;
     let go_on = async || {
         try_join_all(applications.iter().map(|application| application.goes_on(DEADLINE))).await?;
         counted(&counts, applications[0].written()?.len()).await
@@ -171,7 +171,7 @@ impl Peer {
     async fn start(d: &KafkaDeployment, wan: &Wan, per_second: u32) -> Result<Peer> {
         let (dir, east) = (d.dir.path(), d.east.bootstrap().join(","));
         let producer =
-            Client::start(&Client::producer(KafkaVersion::V4_1, dir, &east, "direct", 1, per_second)?)?;
+            Client::start(&Client::producer(KafkaVersion::V4_4, dir, &east, "direct", 1, per_second)?)?;
         let west = Some(wan.host("west")?);
         let maker = MirrorProcess::mirror_maker_between([&d.east, &d.west], west, dir, "direct", 0)?;
         let peer = Peer { maker, producer };

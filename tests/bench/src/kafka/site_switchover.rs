@@ -64,7 +64,7 @@ pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
 /// Kafka's own producer with its default settings. Its keys spread the records over all partitions.
 fn start_producer(d: &KafkaDeployment) -> Result<Client> {
     let dir = d.dir.path();
-    let mut spec = Client::producer(KafkaVersion::V4_1, dir, &d.gates(&[1, 3])?, TOPIC, 1, PER_SECOND)?;
+    let mut spec = Client::producer(KafkaVersion::V4_4, dir, &d.gates(&[1, 3])?, TOPIC, 1, PER_SECOND)?;
     spec.args.extend(["--repeating-keys".into(), "1000".into()]);
     writeln!(
         std::fs::File::options().append(true).open(dir.join("producer.properties"))?,

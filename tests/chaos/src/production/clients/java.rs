@@ -45,7 +45,7 @@ impl JavaProducer {
             args.push(format!("{key}={}", environment.config.get(key).context(key)?).into());
         }
         let log = environment.journal.dir.join(format!("{name}.log"));
-        let process = Process::start(&java(KafkaVersion::V4_1, &jvm(), FILE, args, dir.path(), &log)?)?;
+        let process = Process::start(&java(KafkaVersion::V4_4, &jvm(), FILE, args, dir.path(), &log)?)?;
         let (socket, _) = wait_for(&format!("{name} to start"), BOUND, async || {
             listener.accept().with_context(|| process.log_tail(5))
         })
