@@ -223,9 +223,9 @@ impl Demo {
             ("--include", MIRRORED.to_owned()),
             ("--max-messages", records.to_string()),
             ("--timeout-ms", PATIENCE.as_millis().to_string()),
-            ("--property", "print.timestamp=true".to_owned()),
-            ("--property", "print.partition=true".to_owned()),
-            ("--property", "print.offset=true".to_owned()),
+            ("--formatter-property", "print.timestamp=true".to_owned()),
+            ("--formatter-property", "print.partition=true".to_owned()),
+            ("--formatter-property", "print.offset=true".to_owned()),
         ];
         let args = args.into_iter().flat_map(|(key, value)| [OsString::from(key), value.into()]);
         let args = args.chain(["--from-beginning".into()]).collect();

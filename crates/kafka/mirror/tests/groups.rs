@@ -11,14 +11,13 @@ use kafka_protocol::messages::alter_share_group_offsets_request::{
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::{
-    AlterShareGroupOffsetsRequest, ApiKey, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
-    DescribeShareGroupOffsetsRequest, DescribeTransactionsRequest, GroupId, IncrementalAlterConfigsRequest,
-    InitProducerIdRequest, OffsetCommitRequest, ShareGroupHeartbeatRequest, TopicName, TransactionalId,
+    AlterShareGroupOffsetsRequest, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
+    DescribeShareGroupOffsetsRequest, DescribeTransactionsRequest, GroupId, InitProducerIdRequest,
+    OffsetCommitRequest, ShareGroupHeartbeatRequest, TopicName, TransactionalId,
 };
 use kafka_protocol::protocol::{Request, StrBytes};
 use primacy_kafka::link::{Connection, CoordinatorKind};
@@ -259,7 +258,7 @@ async fn first_shared(cluster: &KafkaCluster, topic: &str, group: &str) -> i64 {
     let (dir, bootstrap) = (Workdir::create().unwrap(), cluster.internal_bootstrap().join(","));
     let words = format!(
         "--bootstrap-server {bootstrap} --topic {topic} --group {group} --max-messages 1 \
-         --property print.offset=true --property print.value=false"
+         --formatter-property print.offset=true --formatter-property print.value=false"
     );
     let (class, log) =
         ("org.apache.kafka.tools.consumer.ConsoleShareConsumer", dir.path().join("consumer.log"));
@@ -318,53 +317,21 @@ pub(crate) async fn commit(cluster: &KafkaCluster, topic: &str, group: &str, off
     .await;
 }
 
-/// Sets where the consumers of a share group start in a partition without a start offset.
-async fn reset_to_earliest(cluster: &KafkaCluster, group: &str) {
-    let reset = AlterableConfig::default()
-        .with_name(text("share.auto.offset.reset"))
-        .with_value(Some(text("earliest")));
-    let resource = AlterConfigsResource::default().with_resource_type(32).with_resource_name(text(group));
-    let request =
-        IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(vec![reset])]);
-    let answer = ask(cluster, &request).await;
-    assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
-}
-
-/// Share consumers and streams applications continue on the standby. Before Kafka 4.2 they need the remedies that
-/// the status names.
+/// Share consumers and streams applications continue on the standby.
 async fn newer_groups_move(pair: &Pair, mirror: &Mirror) {
-    let versions = link(&pair.b).any().await.unwrap().versions_of(ApiKey::DescribeShareGroupOffsets);
-    let is_4_1 = versions == Some((0, 0));
-    let told = async |group: &str, remedy: &str| {
-        let problem = |s: &MirrorStatus| s.groups.get(group)?.problem.clone();
-        until(mirror, remedy, |s| problem(s).is_some_and(|why| why.contains(remedy))).await;
-    };
     // The standby has a classic group of that name, from before the application changed its protocol.
     commit(&pair.b, "y-orders", "y-streams", 5).await;
     run_streams(&pair.a, "y-orders", "y-streams").await;
     commit(&pair.a, "y-orders", "y-streams", 30).await;
-    if is_4_1 {
-        told("y-streams", "delete that group there").await;
-        admin(&pair.b).delete_groups(&["y-streams"], &AdminOptions::new()).await.unwrap()[0]
-            .as_ref()
-            .unwrap();
-        told("y-streams", "start the application there once").await;
-        run_streams(&pair.b, "y-orders", "y-streams").await;
-    }
     let offset = async || group(&pair.b, "y-orders", "y-streams").await.get(&0).copied();
     eventually("its offset", async || offset().await == Some(30)).await;
     run_streams(&pair.b, "y-orders", "y-streams").await;
     assert_eq!(offset().await, Some(30));
 
     share(&pair.a, "y-orders", "y-sharers").await;
-    if is_4_1 {
-        told("y-sharers", "set the group's share.auto.offset.reset").await;
-        reset_to_earliest(&pair.b, "y-sharers").await;
-    } else {
-        start_at(pair, mirror, "y-orders", "y-sharers", 20).await;
-        start_at(pair, mirror, "y-orders", "y-sharers", 40).await;
-    }
-    assert_eq!(first_shared(&pair.b, "y-orders", "y-sharers").await, if is_4_1 { 0 } else { 40 });
+    start_at(pair, mirror, "y-orders", "y-sharers", 20).await;
+    start_at(pair, mirror, "y-orders", "y-sharers", 40).await;
+    assert_eq!(first_shared(&pair.b, "y-orders", "y-sharers").await, 40);
 }
 
 // --- rights ---
@@ -436,16 +403,10 @@ async fn guarded() -> Pair {
     let pair = Pair::start_as(|options| {
         options.authorize(&[("primacy", "secret")], &[]);
         options.config.extend([
-            "unstable.api.versions.enable=true".to_owned(),
-            "unstable.feature.versions.enable=true".to_owned(),
-            "group.coordinator.rebalance.protocols=classic,consumer,share,streams".to_owned(),
             "group.share.min.heartbeat.interval.ms=200".to_owned(),
             "group.share.heartbeat.interval.ms=200".to_owned(),
             "share.coordinator.state.topic.num.partitions=1".to_owned(),
         ]);
-        for feature in ["share.version=1", "streams.version=1"] {
-            options.format.extend(["--feature".to_owned(), feature.to_owned()]);
-        }
     })
     .await;
     for cluster in [&pair.a, &pair.b] {

@@ -116,7 +116,7 @@ pub(super) async fn write_rate(
     size: impl Display,
 ) -> Result<f64> {
     let words = format!(
-        "--topic {topic} --num-records {records} --record-size {size} --throughput -1 --producer-props acks=all \
+        "--topic {topic} --num-records {records} --record-size {size} --throughput -1 --command-property acks=all \
          bootstrap.servers={bootstrap}"
     );
     let told = tool(dir, "ProducerPerformance", &words, topic).await?;
@@ -128,7 +128,7 @@ pub(super) async fn write_rate(
 }
 
 async fn read_rate(dir: &Path, bootstrap: &str, topic: &str, records: u64) -> Result<f64> {
-    let words = format!("--topic {topic} --messages {records} --bootstrap-server {bootstrap}");
+    let words = format!("--topic {topic} --num-records {records} --bootstrap-server {bootstrap}");
     let told = tool(dir, "ConsumerPerformance", &words, topic).await?;
     let read = told.lines().rev().find_map(|line| line.rsplit_once(", ")?.1.parse().ok());
     read.with_context(|| format!("no rate is in:\n{told}"))

@@ -158,7 +158,7 @@ fn writer(clusters: &Clusters, topic: &str, records: u64, size: usize, rate: i64
     let bootstrap = clusters.a.bootstrap().join(",");
     let words = format!(
         "--topic {topic} --num-records {records} --record-size {size} --throughput {rate} \
-         --producer-props bootstrap.servers={bootstrap} acks=all"
+         --command-property bootstrap.servers={bootstrap} acks=all"
     );
     let args = words.split(' ').map(Into::into).collect();
     let dir = clusters.dir.path();

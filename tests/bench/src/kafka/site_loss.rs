@@ -85,7 +85,7 @@ async fn deployment(
     let _streams = Process::start(&programs::spec("kafka-streams", &[&gate, "state"], &dir)?)?;
     let properties = dir.join("committed.properties");
     std::fs::write(&properties, "isolation.level=read_committed")?;
-    let committed = format!("--consumer.config {}", properties.display());
+    let committed = format!("--command-config {}", properties.display());
     let counts =
         Client::start(&Client::consumer(KafkaVersion::V4_4, &dir, &gate, "counts", "counts", &committed)?)?;
     let go_on = async || {
