@@ -21,7 +21,7 @@ use rdkafka::admin::{AdminOptions, NewPartitions, NewTopic, TopicReplication};
 /// Defines Kafka's tools. The arguments of the shell start Java, and end with a class that is left out.
 const TOOLS: &str = r#"set -e; java=("${@:1:$#-1}")
 kafka-acls.sh() { "${java[@]}" org.apache.kafka.tools.AclCommand "$@"; }
-kafka-configs.sh() { "${java[@]}" kafka.admin.ConfigCommand "$@"; }"#;
+kafka-configs.sh() { "${java[@]}" org.apache.kafka.tools.ConfigCommand "$@"; }"#;
 
 const ADMIN_PROPERTIES: &str = r#"security.protocol=SASL_PLAINTEXT
 sasl.mechanism=SCRAM-SHA-512
