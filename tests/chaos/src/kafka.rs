@@ -102,10 +102,9 @@ impl KafkaWorld {
         options.place_at(wan.hosts());
         options.group.push_str("\ndurability = \"site\"");
         let north = options.start_north().await?;
-        let gate_lines = options.nodes.gate_lines.clone();
         let mut d = KafkaDeployment::start(options).await?;
         if let Some((_, site)) = mixed {
-            d.nodes.set_binary(binary, gate_lines);
+            d.nodes.set_binary(binary);
             let node = d.nodes.node_mut(site as u64 + 1)?;
             node.process().terminate(BOUND).await?;
             node.set_binary(binary);

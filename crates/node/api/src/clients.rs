@@ -126,7 +126,7 @@ mod tests {
             role: AccessRole::Viewer,
             groups: "*".parse().unwrap(),
         };
-        state.admin.settings.grants.push(grant);
+        state.admin.settings.grants.insert(grant);
         assert_eq!(calls(&state, 365, 330), None);
         assert!(calls(&state, 365, 340).is_some_and(|warning| warning.contains("create-client jo ")));
         assert_eq!((calls(&state, 700, 340), calls(&state, 365, 340)), (None, None));

@@ -23,10 +23,10 @@ pub(crate) async fn raise(api: Arc<Api>) {
         let Some(version) = next.flatten() else { continue };
         match api.consensus.propose(AdminCommand::RaiseVersion(version).into(), UNARY_WITHIN).await {
             Ok(_) => {
-                tracing::info!("the cluster version is {version}; no node can go back to an earlier one")
+                tracing::info!("the cluster version is {version}; no node can go back to an earlier one");
             }
             Err(error) => tracing::debug!("the cluster version is not raised yet: {error}"),
         }
     }
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }

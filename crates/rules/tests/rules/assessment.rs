@@ -401,7 +401,7 @@ fn saved_writes_that_no_gate_has_acknowledged_are_to_be_discarded() {
         let findings = &scene.assessment_with(Source::Leader, vec![file]).groups[&scene.name()].findings;
         let saved = findings.iter().find(|finding| finding.kind == FindingKind::WritesSaved).unwrap();
         assert!(saved.detail.contains(advice), "{saved:?}");
-        assert_eq!(saved.detail.ends_with(".resp"), !gates_lose_nothing, "{saved:?}");
+        assert_eq!(saved.detail.contains("; no "), gates_lose_nothing, "{saved:?}");
         assert_eq!(saved.remedies.len(), 1 + usize::from(offers_replay), "{saved:?}");
     }
 }

@@ -11,9 +11,8 @@ use primacy_core::{
     Action, ActionKind, Address, Command, Epoch, GroupName, Lineage, MemberName, Moment, NodeId, Outcome,
     Position, Promotion, PromotionResult, Rejected, SiteName, State, Term, WallTime,
 };
-use primacy_rules::decide::detect::observe;
-use primacy_rules::decide::lease;
 use primacy_rules::decide::plan::{StepKind, conclude, plan};
+use primacy_rules::decide::{detect, lease};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -526,7 +525,7 @@ impl World {
                     offsets: Vec::new(),
                 };
                 if let Some(group) = self.state.groups.get(&key.0) {
-                    observe(&mut self.view, group, &key.1, node, observation);
+                    detect::observe(&mut self.view, group, &key.1, node, observation);
                 }
             }
         }

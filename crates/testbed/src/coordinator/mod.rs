@@ -179,11 +179,9 @@ impl Cluster {
         self.node(id)
     }
 
-    /// Sets the program of the command line and of the nodes that are added from now on, with their
-    /// [`ClusterOptions::gate_lines`]. The present nodes keep theirs.
-    pub fn set_binary(&mut self, binary: &Path, gate_lines: Vec<String>) {
+    /// Sets the program of the command line and of the nodes that are added from now on. The present nodes keep theirs.
+    pub fn set_binary(&mut self, binary: &Path) {
         binary.clone_into(&mut self.options.binary);
-        self.options.gate_lines = gate_lines;
         if let Some(certificates) = &mut self.certificates {
             binary.clone_into(&mut certificates.binary);
         }

@@ -24,7 +24,7 @@ pub(super) fn gate_lines(setting: Setting) -> Vec<String> {
 impl World {
     /// Upgrades the command line, and then the node at a site.
     pub(super) async fn begin_upgrade(&mut self, site: usize) -> Result<()> {
-        self.d.cluster.set_binary(&self.binary, gate_lines(self.setting));
+        self.d.cluster.set_binary(&self.binary);
         let process = self.node(site)?.process();
         process.signal(Signal::SIGTERM)?;
         wait_for("the old node to end", BOUND, async || {

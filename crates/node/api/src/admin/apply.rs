@@ -52,7 +52,7 @@ impl Api {
         );
         let foreign = request.groups.iter().filter_map(primacy_wire::foreign_key);
         problems.extend(foreign.map(|v1::Problem { key, reason, remedy }| Problem { key, reason, remedy }));
-        problems.extend(self.check_shared_clusters(&groups, prune).await);
+        problems.extend(self.check_shared_clusters(&groups, prune));
         problems.extend(self.unknown_sites(&groups));
         // `primacy site` names the groups that it has read.
         if request.expected.is_empty() {

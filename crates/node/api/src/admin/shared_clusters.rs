@@ -6,7 +6,7 @@ use primacy_core::state::shared_clusters;
 use primacy_core::{GroupName, GroupSpec, State};
 
 impl Api {
-    pub(super) async fn check_shared_clusters(&self, groups: &[GroupSpec], prune: bool) -> Vec<Problem> {
+    pub(super) fn check_shared_clusters(&self, groups: &[GroupSpec], prune: bool) -> Vec<Problem> {
         // Comparing patterns may take long, so it works on a copy.
         let mut state = State::default();
         self.consensus.read(|committed| {

@@ -269,5 +269,10 @@ const STEADY_EVERY: Duration = Duration::from_millis(500);
 
 /// How long an action that failed `count` times in a row waits: 20 ms doubled each time, at most a second.
 fn backoff(count: u32) -> Duration {
-    Duration::from_millis((20_u64 << count.saturating_sub(1).min(6)).min(1_000))
+    doubled(Duration::from_millis(20), count.saturating_sub(1), Duration::from_secs(1))
+}
+
+/// `first`, doubled so many times, and `longest` at most.
+fn doubled(first: Duration, times: u32, longest: Duration) -> Duration {
+    first.saturating_mul(2_u32.saturating_pow(times)).min(longest)
 }

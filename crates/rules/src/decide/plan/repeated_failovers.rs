@@ -33,7 +33,7 @@ pub struct FailoverPause {
 pub fn failover_pause(group: &Group, view: &View, now: Moment) -> Option<FailoverPause> {
     let failovers = in_a_row(group);
     let doublings = failovers.checked_sub(FREE)?;
-    let pause = PAUSE_MIN.saturating_mul(2_u32.saturating_pow(doublings)).min(PAUSE_MAX);
+    let pause = super::doubled(PAUSE_MIN, doublings, PAUSE_MAX);
     let served = view.served_for(group, now).filter(|served| *served < pause)?;
     Some(FailoverPause {
         failovers,

@@ -10,6 +10,7 @@ use super::{
     promotion, restarted, silent_for, without_candidate,
 };
 use crate::decide::detect::{self, Health, Tail};
+use crate::decide::plan::doubled;
 use crate::decide::plan::{Context, Step};
 use crate::decide::shards;
 use primacy_core::view::{CURRENT_WITHIN, MemberRole};
@@ -176,7 +177,7 @@ fn time_limit(c: &Context<'_>, t: &Transition, tail_node: NodeId, tried: u32) ->
     };
     let lacking_bytes = end_bytes.saturating_sub(reach_bytes);
     let first = RESCUE_WITHIN + Duration::from_secs(lacking_bytes / BYTES_PER_SECOND_MIN);
-    first.saturating_mul(2_u32.saturating_pow(tried.saturating_sub(RESCUES_MIN - 1))).min(ATTEMPT_MAX)
+    doubled(first, tried.saturating_sub(RESCUES_MIN - 1), ATTEMPT_MAX)
 }
 
 /// The node that serves the tail to a member: one at its site, and there the leader first. Behind a cut line it is any node
