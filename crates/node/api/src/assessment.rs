@@ -98,7 +98,11 @@ impl Api {
                 silence: silence.map(|silence| unacknowledged.unwrap_or(silence).max(silence)),
                 config_file: told.config_file,
                 is_open,
-                too_old: self.consensus.too_old(id),
+                // A node that has stopped answering is down, whatever its version was.
+                too_old: self
+                    .consensus
+                    .too_old(id)
+                    .filter(|_| answered_at.get(&id).is_some_and(|then| at.since(*then) <= NODE_SILENCE_MAX)),
                 certificate_ends_at: told
                     .certificate_ends_us
                     .map(WallTime)

@@ -32,7 +32,8 @@ fn it_rises_once_and_never_falls() {
 
 #[test]
 fn it_waits_for_a_node_that_is_old_or_may_be() {
-    let doubts: [fn(&mut Scene); 4] = [
+    let doubts: [fn(&mut Scene); 5] = [
+        |scene| scene.view.nodes.clear(),
         |scene| _ = scene.view.versions.insert(NodeId(3), OLD),
         |scene| _ = scene.view.versions.remove(&NodeId(3)),
         |scene| _ = scene.view.heard.insert(NodeId(3), ago(60_000)),
