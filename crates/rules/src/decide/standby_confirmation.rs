@@ -104,7 +104,7 @@ pub fn until<S: AsRef<MemberStatus>>(
 /// Why a new member may not be promoted yet, as the end of a sentence about it; none when it may.
 pub fn why_new(group: &Group, member: &MemberName, view: &View, now: Moment) -> Option<String> {
     let added = *group.primary.as_ref()?.new_members.get(member)?;
-    let Err(nodes) = known_since(group, added, view, now) else {
+    let Err(nodes) = known_since(group, added, view) else {
         return Some("is new, and must first catch up with the primary".to_owned());
     };
     // A node that reports learns of the member by itself.
@@ -130,20 +130,18 @@ pub(crate) fn is_established(
         let applied = offset(group.primary.as_ref()?, group.primary_member()?, status.into()).ok()?;
         view.growth_of_primary(group)?.last_within(applied)
     };
-    known_since(group, added, view, now)
+    known_since(group, added, view)
         .is_ok_and(|since| has_the_stream_of().is_some_and(|at| at > since.after(TRANSIT_MAX)))
 }
 
 /// Since when every node has applied `revision`, or the nodes that may not have.
-fn known_since(group: &Group, revision: Revision, view: &View, now: Moment) -> Result<Moment, Vec<NodeId>> {
+fn known_since(group: &Group, revision: Revision, view: &View) -> Result<Moment, Vec<NodeId>> {
     let (mut latest, mut ignorant) = (Moment::default(), Vec::new());
     for node in view.nodes.keys().chain(view.learners.keys()) {
-        match view.gates.get(&(group.spec.name.clone(), *node)).map(|report| report.applied) {
-            Some(Some(AppliedRevision { revision: applied, since })) if applied >= revision => {
+        match view.gates.get(&(group.spec.name.clone(), *node)).and_then(|report| report.applied) {
+            Some(AppliedRevision { revision: applied, since }) if applied >= revision => {
                 latest = latest.max(since);
             }
-            // The gates of version 0.3 need a lease. But a silent node may run a later version by now.
-            Some(None) if view.is_heard(*node, now) => {}
             Some(_) | None => ignorant.push(*node),
         }
     }

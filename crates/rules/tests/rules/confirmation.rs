@@ -147,8 +147,8 @@ fn a_new_member_is_a_candidate_once_every_node_knows_it_and_it_has_caught_up() {
 
     scene.has_applied(3, ADDED, ago(1_000));
     scene.reports_gates(4, EPOCH, true);
-    assert!(!scene.establishes(), "node 4 ran version 0.3, and is silent");
-    scene.view.hear(NodeId(4), NOW);
+    assert!(!scene.establishes(), "node 4 has not said what it knows");
+    scene.has_applied(4, ADDED, ago(1_000));
     assert!(scene.establishes());
 
     scene.has_applied(3, ADDED, NOW);

@@ -99,24 +99,24 @@ impl Reporter<'_> {
         let mut window = ReportWindow::default();
         loop {
             tokio::select! {
-                            biased;
-                            ended = self.leads_no_more(address, leadership) => return ended,
-                            time = times.message() => match time {
-                                Ok(Some(time)) => {
-                                    known = Some(known.map_or(ReceiverTime::new(time), |before| before.or(time)));
-                                    term = time.term;
-            let was_full = window.is_full();
-                                    window.note_answer();
-                                    if has_all == Some(term) && !was_full {
-                                        continue;
-                                    }
-                                }
-                                Ok(None) => return ReportEnd::ByLeader,
-                                Err(status) => return refused(address, &status),
-                            },
-                            () = self.news.heard() => {}
-                            () = ticks.tick() => {}
+                biased;
+                ended = self.leads_no_more(address, leadership) => return ended,
+                time = times.message() => match time {
+                    Ok(Some(time)) => {
+                        known = Some(known.map_or(ReceiverTime::new(time), |before| before.or(time)));
+                        term = time.term;
+                        let was_full = window.is_full();
+                        window.note_answer();
+                        if has_all == Some(term) && !was_full {
+                            continue;
                         }
+                    }
+                    Ok(None) => return ReportEnd::ByLeader,
+                    Err(status) => return refused(address, &status),
+                },
+                () = self.news.heard() => {}
+                () = ticks.tick() => {}
+            }
             let (Some(time), false, Ok(room)) = (known, window.is_full(), batches.try_reserve()) else {
                 continue;
             };

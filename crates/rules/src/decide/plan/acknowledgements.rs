@@ -39,7 +39,6 @@ pub(super) fn at_roll_back(group: &Group, t: &Transition) -> Acknowledgements {
 }
 
 /// Whether all clients use gates, and each gate that reports has been stalled since a failover opened the Redis primary.
-/// A leader before version 0.6.0 would never end that outage.
 pub(super) fn none_has_passed(c: &Context<'_>, t: &Transition) -> bool {
     let reports = group_entries(&c.view.gates, &t.group);
     let mut gates =

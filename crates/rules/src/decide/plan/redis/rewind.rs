@@ -207,7 +207,7 @@ fn proceed(c: &Context<'_>, primary: &Primary, t: &Transition, rewind: &Rewind) 
             end("it was interrupted by a change of the leader, or by a restart of the member")
         }
         (_, None) if c.group.paused.is_some() => end("the group was paused meanwhile"),
-        (_, None) => end("the settings of the group or the versions of the nodes changed meanwhile"),
+        (_, None) => end("the settings of the group changed meanwhile"),
     }
 }
 
