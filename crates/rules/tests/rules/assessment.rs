@@ -1,12 +1,11 @@
 //! The one assessment: writes, ready standbys, lost sites, and remedies that the checks accept.
 
-use crate::common::RedisKeys;
 use crate::rules::scene::{EPOCH, NOW, Scene, WALL, ago, gate_report, member, redis, replica_of};
 use primacy_core::state::findings::{FindingKind, Remedy};
 use primacy_core::view::Facts;
 use primacy_core::{
-    Block, BlockReason, Durability, Entrance, GroupKind, GroupState, Loss, LossTime, MaxLoss, NodeId,
-    OnNoSite, Phase, Profile, Rewind, RewindEnd, Timings, WallTime,
+    Block, BlockReason, Durability, GroupKind, GroupState, Loss, LossTime, MaxLoss, NodeId, OnNoSite, Phase,
+    Profile, Proof, Rewind, RewindEnd, Timings, WallTime,
 };
 use primacy_rules::decide::{check, detect};
 use primacy_rules::report::assess::{
@@ -385,17 +384,17 @@ fn the_only_node_that_reaches_the_standbys_cannot_leave() {
 
 #[test]
 fn saved_writes_that_no_gate_has_acknowledged_are_to_be_discarded() {
-    for (gates_lose_nothing, entrance, advice, offers_replay) in [
-        (true, Entrance::Gate, "no client has lost", false),
-        (true, Entrance::Direct, "so discard them if all clients use gates", true),
-        (false, Entrance::Gate, ".resp", true),
+    let sealed = Proof::Sealed { evidence: vec![], copy_node: NodeId(2), end_bytes: 0 };
+    for (gates_lose_nothing, proof, advice, offers_replay) in [
+        (true, sealed.clone(), "no direct client was known", false),
+        (true, Proof::Waived, "so discard them if all clients use gates", true),
+        (false, sealed, ".resp", true),
     ] {
         let mut scene = redis();
-        scene.group.spec.keys().entrance = entrance;
         scene.taken_over(Phase::Settle);
         let t = scene.group.transition.as_mut().unwrap();
         let time = LossTime { gates_lose_nothing, ..LossTime::new(Duration::ZERO, Duration::from_secs(1)) };
-        (t.lost, t.lost_time) = (Loss::Measured(200), Some(time));
+        (t.lost, t.lost_time, t.proof) = (Loss::Measured(200), Some(time), Some(proof));
         let path = format!("/data/{}.resp", OrphanFile::stem(&t.group, &member("east"), t.epoch));
         let file = OrphanFile { node: NodeId(1), path, bytes: 200, state: OrphanFileState::Ready };
         let findings = &scene.assessment_with(Source::Leader, vec![file]).groups[&scene.name()].findings;

@@ -1,9 +1,8 @@
 //! The writes that only a former Redis primary had: the files in which witnesses have saved them, or that there is none.
 
-use crate::decide::short_leases;
 use primacy_core::state::findings::{Finding, FindingKind, Remedy, shell_word};
 use primacy_core::view::Facts;
-use primacy_core::{Epoch, Group, GroupName, MemberName, NodeId, Rewind, RewindEnd, Transition};
+use primacy_core::{Epoch, Group, GroupName, MemberName, NodeId, Proof, Rewind, RewindEnd, Transition};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -97,10 +96,9 @@ fn saved(
     file: &OrphanFile,
 ) -> Option<Finding> {
     let OrphanFile { node, path, bytes, state } = file;
-    // Each such write has failed for its client, or a gate has sent it again. A replay would run it a second time.
-    let is_needless = t.lost_through_gates().is_nothing()
-        && group.spec.has_only_gate_clients()
-        && short_leases::bypasses(group, facts.view, facts.now).next().is_none();
+    // Gates were the fence, so no direct client was known then. Each such write has failed for its client, or a gate
+    // has sent it again. A replay would run it a second time.
+    let is_needless = t.lost_through_gates().is_nothing() && matches!(t.proof, Some(Proof::Sealed { .. }));
     let (flaw, replay) = match state {
         OrphanFileState::Replayed => return None,
         OrphanFileState::Ready | OrphanFileState::NoDatabase | OrphanFileState::Incomplete if is_needless => {
@@ -125,7 +123,7 @@ fn saved(
         .filter(|all| all > bytes)
         .map(|all| format!(". In all, {from} had {all} such bytes"));
     let unacknowledged = if is_needless {
-        "; no client has lost an acknowledged write, and gates may have sent these again"
+        "; no gate has acknowledged these writes, no direct client was known, and gates may have sent them again"
     } else if t.lost_through_gates().is_nothing() {
         "; no gate has acknowledged these writes, so discard them if all clients use gates"
     } else {
