@@ -41,17 +41,29 @@ impl UserPasswords {
 /// The words of these rules. No category gives a command that can undo a fence. Nor does one give a user with only some
 /// keys a command that destroys the keys of all users. A later rule that names such a command gives it.
 pub fn fenced_rules(rules: &str) -> Vec<String> {
-    let words = || rules.split_whitespace().map(|word| (word, word.trim_matches(['(', ')'])));
     let is_among = |rule: &str, list: &[&str]| list.iter().any(|one| one.eq_ignore_ascii_case(rule));
-    let has_all_keys = words().any(|(_, rule)| is_among(rule, &["~*", "allkeys", "%RW~*", "%W~*"]));
-    let limited = words().map(|(word, rule)| {
+    let words = words_by_selector(rules);
+    let limited = words.iter().map(|(selector, word, rule)| {
+        let mut own = words.iter().filter(|(other, ..)| other == selector);
+        let has_all_keys = own.any(|(.., rule)| is_among(rule, &["~*", "allkeys", "%RW~*", "%W~*"]));
         let is_wide = is_among(rule, &["allcommands", "+@all", "+@admin", "+@dangerous", "+@slow"]);
         let may_flush = is_wide || is_among(rule, &["+@write", "+@keyspace", "+@fast"]);
         let denied =
             [is_wide.then_some(DEFAULT_DENIED), (may_flush && !has_all_keys).then_some(OF_ALL_KEYS_DENIED)];
-        word.replace(rule, &[Some(rule)].into_iter().chain(denied).flatten().collect::<Vec<_>>().join(" "))
+        word.replace(rule, &[Some(*rule)].into_iter().chain(denied).flatten().collect::<Vec<_>>().join(" "))
     });
     limited.collect::<Vec<_>>().join(" ").split_whitespace().map(str::to_owned).collect()
+}
+
+/// Each word with the number of its selector, which is 0 outside parentheses, and with the rule in that word.
+fn words_by_selector(rules: &str) -> Vec<(usize, &str, &str)> {
+    let mut selector = 0;
+    let numbered = (1..).zip(rules.split_whitespace()).map(|(place, word)| {
+        let own = if word.starts_with('(') { place } else { selector };
+        selector = if word.ends_with(')') { 0 } else { own };
+        (own, word, word.trim_matches(['(', ')']))
+    });
+    numbered.collect()
 }
 
 /// The line that gives the user `default` a password.
@@ -129,7 +141,8 @@ mod tests {
             ("~orders:* +@read +@WRITE", Some("-flushall")),
             ("%R~* (~orders:* +@keyspace)", Some("-flushall")),
             ("~orders:* +@all +flushall", Some("+flushall")),
-            ("+@all allkeys", None),
+            ("~orders:* +@all (~* +@read)", Some("-flushall")),
+            ("(~a:* +get) +@all (+get) allkeys", None),
             ("~orders:* +@read", None),
         ] {
             let words = fenced_rules(rules);
