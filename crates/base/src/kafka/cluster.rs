@@ -42,7 +42,7 @@ pub struct Reset {
     pub reason: String,
     /// Milliseconds since the cluster may last have served with all that it had.
     pub age_ms: u64,
-    /// The epoch in which the cluster had more; none from a node before version 0.6.0.
+    /// The epoch in which the cluster had more.
     pub epoch: Option<Epoch>,
 }
 

@@ -88,11 +88,11 @@ pub struct GateReport {
     /// Whether anything may still pass through them. If a node that knows of a transition reports its gates
     /// closed, they stay closed until the transition is over.
     pub open: bool,
-    /// The state of the group that they follow; none from a node of version 0.3.
+    /// The state of the group that they follow.
     pub applied: Option<AppliedRevision>,
-    /// Since when the node has gates of which none leads to a primary; none from a node of version 0.3.
+    /// Since when the node has gates of which none leads to a primary.
     pub shut_since: Option<Moment>,
-    /// The last such time that has ended; none from a node before version 0.6.0.
+    /// The last such time that has ended.
     pub last_shut: Option<Range<Moment>>,
     /// Whether the gates wait for replies of the primary.
     pub requests: GateRequests,

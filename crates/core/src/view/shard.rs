@@ -23,7 +23,7 @@ pub struct ShardStatus {
     pub moves: Vec<SlotMove>,
     /// The slots that have any owner.
     pub assigned: Slots,
-    /// The other servers with slots. Only a primary reports them, and no node before version 0.6.0.
+    /// The other servers with slots. Only a primary reports them.
     pub owners: Vec<SlotOwner>,
     /// How many servers it knows, with itself; 0 while it loads its data and has not shown its table.
     pub known_nodes: u32,

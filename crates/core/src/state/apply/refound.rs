@@ -26,7 +26,7 @@ pub struct Refounding {
     pub at: WallTime,
     /// The nodes that are shut out, as far as the survivor knew them.
     pub former_nodes: Vec<FormerNode>,
-    /// The node from which it was founded; none before version 0.6.0.
+    /// The node from which it was founded. A founding from before version 0.6.0 does not name it.
     pub survivor: Option<NodeId>,
 }
 
