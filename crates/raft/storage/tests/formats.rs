@@ -4,7 +4,7 @@
 use crate::common::{all, append, assorted, content, marked, reopen, sample, snapshot_meta};
 use openraft::RaftLogReader;
 use openraft::storage::{LogState, RaftLogStorage};
-use primacy_storage::{Entry, Vote, log_id};
+use primacy_storage::{Entry, Payload, Proposal, Vote, log_id};
 use std::fs;
 use std::path::Path;
 
@@ -30,6 +30,14 @@ async fn a_log_of_schema_version_2_opens() {
     assert_eq!(schema(dir.path()), 2, "the version that wrote it can open it again");
 }
 
+/// The stored bytes of a command name the format of their time.
+fn encoded_anew(mut entry: Entry) -> Entry {
+    if let Payload::Normal(Proposal::Command(stored)) = &mut entry.payload {
+        *stored = primacy_wire::decode_command(stored.bytes()).unwrap().into();
+    }
+    entry
+}
+
 /// Opens the log three times, and appends an entry each time.
 async fn assert_opens_whole(dir: &Path) {
     let entry = |index| assorted(log_id(if index < 440 { 2 } else { 3 }, index));
@@ -39,7 +47,7 @@ async fn assert_opens_whole(dir: &Path) {
         let mut opened = reopen(dir).unwrap();
         store_ids.push(opened.store_id);
         assert!(!opened.fresh);
-        assert_eq!(all(&mut opened.log).await, entries);
+        assert_eq!(all(&mut opened.log).await.into_iter().map(encoded_anew).collect::<Vec<_>>(), entries);
         assert_eq!(opened.log.read_vote().await.unwrap(), Some(Vote::new_committed(3, 7)));
         assert_eq!(opened.log.read_committed().await.unwrap(), Some(log_id(2, 430)));
         let last = entries.last().map(|entry| entry.log_id);

@@ -239,17 +239,12 @@ fn clients_of_gates_lose_nothing_only_if_the_candidate_gets_all_that_replies_rel
     assert!(!is_proven_with_old_tail(3_000, Some(scene::witness())), "another witness has gone on");
     assert!(!is_proven_with_old_tail(9_000, None), "this leader may not know of that other witness");
     assert!(is_proven(&lose_site), "the candidate has all of the remote copy");
-    let is_proven_beside_former_copy = |leased_ms| {
-        is_proven(&|scene| {
-            lose_site(scene);
-            scene.copies(2, 2_000, 4_000);
-            let former = (scene.name(), NodeId(2));
-            scene.view.remote_copies.get_mut(&former).unwrap().at = ago(20_000);
-            scene.view.granted.insert(former, ago(leased_ms));
-        })
+    let beside_former_copy = |scene: &mut Scene| {
+        lose_site(scene);
+        scene.copies(2, 2_000, 4_000);
+        scene.view.remote_copies.get_mut(&(scene.name(), NodeId(2))).unwrap().at = ago(20_000);
     };
-    assert!(is_proven_beside_former_copy(20_000), "that node has fallen silent");
-    assert!(!is_proven_beside_former_copy(3_000), "its gates may have gone on with its own copy");
+    assert!(is_proven(&beside_former_copy), "that node gets no lease before it knows of its successor");
     let is_proven_after = |uptime_s| {
         is_proven(&|scene| {
             scene.view.growth.clear();

@@ -255,7 +255,7 @@ pub(crate) mod tests {
     #[test]
     fn json() {
         let report = ClusterReport { nodes: report().nodes[2..3].to_vec(), ..report() };
-        expect![[r#"{"cluster":"prod","revision":57,"leader":{"id":1,"site":"east","address":"10.0.0.1:7101","term":4},"nodes":[{"id":3,"site":"west","address":"10.0.0.3:7101","voter":true,"leader":false,"reachable":false,"last_heard_ms":12000,"matched_index":null,"version":null,"tls":null,"certificate_ends_at":null}],"warnings":[],"findings":[],"own_view_of":null}"#]]
+        expect![[r#"{"cluster":"prod","revision":57,"leader":{"id":1,"site":"east","address":"10.0.0.1:7101","term":4},"nodes":[{"id":3,"site":"west","address":"10.0.0.3:7101","voter":true,"leader":false,"reachable":false,"last_heard_ms":12000,"matched_index":null,"version":null,"tls":null,"certificate_ends_at":null}],"warnings":[],"findings":[],"own_view_of":null,"cluster_version":"0.7.0"}"#]]
             .assert_eq(&serde_json::to_string(&report).unwrap());
         let done = DoneReport { done: "paused", group: "features".into(), revision: 60, already: None };
         assert_eq!(

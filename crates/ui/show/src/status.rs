@@ -237,6 +237,9 @@ impl TryFrom<v1::StatusResponse> for StatusReport {
 
     fn try_from(status: v1::StatusResponse) -> Result<Self, WireError> {
         let cluster = ClusterReport::from(status.cluster.ok_or_else(|| WireError::missing("cluster"))?);
+        if status.groups.iter().any(|group| group.assessment.is_none()) {
+            return Err(WireError::missing("assessment"));
+        }
         let groups: Vec<_> =
             status.groups.into_iter().map(GroupStatusReport::try_from).collect::<Result<_, _>>()?;
         let redis_clusters = RedisClusterReport::all(&groups).into_iter().map(|(sum, _)| sum).collect();
@@ -387,40 +390,11 @@ mod tests {
     }
 
     #[test]
-    fn an_older_node_without_a_majority_is_not_believed_that_it_has_a_leader_and_serves() {
-        let report = |answering: u64, health: &str| {
-            let node =
-                |id| v1::NodeStatus { id, voter: true, reachable: id <= answering, ..Default::default() };
-            let cluster = v1::ClusterStatusResponse {
-                leader: Some(v1::LeaderStatus::default()),
-                nodes: (1..=3).map(node).collect(),
-                ..Default::default()
-            };
-            let primary = v1::MemberStatus {
-                role: v1::Role::Primary.into(),
-                health: health.into(),
-                ..Default::default()
-            };
-            let group = v1::GroupStatus {
-                summary: Some(v1::GroupSummary {
-                    state: v1::GroupState::Serving.into(),
-                    ..Default::default()
-                }),
-                outlook: Some(v1::Outlook::default()),
-                members: vec![primary],
-                ..Default::default()
-            };
-            StatusReport::try_from(v1::StatusResponse { cluster: Some(cluster), groups: vec![group] })
-                .unwrap()
-        };
-        let reports = [report(3, "up"), report(2, "up"), report(1, "up"), report(1, "suspected")];
-        let conditions = [Condition::Ok, Condition::AtRisk, Condition::AtRisk, Condition::Outage];
-        assert_eq!(reports.each_ref().map(StatusReport::condition), conditions);
-        let text = reports[3].text(NOW_US, false, PLAIN);
-        assert!(
-            text.contains("refound") && !text.contains("serving") && !text.contains("leader n"),
-            "{text}"
-        );
+    fn an_answer_without_an_assessment_is_not_taken_for_health() {
+        let group = v1::GroupStatus { summary: Some(v1::GroupSummary::default()), ..Default::default() };
+        let answer =
+            v1::StatusResponse { cluster: Some(v1::ClusterStatusResponse::default()), groups: vec![group] };
+        assert_eq!(StatusReport::try_from(answer).unwrap_err().field, "assessment");
     }
 
     #[test]
@@ -550,7 +524,7 @@ mod tests {
         report.groups[0].group.last_transition = None;
         report.groups[0].group.primary = None;
         report.groups[0].members.drain(1..);
-        expect![[r#"{"cluster":"prod","revision":57,"leader":{"id":1,"site":"east","address":"10.0.0.1:7101","term":4},"nodes":[],"warnings":[],"findings":[],"own_view_of":null,"groups":[{"group":"features","kind":"redis","primary":null,"state":"serving","reason":null,"remedy":null,"standbys_ready":2,"standbys_total":2,"last_transition":null,"assessment":{"condition":"ok","writes":"pass","site_losses":[],"findings":[]},"members":[{"member":"east-a","site":"east","address":"10.0.0.1:6379","role":"primary","priority":100,"health":"up","reachable_from":["east","north","west"],"offset_bytes":88231904,"lag_bytes":0,"link_up":null,"syncing":false,"shut":false,"rtt_ms":0.21,"version":"7.0.15","restarts":"fenced","eligible":false,"why_not":"it is the primary","evidence":[]}],"fence":{"min_replicas":2,"min_replicas_in_force":2,"replicas":["north-a","west-a"],"attached":2,"unmanaged_replicas":0,"strangers":0,"witness_node":1,"witness":{"attached":true,"end_bytes":88231904,"tail_bytes":67108864,"copies":0,"age_ms":21},"lease_left_ms":2400,"copy_node":null,"holder_node":null,"degraded":false,"sync_standby":null,"sync_complete":false,"by_gates":false},"transition":null,"paused":null,"blocked":null,"wait":null,"notes":[],"hooks":[]}]}"#]]
+        expect![[r#"{"cluster":"prod","revision":57,"leader":{"id":1,"site":"east","address":"10.0.0.1:7101","term":4},"nodes":[],"warnings":[],"findings":[],"own_view_of":null,"cluster_version":"0.7.0","groups":[{"group":"features","kind":"redis","primary":null,"state":"serving","reason":null,"remedy":null,"standbys_ready":2,"standbys_total":2,"last_transition":null,"assessment":{"condition":"ok","writes":"pass","site_losses":[],"findings":[]},"members":[{"member":"east-a","site":"east","address":"10.0.0.1:6379","role":"primary","priority":100,"health":"up","reachable_from":["east","north","west"],"offset_bytes":88231904,"lag_bytes":0,"link_up":null,"syncing":false,"shut":false,"rtt_ms":0.21,"version":"7.0.15","restarts":"fenced","eligible":false,"why_not":"it is the primary","evidence":[]}],"fence":{"min_replicas":2,"min_replicas_in_force":2,"replicas":["north-a","west-a"],"attached":2,"unmanaged_replicas":0,"strangers":0,"witness_node":1,"witness":{"attached":true,"end_bytes":88231904,"tail_bytes":67108864,"copies":0,"age_ms":21},"lease_left_ms":2400,"copy_node":null,"holder_node":null,"degraded":false,"sync_standby":null,"sync_complete":false,"by_gates":false},"transition":null,"paused":null,"blocked":null,"wait":null,"notes":[],"hooks":[]}]}"#]]
             .assert_eq(&serde_json::to_string(&report).unwrap());
     }
 }
