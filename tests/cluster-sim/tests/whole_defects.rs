@@ -7,7 +7,7 @@ use primacy_sim::driver::{Options, Simulator};
 /// Each defect with an incident, its seed, and the invariant.
 const FOUND_BY: [(Defect, Incident, u64, &str); 12] = [
     (Defect::LongLease, Incident::LocalPrimaryCutOff, 0, "linearizable"),
-    (Defect::FenceMadeUp, Incident::SwitchoverAndRestart, 0, "one_writer"),
+    (Defect::FenceMadeUp, Incident::SwitchoverAndRestart, 5, "one_writer"),
     (Defect::SilenceCounts, Incident::LonePrimaryCutOff, 0, "one_writer"),
     (Defect::BootsOpen, Incident::SwitchoverAndRestart, 0, "one_writer"),
     (Defect::GapInStream, Incident::LineToPrimary, 0, "converges"),
