@@ -35,9 +35,31 @@ fn long_seeds_that_once_failed_violate_no_invariant() {
     }
 }
 
-#[test]
-fn long_staged_incidents_violate_no_invariant() {
-    for incident in Incident::value_variants() {
+/// All incidents together take five minutes of CPU time. In parts, they fit into the time limit beside other tests.
+mod long_staged_incidents_violate_no_invariant {
+    #[test]
+    fn first_quarter() {
+        super::check_incidents(0);
+    }
+
+    #[test]
+    fn second_quarter() {
+        super::check_incidents(1);
+    }
+
+    #[test]
+    fn third_quarter() {
+        super::check_incidents(2);
+    }
+
+    #[test]
+    fn fourth_quarter() {
+        super::check_incidents(3);
+    }
+}
+
+fn check_incidents(quarter: usize) {
+    for incident in Incident::value_variants().iter().skip(quarter).step_by(4) {
         let progress = match incident {
             Incident::KeyRestored => "keys_restored",
             Incident::ObjectsDamaged => "damages_mended",
