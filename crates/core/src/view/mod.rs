@@ -407,7 +407,7 @@ impl View {
         };
     }
 
-    /// The part of [`View::record`] that needs no verdict.
+    /// The part of `primacy_rules::decide::detect::observe` that needs no verdict.
     pub fn store_observation(
         &mut self,
         group: &Group,
