@@ -7,7 +7,7 @@ use crate::harness::{
 use crate::redis_gate::{self, connect, gate};
 use crate::remedy;
 use anyhow::ensure;
-use primacy_testbed::{Credentials, Deployment, RedisAddress};
+use primacy_testbed::{Credentials, Deployment, DeploymentOptions, RedisAddress};
 use redis::AsyncTypedCommands;
 use serde_json::Value;
 use std::io::Write;
@@ -15,6 +15,10 @@ use std::io::Write;
 const CREATE_ORDERS: &str = "ACL SETUSER orders on >s ~* +@all -@admin";
 /// The start of the SHA-256 of that password.
 const HASH: &str = "043a718774c572bd";
+
+fn comparing() -> DeploymentOptions {
+    DeploymentOptions { group_settings: vec!["users = \"compare\"".to_owned()], ..options() }
+}
 
 async fn run_at(d: &Deployment, member: &str, line: &str) {
     d.group.member(member).unwrap().query::<()>(line).await.unwrap();
@@ -56,7 +60,7 @@ fn says(text: &str, words: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_missing_user_refuses_a_switchover_and_a_drill_but_no_stop_or_evacuation() {
-    let d = start_at_rest(options()).await;
+    let d = start_at_rest(comparing()).await;
     run_at(&d, "east-a", CREATE_ORDERS).await;
     let refusal = refused(&d, &format!("switchover {GROUP} --to west-a"), 3).await;
     says(&refusal, "unlike east-a, west-a lacks the user orders");
@@ -148,7 +152,7 @@ async fn lower_settings_of_a_standby_are_findings_whose_lines_end_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_leader_prefers_the_standby_with_the_users_of_the_dead_primary() {
-    let d = Deployment::start_serving(manual_placement(options())).await.unwrap();
+    let d = Deployment::start_serving(manual_placement(comparing())).await.unwrap();
     for member in ["east-a", "west-a"] {
         run_at(&d, member, CREATE_ORDERS).await;
     }

@@ -17,10 +17,6 @@ async fn start(mut options: DeploymentOptions) -> Deployment {
     start_at_rest(options).await
 }
 
-fn copying() -> DeploymentOptions {
-    DeploymentOptions { group_settings: vec!["users = \"copy\"".to_owned()], ..options() }
-}
-
 /// A server that is fenced closes the connections of applications, which is no answer.
 async fn ask<T: redis::FromRedisValue>(d: &Deployment, member: &str, command: &str) -> anyhow::Result<T> {
     let credentials = Some(Credentials { username: "admin".into(), password: "admin".into() });
@@ -85,7 +81,7 @@ async fn restart(d: &mut Deployment, member: &str, line: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn users_outlive_restarts_and_a_doubt_is_left_to_the_operator() {
-    let mut d = start(copying()).await;
+    let mut d = start(options()).await;
     send(&d, "east-a", "ACL SETUSER orders on >pw ~* +@all -@admin").await;
     send(&d, "east-a", "CONFIG SET requirepass second").await;
     ok(&d, &format!("switchover {GROUP} --to west-a")).await;
@@ -161,7 +157,7 @@ async fn users_are_copied_between_versions_and_from_a_primary_that_was_frozen() 
     );
     std::fs::write(&program, script).unwrap();
     std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
-    let d = start(DeploymentOptions { member_program: Some(program), ..copying() }).await;
+    let d = start(DeploymentOptions { member_program: Some(program), ..options() }).await;
 
     // The oldest server is the first primary, because it cannot load the full copy of another.
     send(&d, "east-a", "ACL SETUSER reader on >pw ~* +@read -@dangerous").await;

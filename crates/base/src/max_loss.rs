@@ -18,6 +18,8 @@ pub struct LossTime {
     pub window_ms: u64,
     /// Whether it is proven that no gate has acknowledged any of these writes.
     pub gates_lose_nothing: bool,
+    /// Whether the group declares that all its clients use gates, and no node has found another one.
+    pub has_only_gate_clients: bool,
 }
 
 impl LossTime {
@@ -27,7 +29,7 @@ impl LossTime {
     /// A loss time from a lag and a window, each rounded up to milliseconds.
     pub fn new(lag: Duration, window: Duration) -> LossTime {
         let ms = |time: Duration| u64::try_from(time.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX);
-        LossTime { lag_ms: ms(lag), window_ms: ms(window), gates_lose_nothing: false }
+        LossTime { lag_ms: ms(lag), window_ms: ms(window), ..LossTime::default() }
     }
 
     /// The sum of the lag and the window, in milliseconds.
@@ -57,12 +59,6 @@ impl Estimate {
     pub const NOTHING: Estimate = Estimate { lost: Loss::Exact(0), time: None };
     /// Nothing is known.
     pub const UNKNOWN: Estimate = Estimate { lost: Loss::Unknown, time: None };
-
-    /// This estimate, with whether clients of gates are proven to lose nothing.
-    #[must_use]
-    pub fn for_gates(self, gates_lose_nothing: bool) -> Estimate {
-        Estimate { time: self.time.map(|time| LossTime { gates_lose_nothing, ..time }), ..self }
-    }
 }
 
 /// The setting `max_loss` of a group.

@@ -2,9 +2,9 @@
 
 use crate::command::{
     access, adopt, apply, approve, audit, backup, cert, check, clients, cluster, completions, demo, failback,
-    failover, groups, help, history, import_sentinel, init, kafka, man, pause, primary, redis_conf,
-    redis_prepare, redis_set, redis_try, release, reload, report, reshard, restore, resume, runs, serve,
-    site, status, switchover, users, wait, watch,
+    failover, groups, help, history, import_sentinel, init, kafka, man, pause, primary, redis_cli,
+    redis_conf, redis_prepare, redis_set, redis_try, release, reload, report, reshard, restore, resume, runs,
+    serve, site, status, switchover, users, wait, watch,
 };
 use crate::screen::Format;
 use clap::{ArgAction, Args, Parser, Subcommand};
@@ -130,6 +130,7 @@ pub(crate) enum Command {
     ImportSentinel(import_sentinel::ImportSentinelArgs),
     RedisConf(redis_conf::RedisConfArgs),
     RedisSet(redis_set::RedisSetArgs),
+    RedisCli(redis_cli::RedisCliArgs),
     RedisPrepare(redis_prepare::RedisPrepareArgs),
     RedisTry(redis_try::RedisTryArgs),
     Completions(completions::CompletionsArgs),

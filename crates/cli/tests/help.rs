@@ -42,14 +42,14 @@ fn without_dry_run(command: &clap::Command) -> Vec<String> {
     if has_it { vec![] } else { vec![name.to_owned()] }
 }
 
-/// `demo` changes only what it has created, and `check` is the dry run of `serve`. The others only read.
+/// `demo` changes only what it has created, `check` is the dry run of `serve`, and `redis-cli` only starts that program. The others only read.
 #[test]
 fn every_command_that_changes_something_has_a_dry_run() {
     let without: Vec<_> = primacy_cli::command().get_subcommands().flat_map(without_dry_run).collect();
     assert_eq!(
         without.join(", "),
         "demo, status, groups, primary, clients, watch, wait, history, backup list, backup find, backup verify, \
-         kafka duplicates, check, serve, cluster status, import-sentinel, completions, help, report, \
+         kafka duplicates, check, serve, cluster status, import-sentinel, redis-cli, completions, help, report, \
          access list, audit"
     );
 }
@@ -91,6 +91,7 @@ fn every_documented_command_exists() {
         "cert",
         "cluster",
         "redis-conf",
+        "redis-cli",
         "redis-set",
         "redis-prepare",
         "redis-try",

@@ -3,6 +3,7 @@
 //! A group has only the names of its store and its key. So no path and no secret is in the log, and an admin of a group
 //! can send its data only to a store that the owner of the host has named.
 
+use super::credentials;
 use super::credentials::{file_of, read_password, read_username, warn_if_open};
 use super::section::{DurationLimit, Findings, Section, ValueError, boolean, duration_up_to, parsed, string};
 use primacy_backup_restore::{Endpoint, Scratch};
@@ -225,15 +226,25 @@ fn read_scratch(section: Section<'_>, base: &Path, data_dir: &Path, warned: &Fin
     if has(&section, "address") {
         refuse(&section, &["program", "arguments", "directory"], "with address");
     } else {
-        refuse(&section, &["username", "password_file"], "without address");
+        refuse(
+            &section,
+            &["username", "password_file", "ca_file", "cert_file", "key_file"],
+            "without address",
+        );
     }
     let (username, password) = (read_username(&section), read_password(&section, base, warned));
+    let tls = credentials::read_tls(&section, base, password.is_some(), warned).map(|tls| tls.client);
+    if address.as_ref().is_some_and(|address| address.tls) && !has(&section, "cert_file") {
+        let remedy = "add ca_file, cert_file and key_file, such as those of [tls]";
+        section
+            .wrong("cert_file", ValueError::new("it is missing, and the scratch server speaks TLS", remedy));
+    }
     section.finish();
     let Some(address) = address else {
         return Scratch::Program { program, arguments: arguments.unwrap_or_default(), directory };
     };
     let passwords = password.iter().map(|secret| secret.expose().to_owned()).collect();
-    Scratch::Server(Endpoint { address, username, passwords, tls: None })
+    Scratch::Server(Endpoint { address, username, passwords, tls })
 }
 
 fn has(section: &Section<'_>, key: &str) -> bool {

@@ -4,9 +4,9 @@
 
 pub(super) mod tls;
 
-use super::Problems;
 use super::section::{Findings, Section, ValueError, string};
 use super::text;
+use super::{Problems, TlsFiles};
 use primacy_core::{GroupName, GroupPattern};
 use primacy_redis::Passwords;
 use std::collections::BTreeMap;
@@ -79,8 +79,8 @@ pub struct Tls {
     /// For replicas that read the tail of a lost primary from this node. Presents the same certificate, if
     /// there is one.
     pub server: Option<Arc<rustls::ServerConfig>>,
-    /// The file of that certificate.
-    pub cert_file: Option<PathBuf>,
+    /// The files that both come from.
+    pub files: TlsFiles,
 }
 
 /// The remedy for a missing `cert_file`.
@@ -190,10 +190,6 @@ fn read_passwords(section: &Section<'_>, base: &Path, warned: &Findings) -> [Opt
 fn read_one(section: Section<'_>, base: &Path, warned: &Findings) -> Credentials {
     let username = read_username(&section);
     let [password, second_password] = read_passwords(&section, base, warned);
-    let ca =
-        section.optional("ca_file", |v| text::read_pem(&file_of(v, base)?).and_then(|pem| tls::roots(&pem)));
-    let shown = read_certificate(&section, ["cert_file", "key_file"], base, warned);
-    let cert_file = shown.as_ref().and_then(|_| section.optional("cert_file", |v| file_of(v, base)));
     let given = |key: &str| section.names().any(|name| name == key);
     if given("username") && !given("password_file") {
         section.wrong(
@@ -205,6 +201,24 @@ fn read_one(section: Section<'_>, base: &Path, warned: &Findings) -> Credentials
         let reason = "it is missing, so standbys cannot read a lost primary's tail here over TLS";
         warned.add(section.key("cert_file"), reason, NAME_CERTIFICATE);
     }
+    let tls = read_tls(&section, base, password.is_some(), warned);
+    section.finish();
+    Credentials { username, password, second_password, former_passwords: vec![], tls }
+}
+
+/// Reads `ca_file`, `cert_file` and `key_file` for connections to Redis servers.
+pub(super) fn read_tls(
+    section: &Section<'_>,
+    base: &Path,
+    has_password: bool,
+    warned: &Findings,
+) -> Option<Tls> {
+    let ca =
+        section.optional("ca_file", |v| text::read_pem(&file_of(v, base)?).and_then(|pem| tls::roots(&pem)));
+    let shown = read_certificate(section, ["cert_file", "key_file"], base, warned);
+    let file = |key| section.optional(key, |v| file_of(v, base));
+    let own = shown.as_ref().and_then(|_| file("cert_file").zip(file("key_file")));
+    let given = |key: &str| section.names().any(|name| name == key);
     let pairs = [("cert_file", "key_file"), ("key_file", "cert_file"), ("cert_file", "ca_file")];
     for (has, lacks) in pairs.into_iter().filter(|(has, lacks)| given(has) && !given(lacks)) {
         section.wrong(
@@ -212,15 +226,14 @@ fn read_one(section: Section<'_>, base: &Path, warned: &Findings) -> Credentials
             ValueError::new(format!("it is missing, and {has} is set"), "name the file, or remove both keys"),
         );
     }
-    let tls = ca.and_then(|roots| {
+    ca.and_then(|roots| {
         // Without a password, only its certificate identifies a replica.
-        let server = shown.as_ref().map(|shown| tls::server(&roots, shown, password.is_none())).transpose();
+        let server = shown.as_ref().map(|shown| tls::server(&roots, shown, !has_password)).transpose();
         let both = server.and_then(|server| Ok((server, tls::client(roots, shown)?)));
         let both = both.map_err(|wrong| section.wrong("key_file", wrong)).ok();
-        both.map(|(server, client)| Tls { client: Arc::new(client), server: server.map(Arc::new), cert_file })
-    });
-    section.finish();
-    Credentials { username, password, second_password, former_passwords: vec![], tls }
+        let files = TlsFiles { ca: file("ca_file")?, own, crl: None };
+        both.map(|(server, client)| Tls { client: Arc::new(client), server: server.map(Arc::new), files })
+    })
 }
 
 /// Reads a certificate and its key from the files that these two keys name.

@@ -26,8 +26,12 @@ const STALE_MAX_LEAST: Duration = Duration::from_millis(100);
 /// The most ports of a gate.
 const PORTS_MAX: usize = 1_024;
 
+/// What a gate needs in front of Redis servers with TLS.
+const ADD_TLS_LINES: &str = "add cert_file = \"gate.crt\" and key_file = \"gate.key\" to the gate for clients with TLS, or \
+    plain_clients = true for those without; if the servers demand a certificate, add member_cert_file and member_key_file too";
+
 /// Each key that needs another one.
-const NEEDS: [(&str, &str); 13] = [
+const NEEDS: [(&str, &str); 12] = [
     ("cluster", "ports"),
     ("ports", "announce"),
     ("announce", "ports"),
@@ -38,13 +42,14 @@ const NEEDS: [(&str, &str); 13] = [
     ("broker_cert_file", "ports"),
     ("broker_cert_file", "broker_key_file"),
     ("broker_key_file", "broker_cert_file"),
-    ("member_cert_file", "cert_file"),
     ("member_cert_file", "member_key_file"),
     ("member_key_file", "member_cert_file"),
 ];
 
-/// The keys of a gate that reads the commands of Redis.
-const REDIS_KEYS: [&str; 7] = [
+/// The keys that only a gate to Redis has.
+const REDIS_KEYS: [&str; 9] = [
+    "relay",
+    "sentinel_announce",
     "plain_clients",
     "reads",
     "stale_max",
@@ -67,8 +72,6 @@ pub struct GateConfig {
     pub is_optional: bool,
     /// The most clients at a time. Further ones are refused.
     pub connections_max: usize,
-    /// Whether a gate to Redis passes bytes on without reading them: `relay = "bytes"`.
-    pub relays_bytes: bool,
     /// Which member answers the reads of a gate to Redis.
     pub reads: Reads,
     /// How far behind the primary a read of a standby may be.
@@ -83,7 +86,9 @@ pub struct GateConfig {
     pub sentinel_announce: Option<Address>,
     /// TLS towards clients.
     pub tls: Option<Arc<rustls::ServerConfig>>,
-    /// Whether clients speak no TLS although the Redis servers may. The gate then speaks it for them.
+    /// Whether clients must show a certificate.
+    pub needs_client_certificate: bool,
+    /// Whether clients may come without TLS, although the gate or the Redis servers speak it.
     pub has_plain_clients: bool,
     /// The certificate that brokers or Redis servers see on the connections of clients.
     pub upstream_certificate: Option<Arc<CertifiedKey>>,
@@ -192,31 +197,37 @@ impl GateConfig {
         gate.filter(|gate| gate.group == spec.name)
     }
 
-    /// Whether clients speak TLS with `rediss://` members themselves, so that the gate cannot read their commands.
-    pub fn passes_tls_on(&self) -> bool {
-        self.tls.is_none() && !self.has_plain_clients
+    /// Where those clients reach the gate that reach its node at `node`. None if it listens on loopback, and they are elsewhere.
+    pub fn reached_at(&self, node: &Address) -> Option<Address> {
+        self.sentinel_announce.clone().or_else(|| {
+            let (ip, port) = (self.listen.ip(), self.listen.port());
+            let of_kafka = self.kafka.as_ref().map(|kafka| kafka.announce.clone());
+            let announced = of_kafka.or_else(|| self.cluster.as_ref()?.announce.clone());
+            let are_local = node.ip().map_or(node.host == "localhost", |ip| ip.is_loopback());
+            let bound = (!ip.is_loopback() || are_local)
+                .then(|| if ip.is_unspecified() { node.host.clone() } else { ip.to_string() });
+            Some(Address { host: announced.or(bound)?, port, tls: false })
+        })
     }
 
-    /// Whether the clients of a gate to that Redis group speak TLS.
-    pub fn speaks_tls(&self, spec: &GroupSpec) -> bool {
-        self.tls.is_some() || self.passes_tls_on() && spec.members.iter().all(|member| member.address.tls)
+    /// Whether the gate serves clients that speak TLS, or else those that speak none.
+    pub fn admits(&self, speak_tls: bool) -> bool {
+        if speak_tls { self.tls.is_some() } else { self.tls.is_none() || self.has_plain_clients }
     }
 
-    /// Whether both differ at most in their certificates, which a running gate takes up. A part counts as the whole.
+    /// Whether the servers get a certificate from the gate that its clients need not have.
+    pub fn lends_certificate(&self) -> bool {
+        self.upstream_certificate.is_some() && !self.needs_client_certificate
+    }
+
+    /// Whether both differ at most in their keys for TLS, which a running gate takes up. A part counts as the whole.
     pub fn is_same_gate(&self, other: &GateConfig) -> bool {
         let of = |gate: &GateConfig| {
             let kafka = gate
                 .kafka
                 .as_ref()
                 .map(|kafka| (kafka.ports.clone(), kafka.announce.clone(), kafka.announce_peers));
-            let redis = (
-                gate.relays_bytes,
-                gate.has_plain_clients,
-                gate.reads,
-                gate.stale_max,
-                gate.on_missed_messages,
-                gate.share_connections,
-            );
+            let redis = (gate.reads, gate.stale_max, gate.on_missed_messages, gate.share_connections);
             let place = gate.cluster.is_none().then(|| (gate.group.clone(), gate.listen));
             (place, gate.cluster.clone(), gate.proxy_protocol, gate.connections_max, redis, kafka)
         };
@@ -225,7 +236,22 @@ impl GateConfig {
 
     /// The key for which clients of this group could not use this gate.
     pub fn unusable_for(&self, spec: &GroupSpec) -> Option<Problem> {
-        self.misfit_of_cluster(spec).or_else(|| self.misfit_of_kind(spec))
+        self.misfit_of_cluster(spec)
+            .or_else(|| self.misfit_of_kind(spec))
+            .or_else(|| self.misfit_of_tls(spec))
+    }
+
+    /// Only a person may let clients reach servers with TLS through a port without it.
+    fn misfit_of_tls(&self, spec: &GroupSpec) -> Option<Problem> {
+        let has_tls_servers = spec.is_redis() && spec.members.iter().any(|member| member.address.tls);
+        (has_tls_servers && self.tls.is_none() && !self.has_plain_clients).then(|| Problem {
+            key: "cert_file".to_owned(),
+            reason: format!(
+                "it is missing, and the servers of {} speak TLS, which a gate ends itself",
+                spec.name
+            ),
+            remedy: format!("in node.toml, {ADD_TLS_LINES}"),
+        })
     }
 
     fn misfit_of_cluster(&self, spec: &GroupSpec) -> Option<Problem> {
@@ -249,14 +275,6 @@ impl GateConfig {
                 format!("it has no port for {group}, so clients cannot reach the slots of that shard"),
                 format!("give the gate in node.toml {} ports or more", shard.number),
             ),
-            (Some(_), Some(_)) if self.passes_tls_on() && spec.members.iter().any(|it| it.address.tls) => (
-                "cert_file",
-                format!(
-                    "the servers of {group} speak TLS, and a gate that passes TLS on cannot hide their addresses"
-                ),
-                "add cert_file, key_file and announce to the gate in node.toml, or plain_clients = true"
-                    .to_owned(),
-            ),
             (None, None) | (Some(_), _) => return None,
         };
         Some(Problem { key: key.to_owned(), reason, remedy })
@@ -264,7 +282,6 @@ impl GateConfig {
 
     fn misfit_of_kind(&self, spec: &GroupSpec) -> Option<Problem> {
         let (group, kind) = (&self.group, &spec.kind);
-        let speaks_tls = spec.members.iter().all(|member| member.address.tls);
         let (key, reason, remedy) = match (kind, &self.kafka) {
             (GroupKind::Redis(_) | GroupKind::Kafka(_), _) if self.proxy_protocol => (
                 "proxy_protocol",
@@ -290,22 +307,6 @@ impl GateConfig {
             (GroupKind::Endpoint, None) if self.reads != Reads::Strong || self.tls.is_some() => (
                 if self.tls.is_some() { "cert_file" } else { "reads" },
                 format!("it is set, and a gate to the endpoints of {group} passes bytes on as they are"),
-                "remove the key from node.toml",
-            ),
-            (GroupKind::Redis(_), None)
-                if self.reads != Reads::Strong && speaks_tls && self.passes_tls_on() =>
-            {
-                (
-                    "reads",
-                    format!(
-                        "the servers of {group} speak TLS, and a gate that passes TLS on cannot see a read"
-                    ),
-                    "add cert_file and key_file to the gate in node.toml, so that it ends TLS itself",
-                )
-            }
-            (GroupKind::Endpoint, None) if self.on_missed_messages == OnMissedMessages::Close => (
-                "on_missed_messages",
-                format!("it is set, and the endpoints of {group} have no subscribers"),
                 "remove the key from node.toml",
             ),
             (GroupKind::Endpoint, None) if self.share_connections == ShareConnections::Always => (
@@ -335,8 +336,7 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
     let proxy_protocol = section.optional("proxy_protocol", boolean).unwrap_or(false);
     let is_optional = section.optional("optional", boolean).unwrap_or(false);
     let connections_max = section.optional("connections_max", |v| integer(v, 1, 1_000_000));
-    let relays = [("commands", false), ("bytes", true)];
-    let relays_bytes = section.optional("relay", |v| word(v, &relays)).unwrap_or(false);
+    section.optional("relay", relay);
     let levels = [Reads::Strong, Reads::Session, Reads::Eventual].map(|level| (level.word(), level));
     let reads = section.optional("reads", |v| word(v, &levels)).unwrap_or(Reads::Strong);
     let stale_max = section.optional("stale_max", stale_max).unwrap_or(STALE_MAX);
@@ -354,11 +354,12 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
     let sentinel_announce = section.optional("sentinel_announce", super::sentinel::announced);
     let (tls, upstream_certificate) = read_tls(&section, base, warned);
     let has_plain_clients = section.optional("plain_clients", boolean).unwrap_or(false);
-    if has_plain_clients && tls.is_some() {
-        let remedy = "remove one of them, or add a second gate for plain clients";
-        section.wrong("plain_clients", ValueError::new("it is true, and cert_file is set", remedy));
+    let needs_client_certificate = section.names().any(|key| key == "client_ca_file");
+    if has_plain_clients && needs_client_certificate {
+        let reason = "it is true, so clients need not show the certificate that client_ca_file demands";
+        section.wrong("plain_clients", ValueError::new(reason, "remove one of them"));
     }
-    check_keys(&section, relays_bytes);
+    check_keys(&section);
     section.finish();
     let listen = listen?;
     let (cluster, kafka) = match cluster {
@@ -376,14 +377,14 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
         proxy_protocol,
         is_optional,
         connections_max: connections_max.unwrap_or(CONNECTIONS_MAX) as usize,
-        relays_bytes,
         reads,
         stale_max,
         standby_commands: standby_commands.unwrap_or_default(),
-        on_missed_messages: on_missed_messages.unwrap_or(OnMissedMessages::Ignore),
+        on_missed_messages: on_missed_messages.unwrap_or(OnMissedMessages::Close),
         share_connections: share_connections.unwrap_or(ShareConnections::WhenBusy),
         sentinel_announce,
         tls,
+        needs_client_certificate,
         has_plain_clients,
         upstream_certificate,
         kafka,
@@ -392,7 +393,7 @@ pub(super) fn read(section: Section<'_>, base: &Path, warned: &Findings) -> Opti
 }
 
 /// Refuses keys that lack another one, or have no effect beside another one.
-fn check_keys(section: &Section<'_>, relays_bytes: bool) {
+fn check_keys(section: &Section<'_>) {
     let given = |key: &str| section.names().any(|name| name == key);
     let needs = NEEDS.into_iter().filter(|(_, lacks)| *lacks != "announce" || !given("cluster"));
     // A client compares the certificate with the host that it is told.
@@ -402,8 +403,7 @@ fn check_keys(section: &Section<'_>, relays_bytes: bool) {
         section.wrong(lacks, ValueError::new(format!("it is missing, and {has} is set"), remedy));
     }
     if given("cluster") {
-        let others = ["group", "broker_cert_file", "sentinel_announce"];
-        for key in others.into_iter().chain(relays_bytes.then_some("relay")).filter(|key| given(key)) {
+        for key in ["group", "broker_cert_file", "sentinel_announce"].into_iter().filter(|key| given(key)) {
             section.wrong(
                 key,
                 ValueError::new("a gate to a Redis Cluster cannot have it", format!("remove {key}")),
@@ -411,20 +411,20 @@ fn check_keys(section: &Section<'_>, relays_bytes: bool) {
         }
         return;
     }
-    let (further, reason, other) = match (given("ports"), relays_bytes) {
-        (true, _) => (
-            &["relay", "sentinel_announce"][..],
-            "it is for gates to Redis, and ports makes this a gate to Kafka",
-            "ports",
-        ),
-        (false, true) => {
-            (&["cert_file"][..], "with relay = \"bytes\" the gate reads nothing that it passes on", "relay")
-        }
-        (false, false) => return,
-    };
-    for key in REDIS_KEYS.into_iter().chain(further.iter().copied()).filter(|key| given(key)) {
-        section.wrong(key, ValueError::new(reason, format!("remove {key}, or {other}")));
+    for key in REDIS_KEYS.into_iter().filter(|key| given(key) && given("ports")) {
+        let reason = "it is for gates to Redis, and ports makes this a gate to Kafka";
+        section.wrong(key, ValueError::new(reason, format!("remove {key}, or ports")));
     }
+}
+
+fn relay(value: &Value) -> Result<(), ValueError> {
+    word(value, &[("commands", ())]).map_err(|_| {
+        let remedy = format!("remove the key. If the servers speak TLS, {ADD_TLS_LINES}");
+        ValueError::new(
+            "a gate to Redis always reads commands, and one to an endpoint always passes bytes on",
+            remedy,
+        )
+    })
 }
 
 /// TLS towards clients, and the certificate for the servers.

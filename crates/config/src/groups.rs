@@ -196,20 +196,18 @@ fn read_redis(mut section: Section<'_>) -> Option<Vec<GroupSpec>> {
     let durabilities =
         [("async", Durability::Async), ("local", Durability::Local), ("site", Durability::Site)];
     let policies = [UserPolicy::Compare, UserPolicy::Copy].map(|policy| (policy.word(), policy));
+    let rewinds = default.rewinds && fence == FencePolicy::Witness && section.lists_none("shard");
+    let durability = section.optional("durability", |v| word(v, &durabilities));
     let mut redis = RedisSpec {
         max_loss: max_loss.unwrap_or(default.max_loss),
         fence,
         tail_max_bytes: section.optional("tail_max", size).unwrap_or(default.tail_max_bytes),
         may_kill: section.optional("may_kill", boolean).unwrap_or(default.may_kill),
-        rewinds: section.optional("rewind", boolean).unwrap_or(default.rewinds),
+        rewinds: section.optional("rewind", boolean).unwrap_or(rewinds),
         busy_max_ms: section
             .optional("busy_max", |v| duration(v, "\"10s\""))
             .map_or(default.busy_max_ms, |max| max.as_millis().max(1) as u64),
-        durability: section.optional("durability", |v| word(v, &durabilities)).unwrap_or(match fence {
-            FencePolicy::Witness => default.durability,
-            // There is no witness that replies could wait for.
-            FencePolicy::None => Durability::Async,
-        }),
+        durability: durability.unwrap_or(default.durability),
         on_no_site: on_no_site(&section),
         entrance: entrance(&section).unwrap_or(default.entrance),
         sentinel_name: section
@@ -223,10 +221,32 @@ fn read_redis(mut section: Section<'_>) -> Option<Vec<GroupSpec>> {
     let shards = shards::read(&section, common.name.as_ref());
     section.finish();
     let (whole, shards) = (common.into_spec(GroupKind::Redis(redis), members?)?, shards?);
-    if shards.is_empty() {
-        return Some(vec![whole]);
+    let mut groups: Vec<GroupSpec> = shards.into_iter().map(|shard| shard.into_spec(&whole)).collect();
+    if groups.is_empty() {
+        groups.push(whole);
     }
-    Some(shards.into_iter().map(|shard| shard.into_spec(&whole)).collect())
+    if durability.is_none() {
+        fit_durability(&mut groups);
+    }
+    Some(groups)
+}
+
+/// Gives the groups of one table the safest durability that the other keys permit.
+fn fit_durability(groups: &mut [GroupSpec]) {
+    let has_second_site = |spec: &GroupSpec| {
+        let mut candidates = spec.members.iter().filter(|member| member.priority > 0);
+        candidates.next().is_some_and(|first| candidates.any(|other| other.site != first.site))
+    };
+    let can_wait_for_site = groups.iter().all(has_second_site);
+    for group in groups {
+        let GroupKind::Redis(redis) = &mut group.kind else { continue };
+        redis.durability = match redis.fence {
+            // There is no witness that replies could wait for.
+            FencePolicy::None => Durability::Async,
+            FencePolicy::Witness if can_wait_for_site => Durability::Site,
+            FencePolicy::Witness => Durability::Local,
+        };
+    }
 }
 
 /// An endpoint has no data, so there is nothing to lose or to copy. Gates lead to it only under a lease.

@@ -13,6 +13,7 @@ mod groups;
 mod hook;
 mod identity;
 mod kafka;
+mod listeners;
 mod node;
 mod passwords;
 mod problem;

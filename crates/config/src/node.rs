@@ -4,6 +4,7 @@ use super::credentials::{self, ByGroup, RedisAccess};
 use super::gate::{self, GateConfig};
 use super::identity::{self, OwnEntry};
 use super::kafka::{self, KafkaAccess};
+use super::listeners;
 use super::section::{
     self, Findings, Section, ValueError, boolean, duration, integer, parsed, plain_address, string, word,
 };
@@ -95,6 +96,8 @@ pub struct NodeSection {
     pub server_error_file: Option<PathBuf>,
     /// What standbys are given for a source that has a name.
     pub replicate_by: ReplicateBy,
+    /// Whether the node may listen beyond loopback without `[tls]`.
+    pub is_open: bool,
 }
 
 /// When a node without its data directory joins again under a new id.
@@ -236,7 +239,10 @@ impl NodeConfig {
                 check_spread(&warned, cluster);
             }
         }
-        check_listeners(&findings, node.as_ref(), &gates);
+        listeners::check_collisions(&findings, node.as_ref(), &gates);
+        if let Some(node) = node.as_ref().filter(|_| !table.contains_key("tls")) {
+            listeners::check_without_tls(&findings, node);
+        }
         if node.as_ref().is_some_and(|node| node.is_arbiter)
             && !(gates.is_empty() && backup.stores.is_empty())
         {
@@ -313,7 +319,8 @@ impl NodeConfig {
         let sentinel = |of: &NodeConfig| {
             of.sentinel.as_ref().map(|s| (s.announce.clone(), s.needs_tls, s.own_tls.is_some(), s.stale_max))
         };
-        let node = |of: &NodeConfig| NodeSection { id: of.node.id.original(), ..of.node.clone() };
+        let node =
+            |of: &NodeConfig| NodeSection { id: of.node.id.original(), is_open: false, ..of.node.clone() };
         let differences = [
             ("[node]", node(self) != node(next)),
             ("[cluster]", self.cluster != next.cluster),
@@ -358,6 +365,7 @@ fn read_node(section: Section<'_>, base: &Path) -> Option<NodeSection> {
         .optional("rejoin", |v| word(v, &[("manual", Rejoin::Manual), ("automatic", Rejoin::Automatic)]));
     let peers_file = section.optional("peers_file", |v| path(v, base));
     let is_arbiter = section.optional("arbiter", boolean);
+    let is_open = section.optional("open", boolean);
     let server_error_file = section.optional("server_error_file", |v| path(v, base));
     if let (Some(listen), None) = (listen.filter(|l| l.ip().is_unspecified()), &advertise) {
         let reason = format!("it is missing, and others cannot connect to {listen}");
@@ -383,48 +391,8 @@ fn read_node(section: Section<'_>, base: &Path) -> Option<NodeSection> {
         is_arbiter: is_arbiter.unwrap_or(false),
         server_error_file,
         replicate_by: replicate_by.unwrap_or_default(),
+        is_open: is_open.unwrap_or(false),
     })
-}
-
-/// Two listeners cannot share a port, even if one of them listens on all addresses.
-fn check_listeners(findings: &Findings, node: Option<&NodeSection>, gates: &[Option<GateConfig>]) {
-    let of_node = node.into_iter().flat_map(|n| {
-        [
-            ("listen", Some(n.listen)),
-            ("witness", n.witness),
-            ("http", n.http),
-            ("directory", n.directory),
-            ("sentinel", n.sentinel),
-        ]
-        .into_iter()
-        .filter_map(|(key, at)| Some((format!("node.{key}"), at?)))
-    });
-    let of_gates =
-        gates.iter().enumerate().filter_map(|(n, gate)| Some((n, gate.as_ref()?))).flat_map(|(n, gate)| {
-            let further = gate.further_addresses().map(move |at| (format!("gate[{n}].ports"), at));
-            std::iter::once((format!("gate[{n}].listen"), gate.listen)).chain(further)
-        });
-    let mut reported = BTreeSet::new();
-    let mut taken: Vec<(String, SocketAddr)> = Vec::new();
-    for (key, at) in of_node.chain(of_gates) {
-        match taken.iter().find(|(_, other)| collide(*other, at)) {
-            // One problem for a range of ports is enough.
-            Some(_) if reported.contains(&key) => {}
-            Some((other, _)) => {
-                reported.insert(key.clone());
-                findings.add(
-                    key,
-                    format!("it is the address of {other} as well"),
-                    "give each a port of its own",
-                );
-            }
-            None => taken.push((key, at)),
-        }
-    }
-}
-
-fn collide(a: SocketAddr, b: SocketAddr) -> bool {
-    a.port() == b.port() && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())
 }
 
 fn read_cluster(section: Section<'_>) -> Option<ClusterSection> {

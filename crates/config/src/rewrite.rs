@@ -1,8 +1,10 @@
 //! Changes the text of a node.toml or a groups.toml. A table that stays as it is keeps its comments.
 
 mod groups;
+mod named_keys;
 
-pub use groups::{groups, with_shard};
+pub use groups::{groups, with_line, with_shard};
+pub use named_keys::{NamedKeys, keeping, same_value};
 
 use crate::{NodeSection, Peer};
 use primacy_core::Address;
@@ -22,8 +24,12 @@ pub fn node(text: &str, model: &NodeSection, node: &Peer, peers: &[Peer]) -> Str
         let value = match (table, key.as_str()) {
             ("node", "id") => node.id.to_string(),
             ("node", "site") => quoted(&node.site),
-            ("tls", "cert_file") => format!("\"certs/node-{}.crt\"", node.id),
-            ("tls", "key_file") => format!("\"certs/node-{}.key\"", node.id),
+            (table, "cert_file" | "key_file" | "member_cert_file" | "member_key_file") => {
+                let own = if key.ends_with("key_file") { "key" } else { "crt" };
+                let is_of_node =
+                    table == "tls" || value.as_str()? == format!("certs/node-{}.{own}", model.id);
+                is_of_node.then(|| format!("\"certs/node-{}.{own}\"", node.id))?
+            }
             ("node" | "gate" | "sentinel", _) => quoted(on_host(value.as_str()?)?),
             _ => return None,
         };

@@ -49,7 +49,7 @@ pub(super) fn read(
     base: &Path,
     warned: &Findings,
 ) -> Option<SentinelSection> {
-    // `primacy init` writes this key for the day on which the port is opened.
+    // This key may wait for the day on which the port is opened.
     let is_given = section.names().any(|key| key != "primary");
     let primary = section.optional("primary", |v| {
         word(v, &[("server", SentinelPrimary::Server), ("gate", SentinelPrimary::Gate)])
@@ -87,7 +87,7 @@ pub(super) fn read(
         needs_tls,
         own_tls,
         stale_max,
-        primary: primary.unwrap_or(SentinelPrimary::Server),
+        primary: primary.unwrap_or(SentinelPrimary::Gate),
     })
 }
 

@@ -20,6 +20,7 @@ site = "east"
 data_dir = "data"
 listen = "10.0.0.1:7101"
 http = "0.0.0.0:7103"
+open = true
 
 [cluster]
 name = "prod"
@@ -226,7 +227,7 @@ fn every_bad_key_of_a_node_file_is_named() {
             (
                 "http =",
                 "qqq =",
-                "node.qqq: there is no such key; remove it; known here: advertise, arbiter, data_dir, directory, groups_file, http, id, listen, peers_file, rejoin, replicate_by, sentinel, server_error_file, site, witness",
+                "node.qqq: there is no such key; remove it; known here: advertise, arbiter, data_dir, directory, groups_file, http, id, listen, open, peers_file, rejoin, replicate_by, sentinel, server_error_file, site, witness",
             ),
             (
                 "http =",
@@ -443,12 +444,12 @@ fn a_line_with_a_lookalike_character_is_named() {
             (
                 "profile =",
                 "profile\u{a0}=",
-                "node.toml: line 11: the space before or after a word is a no-break space, U+00A0; type an ordinary space",
+                "node.toml: line 12: the space before or after a word is a no-break space, U+00A0; type an ordinary space",
             ),
             (
                 "\"lan\"",
                 "\u{201c}lan\u{201d}",
-                "node.toml: line 11: \u{201c} (U+201C) means nothing here; type the ordinary character: text stands in \
+                "node.toml: line 12: \u{201c} (U+201C) means nothing here; type the ordinary character: text stands in \
                  straight quotes, as in site = \"east\"",
             ),
         ],
@@ -537,4 +538,17 @@ fn credentials_are_read_from_files_that_must_exist() {
     ] {
         assert_eq!(shown(section), expected);
     }
+}
+
+#[test]
+fn a_node_without_tls_listens_beyond_loopback_only_if_it_is_declared_open() {
+    let keys = |text: &str| {
+        let problems = NodeConfig::parse(text, Path::new("")).err().map_or_default(|problems| problems.0);
+        problems.into_iter().map(|problem| problem.key).collect::<Vec<_>>()
+    };
+    let undeclared = NODE.replace("open = true", "");
+    let behind_http = undeclared
+        .replace("listen = \"10.0.0.1:7101\"", "listen = \"[::1]:7101\"\nadvertise = \"10.0.0.1:7101\"");
+    assert_eq!([NODE, &undeclared, &behind_http].map(keys), [vec![], vec!["tls"], vec!["tls"]]);
+    assert!(keys(&behind_http.replace("0.0.0.0", "127.0.0.1")).is_empty());
 }

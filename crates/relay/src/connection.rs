@@ -21,9 +21,6 @@ impl Connection {
     /// Connects to the target and relays until either side is done.
     pub(crate) async fn serve(self, options: Arc<GateOptions>) {
         let Connection { mut client, session, slot } = self;
-        if let Some(hold) = session.hold() {
-            hold.expect_replies();
-        }
         // Bytes that the kernel still buffers for the target must not arrive after the end of the session or of this process.
         let authority = session.target().authority();
         let connecting = timeout(options.connect_within, open_socket(&authority, Unsent::Forgotten)).await;

@@ -64,8 +64,7 @@ impl Gate {
         self.counters.snapshot()
     }
 
-    /// Whether the gate relays no request, and no reply except held ones whose writes are durable. Once the
-    /// upstream is `None`, this stays true until there is another upstream, and every connection is closed.
+    /// Whether the gate has no connection. Once the upstream is `None`, this stays true until there is another upstream.
     pub fn is_closed(&self) -> bool {
         self.controller.is_closed()
     }

@@ -3,32 +3,26 @@
 //! The problem: a client that connects to a member directly may write to a primary that has been replaced.
 //! The idea: a relay at each site with one [`Upstream`], which says where the relay leads and until when. The
 //! relay closes by itself when its lease ends, and cuts every connection through it. That fences the old
-//! primary, evicts its clients and redirects them in one step, for any client and any protocol over TCP. If
-//! the upstream has a [`DurabilityTracker`], the gate holds each reply until the writes that it acknowledges
-//! are safe.
+//! primary, evicts its clients and redirects them in one step, for any client and any protocol over TCP. The
+//! gates to endpoints are such relays. The other gates share its port and its counters.
 //!
-//! This crate must not know which protocol the connections carry, who decides about the upstream, or what
-//! makes a write safe.
+//! This crate must not know which protocol the connections carry, or who decides about the upstream.
 //!
 //! What must hold, whatever the machine does: the gate passes on no byte, in either direction, at or after
-//! [`Upstream::until`], and no client receives a held reply whose writes are not durable.
+//! [`Upstream::until`].
 
 mod accept;
 mod connection;
 mod drain;
 mod gate;
-mod held_replies;
 mod port;
 mod proxy_protocol;
-mod queue;
 mod relay;
-mod scanner;
 mod session;
 mod stats;
 mod upstream;
 
 pub use gate::{Gate, GateOptions};
 pub use port::Port;
-pub use scanner::{Findings, NewScanner, ReplyScanner};
 pub use stats::{ConnectionSlot, Counters, GateStats, add};
-pub use upstream::{DurabilityTracker, EVERYTHING, EXPECT_EVERY, RelayMode, StreamEnd, Upstream};
+pub use upstream::Upstream;

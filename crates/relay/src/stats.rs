@@ -24,7 +24,7 @@ pub struct GateStats {
     pub held_bytes: u64,
     /// Barriers that were sent.
     pub barriers_total: u64,
-    /// Barriers that failed. Each of them cut every connection.
+    /// Barriers that failed.
     pub barriers_failed_total: u64,
     /// How often replies were held and then released. Replies that are released together count once.
     pub holds_total: u64,

@@ -4,12 +4,11 @@
 //! The test sets the clock, and timers never fire. Only the check of the clock before each write holds the
 //! bytes back.
 
-use crate::common::tracker::ManualTracker;
-use crate::common::{TestGate, held_upstream_to, read_to_the_end, soon, upstream_to};
+use crate::common::{TestGate, read_to_the_end, soon, upstream_to};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use primacy_base::{Moment, WallTime};
-use primacy_relay::{StreamEnd, Upstream};
+use primacy_relay::Upstream;
 use primacy_runtime::{Backend, Job, Socket, install};
 use std::io;
 use std::sync::Arc;
@@ -53,11 +52,9 @@ impl Backend for ManualClock {
 }
 
 /// A client and its target with a gate between them, after one byte has passed.
-async fn connected(
-    upstream: impl FnOnce(std::net::SocketAddr) -> Upstream,
-) -> (TestGate, TcpStream, TcpStream) {
+async fn connected() -> (TestGate, TcpStream, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let upstream = Upstream { until: Some(LEASE_END), ..upstream(listener.local_addr().unwrap()) };
+    let upstream = Upstream { until: LEASE_END, ..upstream_to(listener.local_addr().unwrap()) };
     let fixture = TestGate::new(Some(upstream)).await;
     let mut client = fixture.client().await;
     client.write_all(b"a").await.unwrap();
@@ -71,7 +68,7 @@ async fn connected(
 async fn a_request_is_not_relayed_after_the_lease_ended() {
     let clock = Arc::new(ManualClock::default());
     let _installed = install(clock.clone());
-    let (fixture, mut client, mut target) = connected(upstream_to).await;
+    let (fixture, mut client, mut target) = connected().await;
     clock.wake_after_ten_seconds();
     client.write_all(b"late").await.unwrap();
     assert_eq!(read_to_the_end(&mut target).await, b"");
@@ -83,33 +80,17 @@ async fn a_request_is_not_relayed_after_the_lease_ended() {
 async fn a_reply_is_not_relayed_after_the_lease_ended() {
     let clock = Arc::new(ManualClock::default());
     let _installed = install(clock.clone());
-    let (_stand, mut client, mut target) = connected(upstream_to).await;
+    let (_stand, mut client, mut target) = connected().await;
     clock.wake_after_ten_seconds();
     target.write_all(b"late").await.unwrap();
     assert_eq!(read_to_the_end(&mut client).await, b"");
 }
 
 #[tokio::test]
-async fn a_held_reply_is_not_released_after_the_lease_ended() {
-    let clock = Arc::new(ManualClock::default());
-    let _installed = install(clock.clone());
-    let (tracker, mut questions) = ManualTracker::new();
-    let held = tracker.clone();
-    let (fixture, mut client, mut target) = connected(|target| held_upstream_to(target, held)).await;
-    target.write_all(b"written").await.unwrap();
-    let answer = soon("a barrier", questions.recv()).await.unwrap();
-    clock.wake_after_ten_seconds();
-    tracker.cover_up_to(100);
-    answer.send(Ok(StreamEnd::At(100))).unwrap();
-    assert_eq!(read_to_the_end(&mut client).await, b"");
-    assert_eq!(fixture.gate.stats().received_bytes_total, 0);
-}
-
-#[tokio::test]
 async fn a_new_connection_is_refused_after_the_lease_ended() {
     let clock = Arc::new(ManualClock::default());
     let _installed = install(clock.clone());
-    let (fixture, _client, _target) = connected(upstream_to).await;
+    let (fixture, _client, _target) = connected().await;
     clock.wake_after_ten_seconds();
     assert_eq!(read_to_the_end(&mut fixture.client().await).await, b"");
     assert_eq!(fixture.gate.stats().refused_total, 1);

@@ -3,9 +3,6 @@
 
 mod common;
 mod frozen;
-mod held;
 mod idle;
-mod redis;
 mod relay;
-mod switch;
 mod upstream;

@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 const LEASE: Duration = Duration::from_millis(200);
 
 fn leased(target: SocketAddr, lease: Duration) -> Upstream {
-    Upstream { until: Some(in_time(lease)), ..upstream_to(target) }
+    Upstream { until: in_time(lease), ..upstream_to(target) }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -62,7 +62,7 @@ async fn the_end_of_the_lease_ends_every_connection() {
     for client in &mut clients {
         assert_eq!(read_to_the_end(client).await, b"");
     }
-    assert!(fixture.upstream.borrow().as_ref().unwrap().until.unwrap() <= in_time(Duration::ZERO));
+    assert!(fixture.upstream.borrow().as_ref().unwrap().until <= in_time(Duration::ZERO));
     eventually("the places to be free", async || fixture.gate.connections() == 0).await;
     assert_eq!(fixture.gate.stats().cut_total, 20);
     assert_eq!(read_to_the_end(&mut fixture.client().await).await, b"");

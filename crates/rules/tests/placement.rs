@@ -63,6 +63,7 @@ fn add(
         short_leases: None,
         new_members: std::collections::BTreeMap::new(),
         was_async: false,
+        alone_since: None,
     };
     let name = GroupName::new(name)?;
     let group = Group {

@@ -40,6 +40,8 @@ pub struct Certificate {
     pub ends_at: WallTime,
     /// The user principal name, or else the email address.
     email: Option<String>,
+    /// Whether the certificate's usages, if it has any, include serverAuth.
+    pub may_be_server: bool,
     /// Whether the certificate's usages, if it has any, include clientAuth, and digitalSignature.
     pub(crate) may_be_client: bool,
     pub(crate) may_sign: bool,
@@ -72,7 +74,7 @@ impl Certificate {
         let at = |time: x509_parser::time::ASN1Time| {
             WallTime(u64::try_from(time.timestamp()).unwrap_or(0) * 1_000_000)
         };
-        let (extended, usage) = (certificate.extended_key_usage(), certificate.key_usage());
+        let (extended, usage) = (certificate.extended_key_usage().ok().flatten(), certificate.key_usage());
         Some(Certificate {
             name,
             subject: subject.text(),
@@ -81,7 +83,8 @@ impl Certificate {
             begins_at: at(certificate.validity().not_before),
             ends_at: at(certificate.validity().not_after),
             email: principal.or(email).or_else(|| subject.values("Email").next()).map(str::to_owned),
-            may_be_client: extended.ok().flatten().is_none_or(|extended| extended.value.client_auth),
+            may_be_server: extended.as_ref().is_none_or(|extended| extended.value.server_auth),
+            may_be_client: extended.is_none_or(|extended| extended.value.client_auth),
             may_sign: usage.ok().flatten().is_none_or(|usage| usage.value.digital_signature()),
         })
     }

@@ -20,8 +20,7 @@ use crate::lost_site::{SITES, gate_writers};
 use crate::plan::Plan;
 use crate::progress;
 
-const SETTINGS: [&str; 4] =
-    ["entrance = \"gate\"", "durability = \"site\"", "users = \"copy\"", "rewind = true"];
+const SETTINGS: [&str; 1] = ["entrance = \"gate\""];
 const STALL: Duration = Duration::from_millis(1_500);
 /// The first of the counted writes is sent this long into the stall, and the others follow evenly.
 const FIRST_WRITE: Duration = Duration::from_millis(300);

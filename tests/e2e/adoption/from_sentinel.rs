@@ -36,12 +36,9 @@ async fn journey_servers_move_from_sentinel_and_back_and_always_restart_right() 
     let (last, other) = tokio::join!(sentinel(&site, "a", &[]), sentinel(&site, "b", &[]));
     last.wait_discovered(2, 1, PATIENCE).await.unwrap();
     let addresses: Vec<String> = site.servers.iter().map(|server| server.address().to_owned()).collect();
-    let rewrite = async |user: &str| {
-        for at in &addresses {
-            ask::<()>(at, Some(&login(user, "s3cret")), "CONFIG REWRITE").await.unwrap();
-        }
-    };
-    rewrite("default").await;
+    for at in &addresses {
+        ask::<()>(at, Some(&login("default", "s3cret")), "CONFIG REWRITE").await.unwrap();
+    }
     let imported =
         site.run(&format!("import-sentinel {} -c {}", last.address(), site.node_toml().display())).await;
     std::fs::write(site.file("groups.toml"), imported.success().unwrap().stdout).unwrap();
@@ -101,7 +98,17 @@ async fn journey_servers_move_from_sentinel_and_back_and_always_restart_right() 
     std::fs::write(site.file("none.toml"), "").unwrap();
     site.run(&format!("apply -f {} --prune", site.file("none.toml"))).await.success().unwrap();
     let apply = format!("apply -f {}", site.file("groups.toml"));
-    rewrite("admin").await;
+    // The operator has overruled the refusal, so the release must mend files that the servers have rewritten.
+    let admin = login("admin", "s3cret");
+    for at in &addresses {
+        let refusal = ask::<()>(at, Some(&admin), "CONFIG REWRITE").await.unwrap_err();
+        assert!(format!("{refusal:#}").contains("no permissions"), "{refusal:#}");
+        eventually("the rewrite", async || {
+            ask::<()>(&addresses[primary], Some(&admin), "ACL SETUSER admin +config|rewrite").await?;
+            ask::<()>(at, Some(&admin), "CONFIG REWRITE").await
+        })
+        .await;
+    }
     says(&site.run(&apply).await, 2, &["would not start: \"Duplicate user\"", "remove lines"]);
     site.edit_files(&adopt).await;
     ask::<()>(&addresses[0], Some(&login("admin", "s3cret")), "ACL SETUSER watcher +slaveof").await.unwrap();
@@ -122,7 +129,17 @@ async fn journey_servers_move_from_sentinel_and_back_and_always_restart_right() 
     })
     .await;
     let primary = site.settled().await;
-    rewrite("admin").await;
+    // The operator has overruled the refusal, so the release must mend files that the servers have rewritten.
+    let admin = login("admin", "s3cret");
+    for at in &addresses {
+        let refusal = ask::<()>(at, Some(&admin), "CONFIG REWRITE").await.unwrap_err();
+        assert!(format!("{refusal:#}").contains("no permissions"), "{refusal:#}");
+        eventually("the rewrite", async || {
+            ask::<()>(&addresses[primary], Some(&admin), "ACL SETUSER admin +config|rewrite").await?;
+            ask::<()>(at, Some(&admin), "CONFIG REWRITE").await
+        })
+        .await;
+    }
     let release =
         format!("release {GROUP} -f {} -c {}", site.file("groups.toml"), site.node_toml().display());
     let released = eventually("the release", async || site.run(&release).await.success()).await;

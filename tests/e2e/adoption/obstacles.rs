@@ -54,7 +54,11 @@ async fn a_refusal_changes_nothing_and_a_failure_is_undone() {
     // The nodes have another password than this file, so the last step fails.
     let wrong = site.words("adopt", &node_toml_with(&site, &["other"]));
     site.edit_files(&wrong).await;
-    says(&site.run(&wrong).await, 1, &["has undone its work", "does not accept our user"]);
+    says(
+        &site.run(&wrong).await,
+        1,
+        &["has undone its work", "does not accept our user", "only two sites can take over"],
+    );
     site.assert_state(&before).await;
     site.settled().await;
     interrupt(&site, &wrong).await;
@@ -63,6 +67,7 @@ async fn a_refusal_changes_nothing_and_a_failure_is_undone() {
 
     site.edit_files(&adopt).await;
     says(&site.run(&adopt).await, 0, &["cache is adopted"]);
+    assert!(std::fs::read_to_string(site.file("groups.toml")).unwrap().contains("on_no_site = \"degrade\""));
 
     // A new password: the servers must accept the old one for as long as nodes use it.
     let at_once = site.words("adopt", &node_toml_with(&site, &["next"]));

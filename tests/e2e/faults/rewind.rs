@@ -1,4 +1,4 @@
-//! `rewind = true`: a primary that was cut off rejoins without a full copy, and the history says how.
+//! A primary that was cut off rejoins without a full copy, and the history says how.
 
 use super::{ByGate, Scene, cut_off::isolate_primary, far_apart, over_a_wan, site};
 use crate::harness::{GROUP, eventually, ok, transitions};
@@ -27,7 +27,7 @@ fn a_primary_that_was_cut_off_is_rewound_from_the_witness_and_from_the_backup() 
     over_a_wan(&[], async |wan| {
         let mut options = far_apart(&wan);
         let _store = options.back_up(&"a".repeat(64)).unwrap();
-        options.group_settings.extend(["rewind = true", "tail_max = \"2 MiB\""].map(str::to_owned));
+        options.group_settings.push("tail_max = \"2 MiB\"".to_owned());
         let mut scene = Scene::start(options).await;
         let at =
             |scene: &Scene, member: &str| RedisAddress::new(scene.d.group.member(member).unwrap().address());

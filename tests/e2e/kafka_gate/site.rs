@@ -59,10 +59,15 @@ fn a_site_that_is_cut_off_has_acknowledged_nothing_that_the_standby_lacks() {
         writer.goes_on().await;
         d.wait_sync_standby().await.unwrap();
         writer.goes_on().await;
+        let giving_up: FutureProducer =
+            client(&d.gates(&[1]).unwrap()).set("message.timeout.ms", "3000").create().unwrap();
+        send_all(&giving_up, TOPIC, "early", 30).await;
         // Records still reach west, and their acknowledgements are lost.
         for site in ["west", "north"] {
             wan.cut_one_way(site, "east").unwrap();
         }
+        let late = FutureRecord::<(), _>::to(TOPIC).payload("late");
+        assert!(giving_up.send(late, Duration::ZERO).await.is_err());
         let mut cli = d.nodes.cli();
         cli.endpoints.remove(0);
         let degraded = wait_for("a degraded group at west", PATIENCE, async || {
@@ -91,6 +96,18 @@ fn a_site_that_is_cut_off_has_acknowledged_nothing_that_the_standby_lacks() {
         let counted = cli.run(["kafka", "duplicates", GROUP, "-c", &config, "-o", "json"]).await.unwrap();
         let twice = all.len() - all.values().collect::<BTreeSet<_>>().len();
         assert_eq!(counted.success().unwrap().json::<Value>().unwrap()["records"], twice);
+
+        // No client has lost what only east had.
+        eventually("a replay to be refused", async || {
+            let mut said = String::new();
+            for node in d.nodes.nodes() {
+                let config = node.dir().join("node.toml").display().to_string();
+                said += &cli.run(["kafka", "export", GROUP, "-c", &config, "--replay"]).await?.stderr;
+            }
+            ensure!(said.contains("--allow-duplicates"), "{said}");
+            Ok(())
+        })
+        .await;
     })
     .unwrap();
 }

@@ -218,7 +218,7 @@ impl Pods {
         };
         format!(
             "[node]\nid = {}\nsite = {:?}\ndata_dir = \"data\"\nlisten = \"0.0.0.0:7101\"\nadvertise = \"{}:7101\"\n\
-             witness = \"0.0.0.0:7102\"\n[cluster]\nname = \"pods\"\n{}\
+             witness = \"0.0.0.0:7102\"\nopen = true\n[cluster]\nname = \"pods\"\n{}\
              [[gate]]\ngroup = {GROUP:?}\nlisten = \"0.0.0.0:6400\"\n{}",
             n + 1,
             SITES[n],

@@ -127,10 +127,7 @@ async fn journey_the_record_and_the_alerts_of_a_failover_outlast_the_loss_of_all
     // A new group has no forecast for a frozen primary before its fence is in force.
     eventually("both remedies", async || {
         let problems = json(&cli, "status").await?["groups"][0]["outlook"]["problems"].to_string();
-        ensure!(
-            problems.contains("Set may_kill = true") && problems.contains("Set durability"),
-            "{problems}"
-        );
+        ensure!(problems.contains("Set may_kill = true") && problems.contains("set entrance"), "{problems}");
         Ok(())
     })
     .await;

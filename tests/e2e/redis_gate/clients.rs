@@ -50,18 +50,14 @@ async fn an_address_of_the_server_leads_to_the_client_also_after_it_has_left() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_node_and_a_gate_that_passes_bytes_on_are_named() {
-    let d = deployment(|options| options.cluster.gate_lines = vec!["relay = 'bytes'".to_owned()]).await;
+async fn a_silent_node_is_named() {
+    let d = deployment(|_| ()).await;
     connect(gate(&d, 0)).await.ping().await.unwrap();
     assert!(refused(&d, &format!("clients {GROUP} --address shop"), 2).await.contains("IP:PORT"));
     refused(&d, "clients nothing", 2).await;
     let_lead(&d, 1).await;
     d.cluster.node(3).unwrap().freeze().unwrap();
     let table = ok(&d, &format!("clients {GROUP}")).await;
-    assert!(
-        table.contains(&format!("unknown at n1: the gate at {} passes bytes on", gate(&d, 0))),
-        "{table}"
-    );
     assert!(table.contains("unknown at n3: the node does not answer"), "{table}");
 }
 

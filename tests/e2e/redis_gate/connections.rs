@@ -85,18 +85,9 @@ async fn journey_a_failover_closes_only_connections_whose_write_has_an_unknown_o
     }
     control.rpush("jobs", &["a", "b", "c"]).await.unwrap();
     assert_eq!(BTreeSet::from_iter(blocked.join_all().await), ["a", "b", "c"].map(str::to_owned).into());
-    // A failover may lose the messages that are published before a subscriber has moved.
-    eventually("the subscribers to move", async || {
-        let numsub = redis::cmd("PUBSUB").arg("NUMSUB").arg("news").clone();
-        let (_, subscribers): (String, usize) = numsub.query_async(&mut control.clone()).await?;
-        ensure!(subscribers == GATES, "{subscribers} have moved");
-        Ok(())
-    })
-    .await;
-    control.publish("news", "after").await.unwrap();
+    // A failover may lose messages, so it closes the subscribers.
     for subscriber in &mut subscribers {
-        let message = timeout(PATIENCE, subscriber.on_message().next()).await.unwrap().unwrap();
-        assert_eq!(message.get_payload_bytes(), b"after");
+        assert!(timeout(PATIENCE, subscriber.on_message().next()).await.unwrap().is_none());
     }
     stop.set();
     readers.join_all().await;

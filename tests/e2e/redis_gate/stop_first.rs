@@ -104,18 +104,28 @@ async fn alone_each_expired_event_arrives_once_across_switchovers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn alone_on_missed_messages_closes_a_subscriber_in_a_failover_and_not_in_a_switchover() {
-    let d =
-        deployment(|options| options.cluster.gate_lines = vec!["on_missed_messages = 'close'".to_owned()])
-            .await;
+async fn alone_a_subscriber_moves_in_a_switchover_and_in_a_failover_only_if_it_may_miss_messages() {
+    let ignoring = "on_missed_messages = 'ignore'";
+    let d = deployment(|_| {}).await;
+    let file = d.cluster.node(1).unwrap().dir().join("node.toml");
+    let text = std::fs::read_to_string(&file).unwrap().replace("[[gate]]", &format!("[[gate]]\n{ignoring}"));
+    std::fs::write(&file, text).unwrap();
+    crate::harness::ok(&d, &format!("reload -c {}", file.display())).await;
     let (mut subscriber, mut client) = (subscribe(gate(&d, 2), "news").await, connect(gate(&d, 2)).await);
     switch_over(&d, 0).await;
     client.publish("news", "moved").await.unwrap();
     assert_eq!(next(&mut subscriber).await.as_deref(), Some("moved"));
+    let mut staying = subscribe(gate(&d, 0), "news").await;
     loss_is_known(&d).await;
     d.group.member("north-a").unwrap().kill().unwrap();
     assert_eq!(next(&mut subscriber).await, None);
     assert_eq!(client.get("none").await.unwrap(), None, "other clients stay connected");
+    crate::harness::eventually("the other subscriber to move", async || {
+        anyhow::ensure!(client.clone().publish("news", "after").await? == 1, "it has not");
+        Ok(())
+    })
+    .await;
+    assert_eq!(next(&mut staying).await.as_deref(), Some("after"));
 }
 
 async fn subscribe(address: &str, channel: &str) -> PubSub {

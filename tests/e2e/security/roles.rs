@@ -269,3 +269,19 @@ async fn grants_and_tokens_reach_as_far_as_they_say_and_the_trail_has_every_chan
         assert!(![&*token, "secret", "PRIVATE KEY"].iter().any(|secret| text.contains(secret)), "{text}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_admin_of_one_group_cannot_have_the_shared_login_sent_to_a_new_address() {
+    let d = closed(|_| {}).await;
+    let admin = person(&d, "carol", &format!("admin --groups {GROUP}")).await;
+    let (file, listener) = (d.groups_toml().unwrap(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let apply = format!("apply --dry-run -f {}", file.display());
+    ok(&admin, &apply).await;
+
+    let address = listener.local_addr().unwrap();
+    let member = format!("\n[[redis.member]]\nname = \"own\"\nsite = \"west\"\naddress = \"{address}\"\n");
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap() + &member).unwrap();
+    refused(&admin, &apply, "would get that login").await;
+    listener.set_nonblocking(true).unwrap();
+    assert!(listener.accept().is_err(), "a node has connected");
+}

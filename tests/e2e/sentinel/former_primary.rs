@@ -73,33 +73,28 @@ async fn no_gate_passes_on_a_redirect_of_valkey() {
     const CAPA: &str = "CLIENT CAPA redirect\r\n";
     let program = Tool::Valkey.require();
     let mut d = deployment(|options| {
-        (options.member_program, options.cluster.gates) = (Some(program), vec![GROUP.to_owned(); 2]);
-        options.cluster.gate_lines = vec![String::new(), "relay = \"bytes\"".to_owned()];
+        (options.member_program, options.cluster.gates) = (Some(program), vec![GROUP.to_owned()]);
     })
     .await;
-    let gates: Vec<String> = d.cluster.node(2).unwrap().gates().map(str::to_owned).collect();
-    let (value, mut blocked) = ("-REDIRECT 10.0.0.1:6379\r\n".repeat(20_000), Vec::new());
-    for gate in &gates {
-        wait_for("the gate", PATIENCE, async || {
-            let mut connection = RedisAddress::new(gate).connect().await?;
-            let (read,): (String,) =
-                redis::pipe().set("a", &value).ignore().get("a").query_async(&mut connection).await?;
-            assert!(read == value, "the value has changed");
-            Ok(())
-        })
-        .await
-        .unwrap();
-        let mut client = TcpStream::connect(gate).await.unwrap();
-        client.write_all(format!("{CAPA}BLPOP jobs 0\r\n").as_bytes()).await.unwrap();
-        client.read_exact(&mut [0; 5]).await.unwrap();
-        blocked.push(client);
-    }
+    let gate = &d.cluster.node(2).unwrap().gate(GROUP).unwrap().to_owned();
+    let value = "-REDIRECT 10.0.0.1:6379\r\n".repeat(20_000);
+    wait_for("the gate", PATIENCE, async || {
+        let mut connection = RedisAddress::new(gate).connect().await?;
+        let (read,): (String,) =
+            redis::pipe().set("a", &value).ignore().get("a").query_async(&mut connection).await?;
+        assert!(read == value, "the value has changed");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    let mut blocked = TcpStream::connect(gate).await.unwrap();
+    blocked.write_all(format!("{CAPA}BLPOP jobs 0\r\n").as_bytes()).await.unwrap();
+    blocked.read_exact(&mut [0; 5]).await.unwrap();
 
-    // Valkey redirects a blocked client when it becomes a replica. One gate moves that client, and the other closes it.
+    // Valkey redirects a blocked client when it becomes a replica. The gate moves that client.
     harness::ok(&d, "switchover features --to north-a").await;
-    assert_eq!(until_closed(&mut blocked[1], "").await.unwrap_or_default(), "");
-    ask::<u64>(&gates[0], "RPUSH jobs x").await.unwrap();
-    let said = until_closed(&mut blocked[0], "QUIT\r\n").await.unwrap();
+    ask::<u64>(gate, "RPUSH jobs x").await.unwrap();
+    let said = until_closed(&mut blocked, "QUIT\r\n").await.unwrap();
     assert_eq!(said, "*2\r\n$4\r\njobs\r\n$1\r\nx\r\n+OK\r\n");
 
     // A gate that needs no lease goes on leading to a primary that has restarted as a replica.
@@ -114,14 +109,12 @@ async fn no_gate_passes_on_a_redirect_of_valkey() {
     let requests = format!("{CAPA}SET a 1\r\nQUIT\r\n");
     let mut direct = TcpStream::connect(d.group.member("north-a").unwrap().address()).await.unwrap();
     assert!(until_closed(&mut direct, &requests).await.unwrap().contains("-REDIRECT"));
-    // The first gate may try again on a new connection, which it has not told about redirects.
+    // The gate may try again on a new connection, which it has not told about redirects.
     let refused = "+OK\r\n-READONLY You can't write against a read only replica.\r\n+OK\r\n";
-    for (gate, allowed) in gates.iter().zip([&["+OK\r\n", refused][..], &["+OK\r\n"]]) {
-        wait_for("the gate to lead to the replica", PATIENCE, async || ask::<()>(gate, "PING").await)
-            .await
-            .unwrap();
-        let mut through = TcpStream::connect(gate).await.unwrap();
-        let said = until_closed(&mut through, &requests).await.unwrap();
-        assert!(allowed.contains(&said.as_str()), "{said:?}");
-    }
+    wait_for("the gate to lead to the replica", PATIENCE, async || ask::<()>(gate, "PING").await)
+        .await
+        .unwrap();
+    let mut through = TcpStream::connect(gate).await.unwrap();
+    let said = until_closed(&mut through, &requests).await.unwrap();
+    assert!(["+OK\r\n", refused].contains(&said.as_str()), "{said:?}");
 }

@@ -9,8 +9,7 @@ use primacy_testbed::{Deployment, RedisApplication, Tool, programs, wait_for};
 async fn with_gates() -> Deployment {
     deployment(|options| {
         options.cluster.gates = vec![GROUP.to_owned()];
-        options.cluster.node_toml.push_str("\n[sentinel]\nprimary = \"gate\"\n");
-        options.group_settings.push("durability = \"site\"".to_owned());
+        options.cluster.node_toml.push_str("\n[sentinel]\n");
     })
     .await
 }
@@ -37,12 +36,21 @@ async fn name_the_first(d: &Deployment, nodes: &[u64]) {
 async fn all_nodes_name_one_gate_until_a_reload_or_until_its_node_is_frozen_or_stops() {
     let d = with_gates().await;
     name_the_first(&d, &[1, 2, 3]).await;
+    let gates: Vec<_> =
+        d.cluster.nodes().iter().map(|node| (node.site(), node.gate(GROUP).unwrap())).collect();
+    harness::eventually("the directory to name each gate", async || {
+        let named = harness::client(&d).primary(GROUP).await?.gates;
+        ensure!(named.iter().all(|gate| gate.admits_plain && !gate.admits_tls), "{named:?}");
+        ensure!(named.iter().map(|gate| (&*gate.site, &*gate.address)).eq(gates.clone()), "{named:?}");
+        Ok(())
+    })
+    .await;
     harness::can_go_to(&d, "west-a").await;
     harness::ok(&d, "switchover features --to west-a").await;
     name_the_first(&d, &[1, 2, 3]).await;
 
     let first = d.cluster.node(1).unwrap();
-    let (gate, server) = ("primary = \"gate\"", "primary = \"server\"");
+    let (gate, server) = ("[sentinel]\n", "[sentinel]\nprimary = \"server\"\n");
     let (plain, announced) = ("[[gate]]", "[[gate]]\nsentinel_announce = \"gates.test:7000\"");
     name_after_reload(&d, plain, announced, "gates.test:7000").await;
     name_after_reload(&d, gate, server, d.group.member("west-a").unwrap().address()).await;

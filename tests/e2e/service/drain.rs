@@ -35,20 +35,13 @@ async fn a_node_that_stops_finishes_its_requests_and_hands_over_its_witness_and_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_stops_answers_the_first_request_of_a_new_connection() {
-    let mut options = with_gates();
-    options.cluster.gates.push(GROUP.to_owned());
-    options.cluster.gate_lines = vec!["relay = \"bytes\"".to_owned()];
-    let d = start_at_rest(options).await;
+    let d = start_at_rest(with_gates()).await;
     harness::let_lead(&d, 3).await;
     let node = d.cluster.node(2).unwrap();
-    let mut connections = Vec::new();
-    for gate in node.gates() {
-        connections.push((writer(gate).await, TcpStream::connect(gate).await.unwrap()));
-    }
+    let gate = node.gate(GROUP).unwrap();
+    let (mut idle, mut new) = (writer(gate).await, TcpStream::connect(gate).await.unwrap());
     node.process().signal(Signal::SIGTERM).unwrap();
-    for (mut idle, mut new) in connections {
-        assert_eq!(idle.read(&mut [0; 8]).await.unwrap(), 0);
-        assert_eq!(ask(&mut new, "SET k v").await.unwrap(), "+OK\r\n");
-    }
+    assert_eq!(idle.read(&mut [0; 8]).await.unwrap(), 0);
+    assert_eq!(ask(&mut new, "SET k v").await.unwrap(), "+OK\r\n");
     assert!(node.process().wait_exit(PATIENCE).await.unwrap().success());
 }

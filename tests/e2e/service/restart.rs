@@ -26,7 +26,7 @@ async fn the_first_client_of_a_starting_node_is_served_unless_its_gate_has_no_gr
     let mut served = first_connection(node.gate(GROUP).unwrap()).await;
     let mut refused = first_connection(node.gate("mistyped").unwrap()).await;
     assert_eq!(ask(&mut served, "SET k v").await.unwrap(), "+OK\r\n");
-    assert_eq!(tokio::time::timeout(PATIENCE, refused.read(&mut [0; 8])).await.unwrap().unwrap(), 0);
+    assert_eq!(tokio::time::timeout(PATIENCE, refused.read(&mut [0; 8])).await.unwrap().unwrap_or(0), 0);
 
     let warning = format!("n2: the gate at {} is closed, because its group", node.gate("mistyped").unwrap());
     status_says(&d, &warning, true).await;
@@ -35,10 +35,8 @@ async fn the_first_client_of_a_starting_node_is_served_unless_its_gate_has_no_gr
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_client_of_a_relay_of_bytes_waits_for_a_primary_but_not_for_ever() {
-    let mut options = with_gates();
-    options.cluster.gate_lines = vec!["relay = \"bytes\"".to_owned()];
-    let mut d = start_at_rest(options).await;
+async fn the_first_client_of_a_gate_waits_for_a_primary_but_not_for_ever() {
+    let mut d = start_at_rest(with_gates()).await;
     let node = d.cluster.node_mut(2).unwrap();
     let gate = node.gate(GROUP).unwrap().to_owned();
     node.process().terminate(PATIENCE).await.unwrap();
@@ -49,7 +47,8 @@ async fn the_first_client_of_a_relay_of_bytes_waits_for_a_primary_but_not_for_ev
     d.group.servers().try_for_each(RedisServer::kill).unwrap();
     d.cluster.node_mut(2).unwrap().respawn().unwrap();
     let mut refused = first_connection(&gate).await;
-    assert_eq!(tokio::time::timeout(PATIENCE, refused.read(&mut [0; 8])).await.unwrap().unwrap(), 0);
+    tokio::io::AsyncWriteExt::write_all(&mut refused, b"SET k v\r\n").await.unwrap();
+    assert_eq!(tokio::time::timeout(PATIENCE, refused.read(&mut [0; 8])).await.unwrap().unwrap_or(0), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -43,7 +43,7 @@ fn a_cloned_host_stays_inert_and_one_that_is_set_back_or_moved_joins_again() {
         hosts.says("east", "primacy status", "primacy site replace north=ADDRESS").await;
         hosts.ok(OPERATOR, "echo 'user leaver on >left' >>north/redis.conf").await;
         set_up(&hosts, "primacy site replace north=$south", "south").await;
-        hosts.says("south", "redis-cli auth leaver left", "WRONGPASS").await;
+        hosts.says("south", "primacy redis-cli auth leaver left", "WRONGPASS").await;
         hosts.ok(OPERATOR, "primacy site replace north=$south").await;
         hosts.whole("east", 3).await;
         writer.has_lost_nothing("south").await;
@@ -69,7 +69,7 @@ fn a_cloned_host_stays_inert_and_one_that_is_set_back_or_moved_joins_again() {
 fn changes_of_users_are_named_until_they_are_saved_and_then_outlast_a_power_cut() {
     const SITES: [&str; 3] = ["east", "north", "west"];
     Hosts::run("", async |mut hosts| {
-        let admin = "redis-cli -e --user admin --pass admin";
+        let admin = "-e --user admin --pass admin";
         for host in SITES {
             let users = "user admin on >admin ~* &* +@all\\nuser leaver on >left\\n";
             hosts.ok(host, &format!("printf '{users}' >>/etc/redis/redis.conf")).await;
@@ -80,7 +80,7 @@ fn changes_of_users_are_named_until_they_are_saved_and_then_outlast_a_power_cut(
         }
         hosts.whole("east", 3).await;
         let primary =
-            format!("{admin} -h $(primacy primary features | grep -o '[0-9.]*:6379' | cut -d: -f1)");
+            format!("primacy redis-cli --member $(primacy primary features | grep -o '[a-z]*-a') {admin}");
         hosts
             .ok("east", &format!("{primary} acl deluser leaver; {primary} acl setuser new on '>secret'"))
             .await;
@@ -103,8 +103,8 @@ fn changes_of_users_are_named_until_they_are_saved_and_then_outlast_a_power_cut(
         }
         for host in SITES {
             hosts.boot(host).await;
-            hosts.says(host, "redis-cli auth new secret", "OK").await;
-            hosts.says(host, "redis-cli auth leaver left", "WRONGPASS").await;
+            hosts.says(host, "primacy redis-cli auth new secret", "OK").await;
+            hosts.says(host, "primacy redis-cli auth leaver left", "WRONGPASS").await;
         }
     });
 }

@@ -90,6 +90,10 @@ impl Hosts {
         self.ok(host, &format!("{directory}/setup")).await;
     }
 
+    pub fn cut_line(&self, one: &str, other: &str) {
+        self.wan.cut(one, other).unwrap();
+    }
+
     pub fn power_off(&mut self, host: &str) {
         self.wan.isolate(host).unwrap();
         self.running.remove(host);

@@ -3,6 +3,7 @@
 mod copies;
 mod hosts;
 mod manual;
+mod tls;
 mod two_data_centres;
 mod writer;
 

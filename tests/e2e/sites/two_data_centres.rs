@@ -102,3 +102,24 @@ fn with_two_servers_in_each_only_a_lost_data_centre_changes_the_site() {
         writer.has_lost_nothing("east").await;
     });
 }
+
+#[test]
+fn a_primary_that_was_alone_resumes_after_its_restart_and_is_not_replaced_unasked() {
+    Hosts::after_init("--sites east=$east,west=$west --arbiter north=$north", async |mut hosts| {
+        for site in ["east", "west", "north"] {
+            hosts.set_up(site, site).await;
+        }
+        hosts.says("north", &format!("{WHOLE} && echo no risk"), "no risk").await;
+        hosts.cut_line("east", "west");
+        hosts.says("north", "primacy status", "without a second copy").await;
+        let app = "REDISCLI_AUTH=$(cat app.password) redis-cli -e -p 6400";
+        hosts.says("east", &format!("{app} SET alone yes"), "OK").await;
+        hosts.says("west", "primacy redis-cli INFO replication", "master_link_status:down").await;
+
+        hosts.ok("east", "kill -9 $(cat /run/redis-server.pid)").await;
+        hosts.says("north", "primacy status", "east-a has served without a second copy since").await;
+        hosts.ok("east", "systemctl start redis-server").await;
+        hosts.says("east", &format!("{app} GET alone"), "yes").await;
+        primary_is_on(&hosts, "east").await;
+    });
+}

@@ -1,6 +1,6 @@
 //! Passwords that change in the files of the nodes.
 
-use super::{ALL, accepting, ask, copying, send, start, user, wait_accepting, wait_user};
+use super::{ALL, accepting, ask, send, start, user, wait_accepting, wait_user};
 use crate::harness::{GROUP, PATIENCE, at_rest, can_go_to, eventually, ok, options, run, wait_other};
 use anyhow::ensure;
 use primacy_testbed::{Deployment, DeploymentOptions};
@@ -69,7 +69,7 @@ async fn wait_logins(d: &Deployment, valid: &[&str], refused: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn old_passwords_are_valid_until_their_files_are_removed() {
-    let mut d = following(copying()).await;
+    let mut d = following(options()).await;
     let old = ["default first", "orders first", "primacy secret"];
     let new = ["default se\"cond", "orders se\"cond", "primacy new"];
     write(&d, &NODES, &[("app.password.old", "first"), ("redis.password.old", "secret")]);

@@ -499,7 +499,9 @@ impl World {
         if self.is_kafka() {
             self.delete_unaligned();
         }
-        if self.calm && self.setup.incident.is_none() {
+        // A staged incident must end by itself, unless the primary has served without a second copy.
+        let was_alone = self.truth.group().is_some_and(primacy_core::Group::needs_proof_of_no_loss);
+        if self.calm && (self.setup.incident.is_none() || was_alone) {
             crate::invariant::converge::wait_for_pause(self);
             crate::invariant::converge::help(self);
         }

@@ -321,6 +321,8 @@ fn spec(dice: &mut Dice, members: &[usize], endpoint: bool) -> GroupSpec {
         fence,
         may_kill: !endpoint && dice.chance(20),
         durability,
+        rewinds: false,
+        users: primacy_core::UserPolicy::Compare,
         on_no_site: if dice.chance(50) { OnNoSite::Refuse } else { OnNoSite::Degrade },
         ..RedisSpec::default()
     };

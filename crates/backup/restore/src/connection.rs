@@ -7,15 +7,16 @@ use bytes::{Buf, BytesMut};
 use primacy_base::Address;
 use primacy_resp::{Decoder, Limits, Value, info};
 use primacy_runtime::{Stream, Unsent, open_socket, timeout};
-use primacy_tls::{Pems, Unusable, pem};
+use primacy_tls::{Certificate, Pems, Unusable, pem};
 use rustls::pki_types::ServerName;
+use rustls::sign::SingleCertAndKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio_rustls::TlsConnector;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 /// The digest of a large data set takes minutes.
@@ -63,6 +64,8 @@ pub(crate) struct Connection {
     pub(crate) local: IpAddr,
     /// Only the writer of a restore in place reads this from its server.
     pub(crate) keyspace: Keyspace,
+    /// Set if the server must get a feed over TLS.
+    pub(crate) feed_tls: Option<TlsAcceptor>,
     stream: Box<dyn Stream>,
     decoder: Decoder,
     input: BytesMut,
@@ -129,7 +132,24 @@ impl Endpoint {
         let config = self.tls.clone().ok_or_else(|| io::Error::other("no certificate authority is named"))?;
         let host = ServerName::try_from(self.address.host.clone()).map_err(io::Error::other)?;
         let secure = primacy_tls::explained(TlsConnector::from(config).connect(host, plain)).await?;
-        Ok(Connection::over(Box::new(secure), name, local))
+        Ok(Connection { feed_tls: self.feed_tls(), ..Connection::over(Box::new(secure), name, local) })
+    }
+
+    /// A server with TLS replicates only from a source whose certificate is one for servers.
+    pub(crate) fn can_be_fed(&self) -> bool {
+        !self.address.tls || self.feed_tls().is_some()
+    }
+
+    fn feed_tls(&self) -> Option<TlsAcceptor> {
+        let provider = primacy_tls::provider();
+        let schemes = provider.signature_verification_algorithms.supported_schemes();
+        let own = self.tls.as_ref()?.client_auth_cert_resolver.resolve(&[], &schemes)?;
+        Certificate::read(own.cert.first()?).filter(|certificate| certificate.may_be_server)?;
+        let builder = rustls::ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .ok()?;
+        let config = builder.with_no_client_auth().with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
+        Some(Arc::new(config).into())
     }
 
     async fn log_in(&self, connection: &mut Connection) -> Result<()> {
@@ -156,6 +176,7 @@ impl Connection {
             name,
             local,
             keyspace: Keyspace::Whole,
+            feed_tls: None,
             stream,
             decoder: Decoder::new(&Limits::REPLIES),
             input: BytesMut::new(),

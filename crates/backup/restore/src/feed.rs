@@ -9,21 +9,23 @@ use crate::{NAME, Phase, Progress, Recipe, copy, fit, random_id};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
 use primacy_resp::{Decoder, Limits};
-use primacy_runtime::{Listener, Socket, listen, now, sleep, timeout};
+use primacy_runtime::{Listener, Socket, Stream, listen, now, sleep, timeout};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio_rustls::TlsAcceptor;
 
 const ATTACH_WITHIN: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 const HANDSHAKES_MAX: usize = 16;
 const HANDSHAKE: Limits = Limits { frame_bytes_max: 4 << 10, ..Limits::REPLIES };
 /// A slow store does not end the feed, the base does not become the server's dump.rdb, and the data of a feed that was
-/// interrupted is not served.
-const SETTINGS: [(&str, &str); 4] = [
+/// interrupted is not served. The last setting is only for a feed over TLS, because not every server has it.
+const SETTINGS: [(&str, &str); 5] = [
     ("repl-timeout", "604800"),
     ("timeout", "0"),
     ("repl-diskless-load", "on-empty-db"),
     ("replica-serve-stale-data", "no"),
+    ("tls-replication", "yes"),
 ];
 
 /// While it lives, the server is a replica with the restored data, and deletes no key that has expired.
@@ -120,28 +122,31 @@ async fn attach(server: &mut Connection) -> Result<(Listener, Connection)> {
     let no_port = |error| Error::Failed(format!("cannot listen at {ip}: {error}"));
     let listener = listen((ip, 0).into()).await.map_err(no_port)?;
     let (address, password) = (listener.local_addr().map_err(no_port)?, random_id());
+    let tls = server.feed_tls.clone();
+    let settings = &SETTINGS[..SETTINGS.len() - usize::from(tls.is_none())];
     // The name of the user keeps the former settings, so that they outlive an interruption.
     let mut user = server.setting("masteruser").await?.unwrap_or_default();
     if !user.starts_with(NAME) {
         NAME.clone_into(&mut user);
-        for (name, _) in SETTINGS {
+        for (name, _) in settings {
             user = format!("{user}:{}", server.setting(name).await?.unwrap_or_default());
         }
     }
     let mut words = vec!["CONFIG", "SET", "masteruser", &user, "masterauth", &password];
-    words.extend(SETTINGS.into_iter().flat_map(<[&str; 2]>::from));
+    words.extend(settings.iter().copied().flat_map(<[&str; 2]>::from));
     server.call(primacy_resp::command(&words)).await?;
     server.call(cmd!["REPLICAOF", ip.to_string(), address.port().to_string()]).await?;
-    let Ok(socket) = timeout(ATTACH_WITHIN, accept(&listener, &password)).await else {
+    let Ok(socket) = timeout(ATTACH_WITHIN, accept(&listener, tls.as_ref(), &password)).await else {
         let name = &server.name;
         return Err(Error::Failed(format!(
-            "{name} has not connected to {address} as a replica; let it reach this host"
+            "{name} has not connected to {address} as a replica; let it reach this host{}",
+            if tls.is_some() { ", and trust the authority of its certificate" } else { "" }
         )));
     };
-    Ok((listener, Connection::over(Box::new(socket), server.name.clone(), ip)))
+    Ok((listener, Connection::over(socket, server.name.clone(), ip)))
 }
 
-async fn accept(listener: &Listener, password: &str) -> Socket {
+async fn accept(listener: &Listener, tls: Option<&TlsAcceptor>, password: &str) -> Box<dyn Stream> {
     let mut handshakes = FuturesUnordered::new();
     loop {
         tokio::select! {
@@ -150,15 +155,19 @@ async fn accept(listener: &Listener, password: &str) -> Socket {
                 return socket;
             },
             accepted = listener.accept(), if handshakes.len() < HANDSHAKES_MAX => match accepted {
-                Ok((socket, _)) => handshakes.push(handshake(socket, password)),
+                Ok((socket, _)) => handshakes.push(handshake(socket, tls, password)),
                 Err(_) => sleep(LOOK_EVERY).await,
             },
         }
     }
 }
 
-async fn handshake(mut socket: Socket, password: &str) -> Option<Socket> {
+async fn handshake(socket: Socket, tls: Option<&TlsAcceptor>, password: &str) -> Option<Box<dyn Stream>> {
     socket.keep_alive().ok()?;
+    let mut socket: Box<dyn Stream> = match tls {
+        Some(tls) => Box::new(tls.accept(socket).await.ok()?),
+        None => Box::new(socket),
+    };
     let (mut decoder, mut buffer, mut is_known) = (Decoder::new(&HANDSHAKE), [0; 512], false);
     loop {
         let length = socket.read(&mut buffer).await.ok().filter(|length| *length > 0)?;
@@ -171,6 +180,7 @@ async fn handshake(mut socket: Socket, password: &str) -> Option<Socket> {
                 _ => return None,
             }
             socket.write_all(b"+OK\r\n").await.ok()?;
+            socket.flush().await.ok()?;
         }
     }
 }

@@ -67,9 +67,8 @@ pub fn rehearse_into<'a>(
 }
 
 impl IntoOptions {
-    /// A feed is not encrypted.
     fn copies(&self, endpoint: &Endpoint) -> bool {
-        self.always_copies || self.selection != Selection::ALL || endpoint.address.tls
+        self.always_copies || self.selection != Selection::ALL || !endpoint.can_be_fed()
     }
 
     async fn open(&self, recipe: &Recipe, endpoint: &Endpoint) -> Result<Connection> {

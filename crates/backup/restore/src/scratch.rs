@@ -190,9 +190,10 @@ impl Drop for ScratchServer {
 /// The connection keeps other restores away.
 async fn claim(endpoint: &Endpoint) -> Result<Connection> {
     let address = &endpoint.address;
-    if address.tls {
+    if !endpoint.can_be_fed() {
         let message = format!(
-            "the feed of {address} would not be encrypted; name a scratch server on this host, without TLS"
+            "{address} gets its data over TLS, and this node has no certificate for that; under [backup.scratch], set \
+             cert_file and key_file to one that is valid for servers, such as that of the node"
         );
         return Err(Check::Scratch.refusal(message));
     }

@@ -1,8 +1,9 @@
+mod degrade;
 mod from;
 
-use super::Ask;
 use super::adoption::{self, GroupArgs, Journal, Part};
 use super::import_sentinel::HostSite;
+use super::{Ask, stored_keys};
 use crate::command::apply::ApplyOptions;
 use crate::exit::{Exit, Failure};
 use crate::show::adoption::{AdoptionOutcome, AdoptionReport, in_group};
@@ -44,7 +45,7 @@ pub(crate) struct AdoptArgs {
     #[command(flatten)]
     of: GroupArgs,
 
-    /// Create a user `admin` with all rights, and with the password in this file
+    /// Create a user `admin` with all rights but CONFIG REWRITE, and with the password in this file
     #[arg(long, value_name = "FILE")]
     admin_password_file: Option<PathBuf>,
 
@@ -63,10 +64,15 @@ pub(crate) async fn run(mut args: AdoptArgs, ask: &Ask) -> Result<(), Failure> {
     }
     let of = &args.of;
     let mut report = AdoptionReport::new(of.group.as_str(), of.dry_run);
-    let specs = match &args.from {
+    let mut specs = match &args.from {
         Some(address) => from::write_shards(of, address, &args.site, &mut report, ask).await?,
         None => of.specs_in_file()?,
     };
+    let stored = stored_keys::stored(&ask.client).await?;
+    stored_keys::without_new_defaults(&of.groups_path(), &mut specs, &stored);
+    let is_new = specs.iter().all(|spec| !stored.contains_key(&spec.name));
+    let why_degrade = is_new.then(|| degrade::choose(of, &mut specs)).flatten();
+    report.notes.extend(why_degrade.clone());
     let file = of.record_file(&specs[0]);
     let before = file.read()?;
     let mut record = before.clone();
@@ -79,6 +85,9 @@ pub(crate) async fn run(mut args: AdoptArgs, ask: &Ask) -> Result<(), Failure> {
             if args.from.is_some() { "no server" } else { "nothing" },
         ));
     } else if !of.dry_run {
+        if why_degrade.is_some() {
+            degrade::write(of, &specs[0])?;
+        }
         let mut journal = Journal::start()?;
         if record != before
             && let Err(error) = file.write(&record)

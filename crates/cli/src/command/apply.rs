@@ -95,7 +95,8 @@ pub(super) async fn apply(
     client: &Client,
 ) -> Result<(v1::ApplyGroupsResponse, Vec<String>), Failure> {
     let (groups, settings) = GroupsFile::load_all(file).map_err(|problems| invalid_file(file, &problems))?;
-    let groups = super::serve::groups_file::as_on_its_host(file, groups, client).await?;
+    let mut groups = super::serve::groups_file::as_on_its_host(file, groups, client).await?;
+    super::stored_keys::until_upgraded(file, &mut groups, client).await?;
     apply_loaded(&groups, &settings, options, client).await
 }
 

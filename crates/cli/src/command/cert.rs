@@ -3,6 +3,7 @@ mod files;
 pub(super) use files::{create, foresee_write, keep_copy, unwritten, write};
 
 use super::dry_run::{self, DryRun};
+use super::init::hosts::SERVER_TLS_DIRECTORY;
 use super::{invalid_file, now_us};
 use crate::args::duration;
 use crate::exit::Failure;
@@ -15,12 +16,13 @@ use primacy_config::NodeConfig;
 use primacy_core::{Address, Identity, WallTime};
 use primacy_tls::issue::{Authority, IssueError, IssuedCertificate};
 use primacy_tls::{Certificate, Revocations, Unusable, pem};
+use std::collections::BTreeSet;
 use std::fs::{DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Creates and revokes the certificates of nodes and clients
+/// Creates and revokes the certificates of nodes, Redis servers and clients
 ///
 /// These commands work on files alone. Keep ca.key away from the nodes: it can create any identity. To renew a
 /// certificate, create it again. A node takes up its new files within a second.
@@ -28,11 +30,13 @@ use std::time::Duration;
 #[command(after_long_help = "Examples:
   primacy cert create-ca
   primacy cert create-node -c east/node.toml
+  primacy cert create-server 10.0.0.1
   primacy cert create-client alice
   primacy cert revoke certs/client-alice.crt")]
 pub(crate) enum CertCommand {
     CreateCa(CreateCaArgs),
     CreateNode(CreateNodeArgs),
+    CreateServer(CreateServerArgs),
     CreateClient(CreateClientArgs),
     Revoke(RevokeArgs),
 }
@@ -77,6 +81,21 @@ pub(crate) struct CreateNodeArgs {
     valid: Duration,
 }
 
+/// Creates server-HOST.crt and server-HOST.key for the Redis servers of a host
+#[derive(Debug, Args)]
+pub(crate) struct CreateServerArgs {
+    /// The host, as the addresses in groups.toml have it
+    #[arg(value_name = "HOST", value_parser = super::init::host)]
+    host: Address,
+
+    #[command(flatten)]
+    place: Place,
+
+    /// How long it is valid
+    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "10y")]
+    valid: Duration,
+}
+
 /// Creates client-NAME.crt and client-NAME.key for a person or a program
 #[derive(Debug, Args)]
 pub(crate) struct CreateClientArgs {
@@ -108,6 +127,7 @@ pub(crate) fn run(command: CertCommand, screen: Screen) -> Result<(), Failure> {
     let (dry_run, (report, next)) = match command {
         CertCommand::CreateCa(args) => (args.place.dry_run, create_ca(&args, now)?),
         CertCommand::CreateNode(args) => (args.place.dry_run, create_node(args, now)?),
+        CertCommand::CreateServer(args) => (args.place.dry_run, create_server(&args, now)?),
         CertCommand::CreateClient(args) => (args.place.dry_run, create_client(&args, now)?),
         CertCommand::Revoke(args) => (args.place.dry_run, revoke(&args, now)?),
     };
@@ -171,6 +191,23 @@ fn create_node(args: CreateNodeArgs, now: WallTime) -> CertResult {
          In a cluster that runs without TLS, begin with mode = \"allow\"."
     );
     Ok((args.place.save(&stem, &issued, hosts, now)?, next))
+}
+
+fn create_server(args: &CreateServerArgs, now: WallTime) -> CertResult {
+    let (stem, hosts) = (format!("server-{}", args.host.host), with_loopback(&[&args.host.host]));
+    let issued = args.place.authority()?.issue(&stem, &hosts, now, args.valid)?;
+    let _lock = args.place.lock()?;
+    let next = format!(
+        "Copy {stem}.crt, {stem}.key and ca.crt to that host, as server.crt, server.key and ca.crt in {SERVER_TLS_DIRECTORY}.\n\
+         The server reads them when it starts; deploy/manual/tls.md has the steps."
+    );
+    Ok((args.place.save(&stem, &issued, hosts, now)?, next))
+}
+
+/// These hosts and the names of loopback, each once.
+pub(super) fn with_loopback(hosts: &[&str]) -> Vec<String> {
+    let all: BTreeSet<&str> = hosts.iter().copied().chain(["localhost", "127.0.0.1", "::1"]).collect();
+    all.into_iter().map(str::to_owned).collect()
 }
 
 fn create_client(args: &CreateClientArgs, now: WallTime) -> CertResult {

@@ -1,3 +1,5 @@
+use super::{Ask, stored_keys};
+use crate::args::Global;
 use crate::exit::{Exit, Failure};
 use crate::screen::Screen;
 use crate::show::apply::{FileReport, problem_reports, problems_text};
@@ -11,8 +13,8 @@ use std::path::{Path, PathBuf};
 
 /// Validates configuration files, and lists every problem with its key, reason and remedy
 ///
-/// Reads only the files, and connects to no node or server. So it can run before anything else, and in a
-/// pipeline.
+/// Without --stored it reads only the files, and connects to no node or server. So it can run before anything else,
+/// and in a pipeline.
 #[derive(Debug, Args)]
 #[command(arg_required_else_help = true)]
 #[command(group = clap::ArgGroup::new("files").args(["config", "file"]).required(true).multiple(true))]
@@ -30,14 +32,23 @@ pub(crate) struct CheckArgs {
     /// The groups file
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
+
+    /// Also ask the node of --config for the cluster's groups, and check that its gates can serve them
+    #[arg(long, requires = "config")]
+    stored: bool,
 }
 
-pub(crate) fn run(args: &CheckArgs, screen: Screen) -> Result<(), Failure> {
+pub(crate) async fn run(args: &CheckArgs, global: &Global, screen: Screen) -> Result<(), Failure> {
     let mut node = args.config.as_ref().map(|path| (path, NodeConfig::load(path)));
     let groups = args.file.as_ref().map(|path| (path, GroupsFile::load(path)));
     // Some problems show only when both files are compared.
-    if let (Some((_, loaded)), Some((_, Ok(groups)))) = (&mut node, &groups) {
-        let unusable = loaded.as_ref().map_or_default(|node| node.unusable_gates(groups));
+    if let Some((path, loaded)) = &mut node {
+        let mut served = groups.iter().flat_map(|(_, groups)| groups).flatten().cloned().collect::<Vec<_>>();
+        if args.stored && loaded.is_ok() {
+            let ask = Ask::new(&Global { as_node: Some(path.to_path_buf()), ..global.clone() }, screen)?;
+            served.extend(stored_keys::stored(&ask.client).await?.into_values());
+        }
+        let unusable = loaded.as_ref().map_or_default(|node| node.unusable_gates(&served));
         if !unusable.is_empty() {
             *loaded = Err(Problems(unusable));
         }

@@ -20,7 +20,7 @@ Act     switchover, failover, failback     change the primary of a group
 Set up  check, apply, serve, reload        check files, and put them in force
         site, cluster, reshard             change hosts, nodes and shards
         adopt, release, import-sentinel    take over running Redis, give it back
-        redis-conf, redis-set              configure Redis servers
+        redis-conf, redis-set, redis-cli   configure Redis servers, look inside
         redis-prepare, redis-try           prepare and try the start of a server
         completions, man, help             for your shell
 Prove   drill, report                      practise recovery, show the record

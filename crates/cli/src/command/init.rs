@@ -64,7 +64,11 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
 
-    /// Create no certificates; every program that reaches a node can then do everything
+    /// Let the Redis servers speak no TLS; their data and passwords then cross the network in the clear
+    #[arg(long)]
+    plain_servers: bool,
+
+    /// Create no certificates at all; every program that reaches a node can then do everything
     #[arg(long)]
     no_tls: bool,
 
@@ -101,13 +105,18 @@ pub(super) const DEGRADE_LINE: &str = "on_no_site = \"degrade\"  # one site that
 
 pub(super) fn site(text: &str) -> Result<(SiteName, Address), String> {
     let (site, host) = text.split_once('=').ok_or("write SITE=HOST, such as east=10.0.0.1")?;
-    let host = host.trim_matches(['[', ']']);
+    Ok((site.parse::<SiteName>().map_err(|e| e.to_string())?, self::host(host)?))
+}
+
+/// The address of the node on a host.
+pub(super) fn host(text: &str) -> Result<Address, String> {
+    let host = text.trim_matches(['[', ']']);
     let without_zone = host.split_once('%').map_or(host, |(address, _)| address);
     if host.contains([':', '[', ']']) && without_zone.parse::<std::net::Ipv6Addr>().is_err() {
-        return Err("write the host alone, without a port, such as east=10.0.0.1 or east=fd00::1".to_owned());
+        return Err("write the host alone, without a port, such as 10.0.0.1 or fd00::1".to_owned());
     }
     let address = Address { host: host.to_owned(), port: 7101, tls: false }.authority().parse::<Address>();
-    Ok((site.parse::<SiteName>().map_err(|e| e.to_string())?, address.map_err(|e| e.to_string())?))
+    address.map_err(|e| e.to_string())
 }
 
 pub(super) fn site_or_host(text: &str) -> Result<(SiteName, Option<Address>), String> {
@@ -144,9 +153,13 @@ pub(crate) fn run(args: InitArgs, screen: Screen) -> Result<(), Failure> {
     let files = hosts::files(args, &groups, word)?;
     let existing: Vec<_> =
         files.iter().map(|file| args.dir.join(&file.path)).filter(|path| path.exists()).collect();
-    // Version 0.4.0 gave the hosts no app.password.
-    let is_complete =
-        files.iter().all(|file| file.path.ends_with("/app.password") || args.dir.join(&file.path).exists());
+    // Earlier releases wrote fewer files.
+    let is_complete = files.iter().all(|file| {
+        ["/app.password", "/server/server.", "/client-exporter."]
+            .iter()
+            .any(|later| file.path.contains(later))
+            || args.dir.join(&file.path).exists()
+    });
     match existing.first() {
         None if args.dry_run.is_set => {
             for path in files.iter().map(|file| args.dir.join(&file.path)) {
@@ -158,6 +171,7 @@ pub(crate) fn run(args: InitArgs, screen: Screen) -> Result<(), Failure> {
         }
         None => {
             lines.extend(hosts::write(&args.dir, &files)?);
+            lines.extend(args.client_urls());
             lines.push(args.backup.advice(&args.dir));
         }
         Some(_) if args.keep && is_complete => {
@@ -176,14 +190,33 @@ pub(crate) fn run(args: InitArgs, screen: Screen) -> Result<(), Failure> {
     ChangedReport { changes: lines, token: None }.show(screen)
 }
 
-/// A primary that is cut off acknowledges writes until its leases are over, and it has noticed that its replicas are gone.
-/// No size bounds those writes.
-fn local_durability_keeps(rpo: Rpo, timings: &Timings) -> bool {
-    let times = SafetyTimes::of(timings.lease_ttl);
-    matches!(rpo, Rpo::Ms(ms) if Duration::from_millis(ms) >= times.lease_ttl + times.lease_margin + times.passive_bound)
-}
-
 impl InitArgs {
+    fn has_tls_servers(&self) -> bool {
+        !(self.no_tls || self.plain_servers)
+    }
+
+    /// A line for each Redis group.
+    fn client_urls(&self) -> Vec<String> {
+        let (password, authority) = (self.dir.join("app.password"), self.dir.join("admin/ca.crt"));
+        let line = |(port, group): (u16, String)| {
+            let gate = self
+                .layout
+                .with_data()
+                .next()
+                .map_or_default(|host| Address { port, ..host.at.clone() }.authority());
+            let with_tls = format!(
+                ", or from another site to rediss://{gate} with the authority {}",
+                authority.display()
+            );
+            format!(
+                "{group}: applications connect to the gate of their site, such as redis://{gate}{}; their password is in {}",
+                if self.no_tls { "" } else { &with_tls },
+                password.display()
+            )
+        };
+        (GATE_PORT..).zip(self.redis_groups()).map(line).collect()
+    }
+
     /// The names of the Redis groups. The n-th is at home at the n-th site.
     fn redis_groups(&self) -> Vec<String> {
         let name = match self.scenario {
@@ -209,12 +242,14 @@ impl InitArgs {
             humantime::format_duration(self.rto.unwrap_or(Duration::from_secs(seconds))),
             self.rpo.unwrap_or(rpo),
         );
-        let is_held = !self.rpo.is_some_and(|rpo| local_durability_keeps(rpo, timings));
-        let alone = if is_held && self.layout.data_sites().count() < 3 { DEGRADE_LINE } else { "" };
-        let durability = if is_held {
-            "\"site\"   # a gate holds each reply until another site has the write: one round trip more"
+        let is_held =
+            !self.rpo.is_some_and(|rpo| SafetyTimes::of(timings.lease_ttl).keeps_without_second_site(rpo));
+        let durability = if !is_held {
+            "durability = \"local\"  # replies wait for no other site; a site that is cut off loses the writes of some seconds\n"
+        } else if self.layout.data_sites().count() < 3 {
+            DEGRADE_LINE
         } else {
-            "\"local\"  # replies wait for no other site; a site that is cut off loses the writes of some seconds"
+            ""
         };
         let own = match self.scenario {
             Some(Scenario::Trading) => {
@@ -227,14 +262,13 @@ impl InitArgs {
         };
         format!(
             "# Clients write through the gate at their site, port {}. A member at each site keeps a standby when one is lost.\n\
-             [[redis]]\nname       = \"{name}\"\nrto        = \"{rto}\"\nrpo        = \"{rpo}\"\ndurability = {durability}\n{alone}\
-             entrance   = \"gate\"   # no client connects to a server itself; with durability \"site\" a lost site is replaced sooner\n\
-             users      = \"copy\"   # standbys get the users and passwords of the primary\n\
-             rewind     = true     # a former primary is repaired, and needs no full copy\n{own}{}{}",
+             [[redis]]\nname       = \"{name}\"\nrto        = \"{rto}\"\nrpo        = \"{rpo}\"\n\
+             entrance   = \"gate\"   # no client connects to a server itself, so a lost site is replaced sooner\n{durability}{own}{}{}",
             GATE_PORT + n,
             self.backup.group_line(),
             self.members("redis", self.layout.with_data(), n, |at| format!(
-                "address  = \"{}\"",
+                "address  = \"{}{}\"",
+                if self.has_tls_servers() { "rediss://" } else { "" },
                 at(SERVER_PORT + n)
             ))
         )
@@ -363,10 +397,20 @@ impl InitArgs {
             )
             | None => "",
         };
-        let missed =
-            "on_missed_messages = \"close\"  # a failover closes subscribers, so that they notice the gap\n";
+        let own = format!("cert_file = \"certs/node-{id}.crt\"\nkey_file  = \"certs/node-{id}.key\"\n");
+        let (of_login, of_members) = if self.has_tls_servers() {
+            let for_members = own.lines().map(|line| format!("member_{line}\n")).collect::<Vec<_>>().concat();
+            (format!("ca_file   = \"certs/ca.crt\"\n{own}"), for_members)
+        } else {
+            Default::default()
+        };
+        let of_gate = if self.no_tls {
+            String::new()
+        } else {
+            format!("{own}{of_members}plain_clients = true  # without this line, clients must speak TLS\n")
+        };
         let redis =
-            (GATE_PORT..).zip(self.redis_groups()).map(|(port, group)| gate(&group, port) + reads + missed);
+            (GATE_PORT..).zip(self.redis_groups()).map(|(port, group)| gate(&group, port) + reads + &of_gate);
         let more = match self.scenario {
             Some(Scenario::SmartCity) => {
                 format!("{}ports  = \"9200-9215\"\nannounce = \"{}\"\n", gate("events", 9100), at.host)
@@ -386,21 +430,20 @@ impl InitArgs {
             format!("\n[[passwords.{group}.user]]\nname          = \"default\"\npassword_file = \"app.password\"\n")
         });
         let passwords = passwords.collect::<Vec<_>>().concat();
-        let tls = if self.no_tls {
-            String::new()
-        } else {
-            format!(
-                "\n[tls]\nca_file   = \"certs/ca.crt\"\ncrl_file  = \"certs/ca.crl\"\ncert_file = \"certs/node-{id}.crt\"\n\
-                 key_file  = \"certs/node-{id}.key\"\n"
+        let (open, tls) = if self.no_tls {
+            (
+                "open      = true  # every program that reaches this node can command the cluster\n",
+                String::new(),
             )
+        } else {
+            ("", format!("\n[tls]\nca_file   = \"certs/ca.crt\"\ncrl_file  = \"certs/ca.crl\"\n{own}"))
         };
         format!(
-            "[node]\nid        = {id}\nsite      = \"{site}\"\n{role}data_dir  = \"/var/lib/primacy\"\nlisten    = \"{any}:7101\"\nadvertise = \"{at}\"\n\
+            "[node]\nid        = {id}\nsite      = \"{site}\"\n{role}{open}data_dir  = \"/var/lib/primacy\"\nlisten    = \"{any}:7101\"\nadvertise = \"{at}\"\n\
              witness   = \"{any}:7102\"\nhttp      = \"{any}:7103\"\ngroups_file = \"groups.toml\"  # applied when it changes\n\
              # sentinel = \"{any}:26379\"  # for clients of Redis Sentinel\n\n\
-             [sentinel]\nprimary = \"gate\"  # these clients write through a gate too\n\n\
              [cluster]\nname    = \"prod\"\nprofile = \"{profile}\"  # for round trips of {} ms\n{}\n\
-             [redis.default]\nusername      = \"primacy\"\npassword_file = \"redis.password\"\n{passwords}{tls}{backup}{gates}",
+             [redis.default]\nusername      = \"primacy\"\npassword_file = \"redis.password\"\n{of_login}{passwords}{tls}{backup}{gates}",
             self.rtt.as_millis(),
             peers.collect::<Vec<_>>().concat()
         )

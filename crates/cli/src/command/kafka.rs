@@ -7,6 +7,7 @@ use crate::show::export::{ExportedFileReport, exports_text};
 use clap::{Args, Subcommand};
 use primacy_config::NodeConfig;
 use primacy_core::{Execution, GapPolicy, GroupName, GroupSpec, MemberName, MirrorSpec};
+use primacy_core::{Loss, Transition};
 use primacy_node::exports::{self, ExportFile, ExportedRecords};
 use primacy_wire::{WireError, v1};
 use serde_json::json;
@@ -64,6 +65,10 @@ pub(crate) struct ExportArgs {
     /// Append the records to their partitions through this node's gate; each file is replayed once
     #[arg(long)]
     replay: bool,
+
+    /// Also replay records that no gate has acknowledged; their producers have usually sent them again
+    #[arg(long, requires = "replay")]
+    allow_duplicates: bool,
 
     /// Take the records of transactions that were never committed, in place of the committed ones
     #[arg(long)]
@@ -136,7 +141,7 @@ pub(crate) struct RestoreArgs {
 pub(crate) async fn run(command: KafkaCommand, global: &Global, screen: Screen) -> Result<(), Failure> {
     match command {
         KafkaCommand::Duplicates(args) => duplicates(args, &Ask::new(global, screen)?).await,
-        KafkaCommand::Export(args) => export(args, screen).await,
+        KafkaCommand::Export(args) => export(args, global, screen).await,
         KafkaCommand::Recopy(args) => recopy(args, &Ask::new(global, screen)?).await,
         KafkaCommand::Restore(args) => restore(args, screen).await,
     }
@@ -255,7 +260,7 @@ async fn restore(args: RestoreArgs, screen: Screen) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn export(args: ExportArgs, screen: Screen) -> Result<(), Failure> {
+async fn export(args: ExportArgs, global: &Global, screen: Screen) -> Result<(), Failure> {
     let node = load(&args.config)?;
     let records = if args.uncommitted { ExportedRecords::Uncommitted } else { ExportedRecords::Committed };
     let exports =
@@ -266,6 +271,9 @@ async fn export(args: ExportArgs, screen: Screen) -> Result<(), Failure> {
             "check the name; `primacy status {}` names the node that has them",
             args.group
         )));
+    }
+    if args.replay && !args.uncommitted && !args.allow_duplicates {
+        refuse_duplicates(&args, &exports, global, screen).await?;
     }
     let (mut reports, mut replayed, mut failure) = (Vec::new(), 0, None);
     for mut export in exports {
@@ -295,6 +303,36 @@ async fn export(args: ExportArgs, screen: Screen) -> Result<(), Failure> {
         }
     }
     failure.map_or(Ok(()), Err)
+}
+
+/// Refuses the replay of records whose failover has lost nothing.
+async fn refuse_duplicates(
+    args: &ExportArgs,
+    exports: &[exports::Export],
+    global: &Global,
+    screen: Screen,
+) -> Result<(), Failure> {
+    let ask = Ask::new(&Global { as_node: Some(args.config.clone()), ..global.clone() }, screen)?;
+    let request = v1::HistoryRequest { group: args.group.to_string(), last: u32::MAX };
+    let history = ask.client.admin().history(request).await.map_err(|error| failure_of(&error))?.transitions;
+    let history = history
+        .into_iter()
+        .map(|one| understood(Transition::try_from(one)))
+        .collect::<Result<Vec<_>, _>>()?;
+    let holds_every_write = ask.spec_of(args.group.as_str()).await?.holds_every_write();
+    let is_needless = |export: &&exports::Export| {
+        let failover = history.iter().find(|one| one.epoch == export.epoch);
+        export.files.iter().any(|file| !file.is_replayed)
+            && failover.map_or(holds_every_write, |one| one.lost == Loss::Records(0))
+    };
+    exports.iter().find(is_needless).map_or(Ok(()), |export| {
+        let message = format!(
+            "no gate has acknowledged the records of {}, so their producers have sent them again or got an error; a replay \
+             would write them twice",
+            export.member
+        );
+        Err(Failure::refused("duplicates", message).remedy("delete the files; or add --allow-duplicates, if a producer has given its records up"))
+    })
 }
 
 /// Replays the files of one topic that were not replayed before. Returns the number of their records.

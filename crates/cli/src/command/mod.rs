@@ -28,6 +28,7 @@ pub(crate) mod man;
 pub(crate) mod pause;
 pub(crate) mod primary;
 mod records;
+pub(crate) mod redis_cli;
 pub(crate) mod redis_conf;
 pub(crate) mod redis_prepare;
 pub(crate) mod redis_set;
@@ -45,6 +46,7 @@ pub(crate) mod serve;
 mod shards;
 pub(crate) mod site;
 pub(crate) mod status;
+mod stored_keys;
 pub(crate) mod switchover;
 mod transition;
 pub(crate) mod users;
@@ -87,7 +89,6 @@ pub(crate) fn run(cli: Cli) -> Result<(), Failure> {
         return Err(Failure::usage("only `primacy report` writes HTML").remedy("choose -o table or -o json"));
     }
     match cli.command {
-        Command::Check(args) => check::run(&args, screen),
         Command::Completions(args) => completions::run(&args, screen),
         Command::Serve(args) => in_runtime(serve::run(args, &cli.global)),
         command => {
@@ -134,6 +135,7 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Access(command) => access::run(command, &ask()?).await,
         Command::Cert(command) => cert::run(command, screen),
         Command::RedisConf(args) => redis_conf::run(args, global, screen).await,
+        Command::RedisCli(args) => redis_cli::run(args, global, screen).await,
         Command::RedisSet(args) => redis_set::run(args, global, screen).await,
         Command::RedisPrepare(args) => redis_prepare::run(&args, screen),
         Command::RedisTry(args) => redis_try::run(args, global.timeout, screen).await,
@@ -141,8 +143,8 @@ async fn ask_for(command: Command, global: &Global, screen: Screen) -> Result<()
         Command::Cluster(command) => cluster::run(command, global, screen).await,
         Command::Kafka(command) => kafka::run(command, global, screen).await,
         Command::Demo(args) => demo::run(args, screen).await,
+        Command::Check(args) => check::run(&args, global, screen).await,
         // `run` has already handled these commands.
-        Command::Check(args) => check::run(&args, screen),
         Command::Completions(args) => completions::run(&args, screen),
         Command::Serve(args) => serve::run(args, global).await,
     }

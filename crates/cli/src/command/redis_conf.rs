@@ -160,7 +160,7 @@ fn foresee(file: &Path) -> Result<String, Failure> {
     cert::foresee_write(file).map_err(|e| e.remedy(WRITE_REMEDY))
 }
 
-fn member_of(
+pub(super) fn member_of(
     spec: &GroupSpec,
     named: Option<&str>,
     config: Option<&NodeConfig>,
@@ -256,6 +256,12 @@ ExecPaths={program}
 # Environment=PRIMACY_CA_FILE=/etc/redis/primacy-ca.crt PRIMACY_TOKEN_FILE=/etc/redis/primacy.token"
         ),
     };
+    // A server of a Redis Cluster may keep its nodes.conf there.
+    let read_only = if spec.shard().is_some() {
+        "-/etc/redis/redis.conf -/etc/valkey/valkey.conf"
+    } else {
+        "-/etc/redis -/etc/valkey"
+    };
     Ok(format!(
         "# Primacy: group {group}, member {member}.
 # Save as /etc/systemd/system/redis-server.service.d/primacy.conf, then run `systemctl daemon-reload`.
@@ -270,6 +276,8 @@ ExecStop=
 ExecStop=-+/bin/sh -c 'while kill ${{MAINPID}} 2>/dev/null; do sleep 1; done'
 # The server saves its data then, and must not be killed while it does.
 TimeoutStopSec=infinity
+# CONFIG REWRITE fails. It would let the server restart without its fence, or not at all.
+ReadOnlyPaths={read_only}
 "
     ))
 }
@@ -284,7 +292,7 @@ fn word(path: &Path) -> String {
     path.as_os_str().as_encoded_bytes().iter().map(escaped).collect()
 }
 
-fn from_file(path: &Path, group: Option<&str>) -> Result<GroupSpec, Failure> {
+pub(super) fn from_file(path: &Path, group: Option<&str>) -> Result<GroupSpec, Failure> {
     let groups = GroupsFile::load(path).map_err(|problems| invalid_file(path, &problems))?;
     let known = groups.iter().map(|spec| spec.name.as_str()).collect::<Vec<_>>().join(", ");
     let is_meant = |spec: &&GroupSpec| group.map_or(spec.is_redis(), |group| spec.name.as_str() == group);

@@ -75,7 +75,7 @@ impl<'a> Stage<'a> {
             "the distance is simulated: a relay on loopback adds {} ms to each round trip between two sites",
             RTT.as_millis()
         ));
-        let settings = ["durability = \"local\"".to_owned(), format!("failback = \"{FAILBACK}\"")];
+        let settings = [format!("failback = \"{FAILBACK}\"")];
         let deployment = SpreadDeployment::start(options, RTT, &settings).await?;
         let mut endpoints = deployment.cluster.endpoints();
         endpoints.remove(CUT);
@@ -87,9 +87,7 @@ impl<'a> Stage<'a> {
         }
         stage.start_clients()?;
         stage.writes_go_on(|_| true).await?;
-        timeline.say(&format!(
-            "each site is the home of one group, with durability = \"local\" and failback = \"{FAILBACK}\""
-        ));
+        timeline.say(&format!("each site is the home of one group, with failback = \"{FAILBACK}\""));
         timeline.say(
             "at each site, an application writes to every group and reads back, with reads = \"session\"",
         );

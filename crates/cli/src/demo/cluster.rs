@@ -30,11 +30,10 @@ pub(super) async fn run(timeline: &Timeline) -> Result<(Vec<DemoEvent>, Remains)
         ShardedOptions::new(std::env::current_exe().context("cannot find out where this program is")?);
     "demo".clone_into(&mut options.cluster.name);
     options.cluster.redis = Some(Credentials { username: "primacy".to_owned(), password: password() });
-    options.settings = vec!["durability = \"site\"".to_owned()];
     timeline
         .say("starting a stock Redis Cluster of three shards, and a node, at the sites east, north and west");
     let mut d = ShardedDeployment::start(options).await?;
-    timeline.say("primacy adopt sessions, with durability = \"site\"");
+    timeline.say("primacy adopt sessions");
     d.adopt().await?;
     d.wait_settled(PATIENCE).await?;
     let page = announce(&d.cluster, timeline)?;

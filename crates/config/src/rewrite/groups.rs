@@ -1,6 +1,6 @@
 //! Writes the groups of a cluster as a groups.toml.
 
-use super::{quoted, tables};
+use super::{TableText, quoted, tables};
 use crate::{FileSettings, GroupsFile};
 use primacy_core::{
     Address, BackupSpec, DrillPlan, FailoverMode, FencePolicy, GroupKind, GroupName, GroupPattern, GroupSpec,
@@ -10,7 +10,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 /// Keys with their values in TOML. A key without a value is left out.
-type Keys = Vec<(&'static str, Option<String>)>;
+pub(super) type Keys = Vec<(&'static str, Option<String>)>;
 
 /// A file that changes nothing in a cluster with these groups and settings. It keeps what is in force of the file `before`.
 /// None if a group has a setting that no file gives.
@@ -55,18 +55,32 @@ pub fn groups(before: &str, groups: &[GroupSpec], settings: &Settings) -> Option
 
 /// The file `before` with one more shard, behind the others of its Redis Cluster. All lines stay.
 pub fn with_shard(before: &str, cluster: &GroupName, number: u16, members: &[MemberSpec]) -> String {
-    let is_head = |text: &str| {
-        let head = text.parse::<toml::Table>().ok()?;
-        Some(head.get("redis")?.get(0)?.get("name")?.as_str()? == cluster.as_str())
-    };
     let (tables, new) = (tables(before), shard(number, members));
-    let Some(head) = tables.iter().rposition(|table| is_head(&table.text) == Some(true)) else {
+    let Some(head) = head_of(&tables, cluster) else {
         return [before, &table("redis", &vec![word("name", cluster)]), &new].concat();
     };
     let below = tables[head + 1..].iter().take_while(|table| table.name.starts_with("redis.")).count();
     let mut lines: Vec<&str> = before.split_inclusive('\n').collect();
     lines.insert(tables[..=head + below].iter().map(|table| table.text.lines().count()).sum(), &new);
     lines.concat()
+}
+
+/// The file `before` with one more line of keys for a Redis group or a Redis Cluster. None if it has no `[[redis]]` for that.
+pub fn with_line(before: &str, name: &GroupName, line: &str) -> Option<String> {
+    let tables = tables(before);
+    let end = tables[..=head_of(&tables, name)?].iter().map(|table| table.text.lines().count()).sum();
+    let mut lines: Vec<&str> = before.split_inclusive('\n').collect();
+    let has_end = lines[..end].last()?.ends_with('\n');
+    lines.splice(end..end, [if has_end { "" } else { "\n" }, line]);
+    Some(lines.concat())
+}
+
+fn head_of(tables: &[TableText<'_>], name: &GroupName) -> Option<usize> {
+    let is_head = |text: &str| {
+        let head = text.parse::<toml::Table>().ok()?;
+        Some(head.get("redis")?.get(0)?.get("name")?.as_str()? == name.as_str())
+    };
+    tables.iter().rposition(|table| is_head(&table.text) == Some(true))
 }
 
 fn settings_in(text: &str) -> Option<FileSettings> {
@@ -86,7 +100,7 @@ fn shortest_head(spec: &GroupSpec, fits: impl Fn(&String) -> bool) -> Option<Str
 }
 
 /// The patterns name every field, so that a new one cannot be forgotten.
-fn keys(spec: &GroupSpec) -> Keys {
+pub(super) fn keys(spec: &GroupSpec) -> Keys {
     let GroupSpec { name: _, kind, failover, down_after_ms, policy, members: _ } = spec;
     let Policy { needs_approval, rto_ms, rpo, after, priority, failback_ms, canary } = policy;
     let failover = match failover {
@@ -200,7 +214,7 @@ fn kafka_keys(kafka: &KafkaSpec) -> Keys {
     ]
 }
 
-fn members(spec: &GroupSpec) -> String {
+pub(super) fn members(spec: &GroupSpec) -> String {
     if let Some(of) = spec.shard() {
         return shard(of.number, &spec.members);
     }
@@ -238,7 +252,7 @@ fn drill(DrillPlan { groups, every_ms, notice_ms, window }: &DrillPlan) -> Strin
     table("drill", &keys)
 }
 
-fn table(name: &str, keys: &Keys) -> String {
+pub(super) fn table(name: &str, keys: &Keys) -> String {
     let given = || keys.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
     let width = given().map(|(key, _)| key.len()).max().unwrap_or(0);
     let lines: Vec<String> = given().map(|(key, value)| format!("{key:width$} = {value}\n")).collect();

@@ -1,7 +1,7 @@
 //! `[[gate]]` for Redis.
 
 use super::NODE;
-use crate::{GroupsFile, NodeConfig, Problems, Reads};
+use crate::{GroupsFile, NodeConfig, OnMissedMessages, Problems, Reads};
 use std::path::Path;
 use std::time::Duration;
 
@@ -14,23 +14,20 @@ fn parse(lines: &str) -> Result<NodeConfig, Problems> {
 fn keys_without_an_effect_are_refused() {
     let gate = parse("").unwrap().gates.remove(0);
     assert_eq!(
-        (gate.reads, gate.stale_max, gate.relays_bytes),
-        (Reads::Strong, Duration::from_secs(1), false)
+        (gate.reads, gate.stale_max, gate.on_missed_messages),
+        (Reads::Strong, Duration::from_secs(1), OnMissedMessages::Close)
     );
     assert!(!gate.is_same_gate(&parse("reads = 'session'").unwrap().gates[0]));
     for (lines, key) in [
         ("reads = 'local'", "reads"),
         ("on_missed_messages = 'drop'", "on_missed_messages"),
-        ("on_missed_messages = 'close'\nrelay = 'bytes'", "on_missed_messages"),
         ("share_connections = false", "share_connections"),
-        ("share_connections = 'always'\nrelay = 'bytes'", "share_connections"),
         ("standby_commands = ['bf.card']", "standby_commands"),
         ("reads = 'session'\nstandby_commands = 'bf.card'", "standby_commands"),
         ("reads = 'session'\nstandby_commands = ['xinfo stream']", "standby_commands"),
         ("reads = 'session'\nstandby_commands = ['bf.*']", "standby_commands"),
-        ("plain_clients = true\nrelay = 'bytes'", "plain_clients"),
+        ("relay = 'bytes'", "relay"),
         ("stale_max = '10ms'", "stale_max"),
-        ("reads = 'session'\nrelay = 'bytes'", "reads"),
         ("reads = 'session'\nports = '9200'\nannounce = 'kafka'", "reads"),
     ] {
         let keys: Vec<_> = parse(lines).unwrap_err().0.into_iter().map(|problem| problem.key).collect();
@@ -39,9 +36,15 @@ fn keys_without_an_effect_are_refused() {
 }
 
 #[test]
-fn local_reads_need_commands_that_the_gate_can_read() {
-    let node = parse("reads = 'eventual'").unwrap();
-    for (kind, scheme, problems) in [("redis", "", 0), ("redis", "rediss://", 1), ("endpoint", "", 1)] {
+fn a_gate_without_tls_leads_to_servers_with_tls_only_if_its_file_says_so() {
+    for (lines, kind, scheme, problems) in [
+        ("reads = 'eventual'", "redis", "", 0),
+        ("", "redis", "rediss://", 1),
+        ("plain_clients = true", "redis", "rediss://", 0),
+        ("", "endpoint", "", 0),
+        ("reads = 'eventual'", "endpoint", "", 1),
+    ] {
+        let node = parse(lines).unwrap();
         let member = |site| {
             format!("[[{kind}.member]]\nname = '{site}'\nsite = '{site}'\naddress = '{scheme}{site}:1'\n")
         };
@@ -92,8 +95,8 @@ fn another_treatment_of_commands_subscribers_or_connections_makes_another_gate()
     let with_commands = gate("standby_commands = ['XINFO|Stream', 'bf.card']");
     assert_eq!(with_commands.standby_commands, ["bf.card", "xinfo|stream"]);
     assert!(!gate("").is_same_gate(&with_commands));
-    assert!(!gate("").is_same_gate(&gate("on_missed_messages = 'close'")));
-    assert!(gate("").is_same_gate(&gate("on_missed_messages = 'ignore'")));
+    assert!(gate("").is_same_gate(&gate("on_missed_messages = 'close'\nplain_clients = true")));
+    assert!(!gate("").is_same_gate(&gate("on_missed_messages = 'ignore'")));
     assert!(!gate("").is_same_gate(&gate("share_connections = 'never'")));
     assert!(gate("").is_same_gate(&gate("share_connections = 'busy'")));
 }

@@ -37,7 +37,7 @@ fn a_good_groups_file_is_read_with_its_defaults() {
     assert_eq!((groups[0].tail_max_bytes(), groups[0].may_kill()), (64 << 20, false));
     assert_eq!(
         (groups[0].durability(), groups[0].redis().unwrap().on_no_site),
-        (Durability::Local, OnNoSite::Refuse)
+        (Durability::Site, OnNoSite::Refuse)
     );
     let set = "name = \"features\"\ntail_max = \"1 GiB\"\nmay_kill = true\ndurability = \"site\"\non_no_site = \"degrade\"";
     let group = GroupsFile::parse(&GROUPS.replacen("name = \"features\"", set, 1)).unwrap().remove(0);
@@ -261,4 +261,52 @@ fn every_bad_key_of_a_groups_file_is_named() {
         problems_of_groups(&shared),
         "redis.second.member.east-a.address: 10.0.0.1:6379 is the address of east-a in group features as well; a server belongs to one member of one group"
     );
+}
+
+fn two_sites(keys: &str, priority: u32) -> String {
+    let member = |site, priority| {
+        format!("{{ name = '{site}', site = '{site}', address = '{site}:1', priority = {priority} }}")
+    };
+    format!(
+        "[[redis]]\nname = 'shop'\n{keys}\nmember = [{}, {}]\n",
+        member("east", 100),
+        member("west", priority)
+    )
+}
+
+#[test]
+fn a_missing_key_gets_the_safest_value_that_the_other_keys_permit() {
+    for (keys, priority, expected) in [
+        ("", 50, "site copy true Refuse direct"),
+        ("", 0, "local copy true Refuse direct"),
+        ("fence = 'none'", 50, "async copy false Refuse direct"),
+        ("[[redis.shard]]\nnumber = 1", 50, "site copy false Refuse direct"),
+        ("durability = 'local'\nusers = 'compare'\nrewind = false", 50, "local compare false Refuse direct"),
+    ] {
+        let spec = GroupsFile::parse(&two_sites(keys, priority)).unwrap().remove(0);
+        let redis = spec.redis().unwrap();
+        let (durability, users, entrance) =
+            (redis.durability.word(), redis.users.word(), redis.entrance.word());
+        assert_eq!(
+            format!("{durability} {users} {} {:?} {entrance}", redis.rewinds, redis.on_no_site),
+            expected,
+            "{keys}"
+        );
+    }
+}
+
+#[test]
+fn a_group_keeps_the_chosen_keys_of_the_stored_one() {
+    let group = |keys: &str| GroupsFile::parse(&two_sites(keys, 50)).unwrap().remove(0);
+    let stored = group("durability = 'local'\nrto = '3s'\nbackup_store = 'default'");
+    let kept = crate::rewrite::keeping(&group("rto = '5s'"), &stored, |key| key != "rto");
+    assert_eq!(kept, Some(group("durability = 'local'\nrto = '5s'\nbackup_store = 'default'")));
+    assert_eq!(crate::rewrite::keeping(&group("fence = 'none'"), &stored, |key| key == "durability"), None);
+}
+
+#[test]
+fn a_line_joins_the_keys_of_its_group() {
+    let before = two_sites("", 50);
+    let after = crate::rewrite::with_line(before.trim_end(), &"shop".parse().unwrap(), "rto = '3s'\n");
+    assert_eq!(after, Some(before + "rto = '3s'\n"));
 }

@@ -27,6 +27,6 @@ pub enum BypassKind {
     Writer,
     /// The Sentinel port has told a client the address of a server.
     Sentinel,
-    /// A gate relays bytes, and reads no commands.
+    /// A gate of a node of 0.6.0 relays bytes, and reads no commands.
     Relay,
 }

@@ -201,6 +201,12 @@ pub struct SafetyTimes {
 }
 
 impl SafetyTimes {
+    /// Whether a Redis group keeps this objective although its replies wait for no other site. A primary that is cut off
+    /// acknowledges writes until its leases are over, and it has noticed that its replicas are gone. No size bounds those.
+    pub fn keeps_without_second_site(&self, rpo: crate::Rpo) -> bool {
+        matches!(rpo, crate::Rpo::Ms(ms) if Duration::from_millis(ms) >= self.lease_ttl + self.lease_margin + self.passive_bound)
+    }
+
     /// `ttl` with its margin (1 % of drift, 100 ms of scheduling), and the passive bound of Redis with
     /// `min-replicas-max-lag` 1 and `repl-timeout` 2: both count whole seconds.
     pub fn of(lease_ttl: Duration) -> SafetyTimes {

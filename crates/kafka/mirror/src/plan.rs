@@ -27,6 +27,8 @@ pub struct MirrorPlan {
     pub groups: Patterns,
     /// What to do with offsets that have no record.
     pub gaps: Gaps,
+    /// Whether clients come only through gates, so that no right lets them change the standby.
+    pub clients_use_gates: bool,
     /// The rate limit, if there is one. All mirrors of a node share it.
     pub rate: Option<RateLimit>,
     /// Asked before each write to the target.

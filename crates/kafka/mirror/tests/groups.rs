@@ -457,3 +457,29 @@ async fn clients_find_their_groups_and_their_rights_on_the_standby() {
     let done = until(&mirror, "nothing is missing", |s| !s.problems.contains_key(CLIENT_RIGHTS)).await;
     assert!(done.problems.is_empty(), "{done:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_of_gates_get_their_rights_to_write_and_wide_ones_for_the_mirrored_topics() {
+    let pair = guarded().await;
+    for topic in ["y-orders", "elsewhere"] {
+        create_topic(&pair.a, topic, 1, &[]).await;
+    }
+    let rights = [
+        ("app", ALLOW, WRITE, TOPIC, "y-", PREFIXED),
+        ("app", DENY, WRITE, TOPIC, "y-closed", LITERAL),
+        ("reader", ALLOW, READ, TOPIC, "*", LITERAL),
+    ];
+    create_acls(&pair.a, &rights).await;
+    let mut plan = MirrorPlan { clients_use_gates: true, ..pair.plan("y-") };
+    (plan.source.security, plan.target.security) = (login(), login());
+    let mirror = Mirror::start(plan);
+
+    let narrowed = BTreeSet::from([(ALLOW, READ, "y-orders".to_owned())]);
+    eventually("the wide right", async || acls_of(&pair.b, "reader").await == narrowed).await;
+    let copied = BTreeSet::from([(ALLOW, WRITE, "y-".to_owned()), (DENY, WRITE, "y-closed".to_owned())]);
+    eventually("the rights to write", async || acls_of(&pair.b, "app").await == copied).await;
+    until(&mirror, "nothing is missing", |status| !status.problems.contains_key(CLIENT_RIGHTS)).await;
+
+    delete_acls_of(&pair.a, "reader").await;
+    eventually("the revocation", async || acls_of(&pair.b, "reader").await.is_empty()).await;
+}

@@ -2,6 +2,7 @@
 
 use primacy_core::state::findings::Remedy;
 use primacy_core::{Group, GroupState, Revision};
+use primacy_node::observe::GateTable;
 use primacy_rules::report::assess::{self, GroupAssessment};
 use primacy_wire::v1;
 
@@ -13,7 +14,7 @@ pub(crate) struct Freshness {
 }
 
 /// A group's primary.
-pub(crate) fn primary(group: &Group, revision: Revision, fresh: Freshness) -> v1::Primary {
+pub(crate) fn primary(group: &Group, gates: &GateTable, revision: Revision, fresh: Freshness) -> v1::Primary {
     let primary = group.primary.as_ref();
     let member = primary.and_then(|p| group.spec.member(&p.member));
     v1::Primary {
@@ -28,12 +29,14 @@ pub(crate) fn primary(group: &Group, revision: Revision, fresh: Freshness) -> v1
         reason: assess::committed_reason(group),
         consistency: fresh.consistency.into(),
         age_ms: fresh.age_ms,
+        gates: gates.of(group.spec.name.as_str()).into_iter().filter_map(|gate| gate.address).collect(),
     }
 }
 
 /// A group in one line.
 pub(crate) fn summary(
     group: &Group,
+    gates: &GateTable,
     revision: Revision,
     fresh: Freshness,
     assessed: &GroupAssessment,
@@ -43,7 +46,7 @@ pub(crate) fn summary(
     v1::GroupSummary {
         group: group.spec.name.to_string(),
         kind: v1::GroupKind::from(&group.spec.kind).into(),
-        primary: group.primary.as_ref().map(|_| primary(group, revision, fresh)),
+        primary: group.primary.as_ref().map(|_| primary(group, gates, revision, fresh)),
         state: state(assessed.state).into(),
         reason: assessed.reason.clone(),
         remedy: Remedy::any_of(&assessed.remedies),

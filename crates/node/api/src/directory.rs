@@ -61,7 +61,12 @@ impl Api {
 
     pub(crate) fn primary_of(&self, group: &GroupName, fresh: Freshness) -> Result<v1::Primary, Refusal> {
         self.consensus
-            .read(|state| state.groups.get(group).map(|g| answer::primary(g, state.revision, fresh)))
+            .read(|state| {
+                state
+                    .groups
+                    .get(group)
+                    .map(|g| answer::primary(g, &self.neighbours.gates, state.revision, fresh))
+            })
             .ok_or_else(|| refuse::unknown_group(group))
     }
 
@@ -70,7 +75,9 @@ impl Api {
         self.with_facts(|facts, around| {
             let revision = facts.state.revision;
             let groups = facts.state.groups.values().zip(assess::without_forecasts(facts, around));
-            let groups = groups.map(|(group, assessed)| answer::summary(group, revision, fresh, &assessed));
+            let groups = groups.map(|(group, assessed)| {
+                answer::summary(group, &self.neighbours.gates, revision, fresh, &assessed)
+            });
             v1::ListGroupsResponse { revision: revision.0, groups: groups.collect() }
         })
     }

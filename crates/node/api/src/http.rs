@@ -155,7 +155,7 @@ async fn primary(State(api): Node, Path(group): Path<String>, Query(query): Quer
     };
     let found = api.consensus.read(|state| {
         let group = state.groups.get(&group)?;
-        Some((answer::primary(group, state.revision, fresh), open(group)))
+        Some((answer::primary(group, &api.neighbours.gates, state.revision, fresh), open(group)))
     });
     let Some((primary, open)) = found else {
         return refuse(StatusCode::NOT_FOUND, format!("there is no group {group}"));

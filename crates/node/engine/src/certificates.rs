@@ -127,7 +127,8 @@ pub(crate) async fn renew_at_servers(services: Arc<SiteServices>) {
         let mut servers = Vec::new();
         services.consensus.read(|state| {
             for spec in state.groups.values().map(|group| &group.spec).filter(|spec| spec.is_redis()) {
-                let file = config.redis.of(&spec.name).tls.as_ref().and_then(|tls| tls.cert_file.as_ref());
+                let file =
+                    config.redis.of(&spec.name).tls.as_ref().and_then(|tls| Some(&tls.files.own.as_ref()?.0));
                 for member in spec.members.iter().filter(|member| member.site == config.node.site) {
                     servers.extend(file.map(|file| (spec.name.clone(), member.clone(), file.clone())));
                 }

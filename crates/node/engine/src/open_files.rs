@@ -32,12 +32,12 @@ fn needed(gates: &[GateConfig]) -> u64 {
     gates.iter().map(|gate| files_per_client(gate) * gate.connections_max as u64).sum::<u64>() + RESERVE
 }
 
-/// Each client needs its own connection and one to the primary. A gate that reads commands adds one to the next
+/// Each client needs its own connection and one to the primary. A gate to Redis adds one to the next
 /// primary, and one to the standby that answers reads. Only the group tells an endpoint from Redis, so a gate counts
 /// as one to Redis unless its keys exclude that.
 fn files_per_client(gate: &GateConfig) -> u64 {
     match gate.reads {
-        Reads::Strong if gate.relays_bytes || gate.proxy_protocol || gate.kafka.is_some() => 2,
+        Reads::Strong if gate.proxy_protocol || gate.kafka.is_some() => 2,
         Reads::Strong => 3,
         Reads::Session | Reads::Eventual => 4,
     }

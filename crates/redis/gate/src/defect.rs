@@ -10,6 +10,8 @@ pub(crate) enum Defect {
     RepeatsPublish,
     /// A failover sends one write too many again: the last one that the next primary has.
     ResendsLastWrite,
+    /// A script that reports success is believed, although the primary may have been fenced.
+    TrustsScriptAtFence,
     /// The error of a script counts as a refusal of the server.
     ReadsScriptErrors,
     /// A subscriber moves without a proof that it has missed nothing.

@@ -6,10 +6,11 @@
 //! it (ADR 0065).
 
 use crate::route::Route;
+use crate::tracker::{DurabilityTracker, EXPECT_EVERY, StreamEnd};
 use futures::future::{BoxFuture, OptionFuture};
 use parking_lot::{Mutex, RwLock};
 use primacy_core::{Epoch, Moment};
-use primacy_relay::{Counters, DurabilityTracker, EXPECT_EVERY, StreamEnd, add};
+use primacy_relay::{Counters, add};
 use primacy_runtime::{now, sleep, watch};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;

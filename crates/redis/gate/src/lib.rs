@@ -12,6 +12,7 @@
 
 mod blocking;
 mod buffer;
+mod client_stream;
 mod clients;
 mod cluster;
 mod commands;
@@ -39,6 +40,7 @@ mod sockets;
 mod standby;
 mod standby_commands;
 mod threads;
+mod tracker;
 mod traffic;
 mod view;
 
@@ -49,4 +51,5 @@ pub use reader::frame_requests;
 pub use route::{GateTls, LocalReads, MissedMessages, RedisGateOptions, Route, Sharing, Stage};
 pub use shared::ReadReason;
 pub use sharing::SharedCount;
+pub use tracker::{DurabilityTracker, EXPECT_EVERY, StreamEnd};
 pub use traffic::Traffic;

@@ -2,10 +2,10 @@
 
 use crate::durability::Durability;
 use crate::route::Route;
+use crate::tracker::DurabilityTracker;
 use parking_lot::Mutex;
 use primacy_core::{Epoch, Moment};
 use primacy_redis::Server;
-use primacy_relay::DurabilityTracker;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Once};
 use std::time::Duration;

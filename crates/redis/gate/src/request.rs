@@ -20,6 +20,8 @@ pub(crate) struct Request {
     pub(crate) needs_primary: bool,
     /// Whether a probe follows it on its connection.
     pub(crate) is_probed: bool,
+    /// Whether it runs a script that may report success although the fence has refused its writes.
+    pub(crate) may_hide_refusal: bool,
     /// Whether the request was sent under a lease, and so before any write at a later primary.
     pub(crate) is_leased: bool,
     pub(crate) resend: Resend,
@@ -53,6 +55,8 @@ pub(crate) enum Origin {
     Conflict,
     /// The gate asks for the role and the offset.
     Probe,
+    /// The gate asks whether the primary is fenced, before or behind a script.
+    FenceCheck,
     /// The gate asks what `$` stands for in the next request.
     LastEntry,
     /// The gate asks for the id of a connection that has moved.
@@ -82,6 +86,7 @@ impl Request {
             mark: None,
             needs_primary: false,
             is_probed: false,
+            may_hide_refusal: false,
             is_leased: false,
             resend: Resend::Never,
         }

@@ -3,7 +3,8 @@
 //! To try them would fill `ACL LOG` with commands that the application never sent. So the control user looks the rights up.
 //!
 //! Without `ROLE`, and under `CLIENT TRACKING` with `NOLOOP`, each held reply takes a second round trip. Without
-//! `SPUBLISH`, a `WAIT` after a switch gets the count of a new connection from Redis 7.2 on.
+//! `SPUBLISH`, a `WAIT` after a switch gets the count of a new connection from Redis 7.2 on. Without `EVAL`, a script can
+//! hide that the fence has refused its writes.
 
 use primacy_core::Moment;
 use primacy_redis::Server;
@@ -21,15 +22,17 @@ pub(crate) enum Right {
     Publish,
     EmptyWrite,
     ReadOnly,
+    FenceCheck,
 }
 
 /// Each [`Right`] with its ACL categories.
-const COMMANDS: [(&str, &[&str]); 5] = [
+const COMMANDS: [(&str, &[&str]); 6] = [
     ("role", &["@admin", "@dangerous", "@fast"]),
     ("xrevrange", &["@read", "@stream", "@slow"]),
     ("spublish", &["@pubsub", "@fast"]),
     ("function|restore", &["@write", "@scripting", "@slow"]),
     ("readonly", &["@connection", "@fast"]),
+    ("eval", &["@scripting", "@slow"]),
 ];
 
 pub(crate) struct Rights {
@@ -44,7 +47,7 @@ impl Rights {
     pub(crate) fn new(user: &[u8]) -> Rights {
         Rights {
             user: user.into(),
-            allowed: [false, true, true, true, true].map(AtomicBool::new),
+            allowed: [false, true, true, true, true, true].map(AtomicBool::new),
             are_known: AtomicBool::new(false),
             due_us: AtomicU64::new(0),
         }

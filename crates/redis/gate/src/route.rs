@@ -1,8 +1,8 @@
 //! What a node tells a gate.
 
+use crate::tracker::DurabilityTracker;
 use primacy_core::{Epoch, Lineage, Moment};
 use primacy_redis::Server;
-use primacy_relay::DurabilityTracker;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,6 +61,8 @@ pub struct LocalReads {
 pub struct GateTls {
     /// None: clients connect without TLS.
     pub clients: Option<Arc<rustls::ServerConfig>>,
+    /// Whether clients may also connect without it.
+    pub admits_plain_clients: bool,
     /// The TLS settings for members with a `rediss://` address.
     pub members: Option<Arc<rustls::ClientConfig>>,
 }

@@ -26,6 +26,7 @@ pub(crate) struct Scripts {
 
 struct Script {
     body: Bytes,
+    catches_errors: bool,
     /// Whether a client relies on its hash, and when it was used last. The least is forgotten first.
     rank: (bool, u64),
 }
@@ -76,7 +77,14 @@ impl Scripts {
         }
         let body = Bytes::copy_from_slice(body?);
         self.bytes += body.len();
-        self.by_hash.insert(hash, Script { body: body.clone(), rank: (is_relied_on, self.uses) });
+        self.by_hash.insert(
+            hash,
+            Script {
+                body: body.clone(),
+                catches_errors: catches_errors(&body),
+                rank: (is_relied_on, self.uses),
+            },
+        );
         while self.by_hash.len() > SCRIPTS_MAX || self.bytes > BYTES_MAX {
             let least = *self.by_hash.iter().min_by_key(|(_, script)| script.rank)?.0;
             self.bytes -= self.by_hash.remove(&least)?.body.len();
@@ -84,9 +92,20 @@ impl Scripts {
         Some(body)
     }
 
+    /// True also for a script whose body the gate does not know.
+    pub(crate) fn may_catch_errors(&self, hash: &Hash) -> bool {
+        self.by_hash.get(hash).is_none_or(|script| script.catches_errors)
+    }
+
     pub(crate) fn bodies(&self) -> Vec<Bytes> {
         self.by_hash.values().map(|script| script.body.clone()).collect()
     }
+}
+
+/// Whether a script can go on after a refused write: by `redis.pcall`, or by Lua's `pcall` or `xpcall`. A fenced server
+/// does not begin one that declares its flags, unless it writes nothing.
+pub(crate) fn catches_errors(body: &[u8]) -> bool {
+    !body.starts_with(b"#!") && memchr::memmem::find(body, b"pcall").is_some()
 }
 
 /// Loads scripts into a member. If that fails, its clients get `NOSCRIPT`, as after a restart of a server.

@@ -1,5 +1,6 @@
 //! Drives a [`Connection`] or a [`Multiplexer`] with sockets and the clock.
 
+use crate::client_stream;
 use crate::connection::{Connection, Next};
 use crate::link::{Link, LinkId};
 use crate::shared::Shared;
@@ -22,13 +23,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
-use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_rustls::TlsConnector;
 
 const READ_BYTES_MAX: usize = 64 << 10;
 /// A connection with long values lets the others on its thread go on after so many turns, each with so much for its client.
 const TURNS_MAX: usize = 4;
 const WRITE_BYTES_MAX: usize = 128 << 10;
-const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 /// How long the gate reads on after its last reply. Unread bytes would cause a reset, which may overtake that reply.
 const LINGER: Duration = Duration::from_millis(200);
 
@@ -41,19 +41,8 @@ pub(crate) async fn serve(socket: DetachedSocket, shared: Arc<Shared>, id: u64, 
     let Ok(socket) = socket.attach() else { return };
     let Ok(from) = socket.keep_alive().and_then(|()| socket.peer_addr()) else { return };
     let Ok(via) = socket.local_addr() else { return };
-    let tls = shared.tls.lock().clients.clone();
-    let mut client = Socket::new(match tls {
-        None => Box::new(socket),
-        Some(tls) => {
-            match timeout(HANDSHAKE_WITHIN, explained(TlsAcceptor::from(tls).accept(socket))).await {
-                Ok(Ok(stream)) => Box::new(stream),
-                Ok(Err(error)) => {
-                    return tracing::debug!(gate = shared.options.name, %error, "a TLS handshake failed");
-                }
-                Err(_) => return,
-            }
-        }
-    });
+    let tls = shared.tls.lock().clone();
+    let Ok(mut client) = client_stream::open(socket, tls).await.map(Socket::new) else { return };
     let waker = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
     let connection = Connection::new(shared.clone(), id, [from, via], waker, now());
     let mut driver = Driver { connection, shared, members: Vec::new(), alarm: Alarm::default() };

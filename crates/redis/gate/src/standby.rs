@@ -9,10 +9,10 @@
 
 use crate::primary::Primary;
 use crate::shared::ReadReason;
+use crate::tracker::StreamEnd;
 use parking_lot::Mutex;
 use primacy_core::Moment;
 use primacy_redis::{Server, ServerPosition};
-use primacy_relay::StreamEnd;
 use primacy_runtime::{now, sleep, timeout};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 
 use crate::client::{CLOSED, Client, encode, eventually};
 use crate::scene::{ASYNC, FAR, NEAR, Scene, ask};
+use primacy_redis_gate::DurabilityTracker;
 use primacy_redis_gate::Stage;
-use primacy_relay::DurabilityTracker;
 use std::sync::atomic::Ordering::SeqCst;
 
 /// Freezes the primary once the standby and the gate know its whole stream. Then a client sends each pipeline.

@@ -4,10 +4,10 @@ use crate::client::{Client, SOON, eventually};
 use futures::future::BoxFuture;
 use primacy_core::{Epoch, Lineage, Position};
 use primacy_redis::{Access, Links, Server, StreamOffset};
+use primacy_redis_gate::{DurabilityTracker, StreamEnd};
 use primacy_redis_gate::{
     GateTls, LocalReads, MissedMessages, ReadReason, RedisGate, RedisGateOptions, Route, Sharing, Stage,
 };
-use primacy_relay::{DurabilityTracker, StreamEnd};
 use primacy_runtime::watch;
 use primacy_testbed::{RedisOptions, RedisServer, Workdir};
 use std::io;
@@ -43,10 +43,6 @@ impl DurabilityTracker for Tracker {
     fn confirm(&self, _: u64) -> BoxFuture<'static, io::Result<()>> {
         let confirms = self.confirms.load(Ordering::SeqCst);
         Box::pin(async move { if confirms { Ok(()) } else { Err(io::Error::other("a standby is away")) } })
-    }
-
-    fn needs_none(&self, _: &[u8]) -> bool {
-        false
     }
 
     fn want(&self, offset: u64) {

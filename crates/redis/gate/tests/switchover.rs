@@ -296,6 +296,35 @@ async fn a_session_that_cannot_move_is_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_script_cannot_hide_that_the_fence_has_refused_its_write() {
+    const SCRIPT: &str = "redis.pcall('INCR','a')~return~1";
+    let scene = Scene::start(NEAR).await;
+    // The gate does not know the body of this one.
+    let hash = ask(&scene.primary, &format!("SCRIPT LOAD {SCRIPT}")).await;
+    let calls = [
+        (format!("EVALSHA {hash} 0"), "1"),
+        (format!("EVAL {SCRIPT} 0; EVAL {SCRIPT} 0"), "1; 1"),
+        (format!("WATCH b; EVAL {SCRIPT} 0"), "OK; 1"),
+        (format!("MULTI; EVAL {SCRIPT} 0; EXEC"), "OK; QUEUED; [1]"),
+    ];
+    for (call, replies) in &calls {
+        assert_eq!(scene.client().await.ask(call).await, *replies);
+    }
+    ask(&scene.primary, "CONFIG SET maxmemory 1").await;
+    assert_eq!(scene.client().await.ask("EVAL redis.pcall('DEL','a')~return~2 0; EXISTS a").await, "2; 0");
+    ask(&scene.primary, "CONFIG SET maxmemory 0 min-replicas-to-write 9").await;
+    for (call, replies) in &calls {
+        let mut client = scene.client().await;
+        client.send(call).await;
+        for _ in replies.split("; ").take_while(|reply| !reply.contains('1')) {
+            client.reply().await;
+        }
+        assert_eq!(client.reply().await, CLOSED, "{call}");
+    }
+    assert_eq!(scene.client().await.ask("EVAL return~redis.call('EXISTS','a') 0").await, "0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn after_a_rollback_scripts_wait_until_the_primary_accepts_writes() {
     let scene = Scene::start(NEAR).await;
     let mut client = scene.client().await;

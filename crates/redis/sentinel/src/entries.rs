@@ -4,7 +4,7 @@
 //! no such limit. A standby that is silent, loads its data or has no link is `s_down`, and still counts in
 //! `num-slaves`.
 
-use crate::{NamedGates, Node, Nodes, reversed};
+use crate::{NamedGate, NamedGates, Node, Nodes, reversed};
 use primacy_core::view::{MemberRole, MemberStatus, View};
 use primacy_core::{Address, BlockReason, Group, MemberSpec, Moment, NodeId, WallTime};
 use primacy_resp::Value;
@@ -20,7 +20,7 @@ pub(crate) struct SentinelGroup<'a> {
     pub(crate) primary: &'a MemberSpec,
     pub(crate) epoch: u64,
     since: WallTime,
-    gate: Option<&'a Address>,
+    gate: Option<&'a NamedGate>,
 }
 
 type Fields = Vec<(&'static str, String)>;
@@ -45,7 +45,7 @@ impl<'a> SentinelGroup<'a> {
     pub(crate) fn address(self, member: &'a MemberSpec) -> &'a Address {
         self.gate
             .filter(|_| member.name == self.primary.name)
-            .unwrap_or_else(|| self.group.spec.announced(member))
+            .map_or_else(|| self.group.spec.announced(member), |gate| &gate.address)
     }
 
     /// Whether no member accepts writes because of a transition. A gate keeps them meanwhile.
@@ -62,8 +62,16 @@ impl<'a> SentinelGroup<'a> {
             .is_some_and(|blocked| !matches!(blocked.reason, BlockReason::PrimaryHindered { .. }))
     }
 
+    /// The standbys that would accept a client. A client has one set of TLS settings for them and for the primary.
     pub(crate) fn standbys(self) -> impl Iterator<Item = &'a MemberSpec> {
-        self.group.spec.members.iter().filter(move |member| member.name != self.primary.name)
+        let accepts = move |member: &MemberSpec| {
+            !member.address.tls || self.gate.is_none_or(|gate| gate.reaches_tls_servers)
+        };
+        self.group
+            .spec
+            .members
+            .iter()
+            .filter(move |member| member.name != self.primary.name && accepts(member))
     }
 
     /// The standbys that answer, and have their link to the present primary.

@@ -25,8 +25,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The groups whose clients are given a gate as the primary, with its address.
-pub type NamedGates = Arc<BTreeMap<GroupName, Address>>;
+/// The groups whose clients are given a gate as the primary.
+pub type NamedGates = Arc<BTreeMap<GroupName, NamedGate>>;
+
+/// The gate that clients are given as the primary.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NamedGate {
+    /// Where clients reach it.
+    pub address: Address,
+    /// Whether a server with TLS would accept a client that has only the settings for this gate.
+    pub reaches_tls_servers: bool,
+}
 
 /// What a node knows.
 pub trait Cluster: Send + Sync {

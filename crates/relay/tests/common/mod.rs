@@ -2,14 +2,10 @@
 
 #![allow(dead_code, unreachable_pub, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-pub mod resp;
-pub mod tracker;
-
 use primacy_base::{Address, Epoch, Moment};
-use primacy_relay::{DurabilityTracker, Findings, Gate, GateOptions, RelayMode, ReplyScanner, Upstream};
+use primacy_relay::{Gate, GateOptions, Upstream};
 use primacy_runtime::{now, watch};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -39,22 +35,7 @@ pub fn address_of(target: SocketAddr) -> Address {
 }
 
 pub fn upstream_to(target: SocketAddr) -> Upstream {
-    let (target, passing) = (address_of(target), RelayMode::All);
-    Upstream { epoch: Epoch(7), target, until: None, hold: None, passing, scanner: None }
-}
-
-/// A protocol in which a target refuses and redirects with these words.
-pub struct WordScanner;
-
-impl ReplyScanner for WordScanner {
-    fn scan(&mut self, said: &[u8]) -> Findings {
-        let find = |word: &[u8]| said.windows(word.len()).position(|at| at == word);
-        Findings { refusal: find(b"refused"), redirect: find(b"moved") }
-    }
-}
-
-pub fn held_upstream_to(target: SocketAddr, tracker: Arc<dyn DurabilityTracker>) -> Upstream {
-    Upstream { hold: Some(tracker), ..upstream_to(target) }
+    Upstream { epoch: Epoch(7), target: address_of(target), until: in_time(Duration::from_hours(1)) }
 }
 
 pub fn in_time(duration: Duration) -> Moment {

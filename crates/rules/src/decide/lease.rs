@@ -346,6 +346,7 @@ mod tests {
                 short_leases: None,
                 new_members: std::collections::BTreeMap::new(),
                 was_async: false,
+                alone_since: None,
             }),
             transition: None,
             paused: None,

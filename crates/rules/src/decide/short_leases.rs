@@ -33,8 +33,8 @@ pub enum Obstacle {
     /// A client writes without a gate, or was told how to.
     #[error("a client uses no gate")]
     DirectClient,
-    /// The node and the address of a gate that reads no commands.
-    #[error("the gate of n{0} at {1} relays bytes")]
+    /// The node of 0.6.0, and the address of its gate that reads no commands.
+    #[error("the gate of n{0} at {1} reads no commands, because that node runs 0.6.0")]
     Relay(NodeId, String),
     /// The group is degraded, or has no copy node.
     #[error("no second site gets a copy of the writes")]

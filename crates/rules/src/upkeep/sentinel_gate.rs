@@ -23,6 +23,8 @@ pub struct GateOffer {
     pub site: SiteName,
     /// Where clients reach it.
     pub address: Address,
+    /// Whether it shows the servers a certificate that its clients need not have.
+    pub lends_certificate: bool,
     /// For how long it has led to a primary: zero if it does not. None if its node stops or does not answer.
     pub serves_for: Option<Duration>,
 }

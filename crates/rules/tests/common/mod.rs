@@ -19,7 +19,14 @@ pub(crate) fn group(name: GroupName, kind: GroupKind, members: Vec<MemberSpec>) 
 
 /// With a budget in bytes.
 pub(crate) fn redis() -> GroupKind {
-    GroupKind::Redis(RedisSpec { max_loss: MaxLoss::Bytes(1 << 20), ..RedisSpec::default() })
+    // Each test switches on the rules that it is about.
+    GroupKind::Redis(RedisSpec {
+        max_loss: MaxLoss::Bytes(1 << 20),
+        durability: primacy_core::Durability::Local,
+        users: primacy_core::UserPolicy::Compare,
+        rewinds: false,
+        ..RedisSpec::default()
+    })
 }
 
 /// Behind gates. A failover may lose ten records.

@@ -72,7 +72,7 @@ fn a_standby_in_sync_takes_over_at_any_rate() {
             let lag_ms = if rate == 0 { 0 } else { behind_ms };
             // Half a second to detach the standbys, the passive bound, and a turn of the event loop.
             let window_ms = SILENT_MS + 500 + 3_200 + 10;
-            assert_eq!(start.lost_time, Some(LossTime { lag_ms, window_ms, gates_lose_nothing: false }));
+            assert_eq!(start.lost_time, Some(LossTime { lag_ms, window_ms, ..LossTime::default() }));
             assert!(start.lost.bytes().unwrap() >= (lag_ms + window_ms) * rate / 1_000, "{start:?}");
         }
     }
@@ -82,11 +82,7 @@ fn a_standby_in_sync_takes_over_at_any_rate() {
 fn a_standby_that_is_far_behind_blocks_however_little_it_lacks() {
     assert_eq!(host_lost(steady(100), 4_000).steps(), START);
     let scene = host_lost(steady(100), 5_100);
-    assert!(
-        scene.steps()[0].ends_with("bytes, from a longer time than max_loss allows"),
-        "{:?}",
-        scene.steps()
-    );
+    assert!(scene.steps()[0].ends_with("bytes, which is more than max_loss allows"), "{:?}", scene.steps());
     let why = scene.plan().wait.unwrap().reason;
     assert_eq!(why, "an operator must accept the loss: north is about 6 s behind (max_loss auto)");
 }
@@ -147,10 +143,7 @@ fn a_late_proof_does_not_widen_the_window() {
         scene.view.done.insert(scene.key(name, ActionVerb::Detach), ago(19_000));
     }
     let Command::ConfirmFence { lost_time, .. } = scene.proposed() else { panic!("{:?}", scene.steps()) };
-    assert_eq!(
-        lost_time,
-        Some(LossTime { lag_ms: 0, window_ms: 1_000 + 3_200 + 10, gates_lose_nothing: false })
-    );
+    assert_eq!(lost_time, Some(LossTime { lag_ms: 0, window_ms: 1_000 + 3_200 + 10, ..LossTime::default() }));
 }
 
 /// The primary refused the nodes for long, and went on serving.

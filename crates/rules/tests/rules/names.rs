@@ -112,6 +112,7 @@ fn clients_of_sentinel_get_the_preferred_gate_that_is_steady() {
         ([None, None, None], "", "west"),
     ] {
         let gates = [0, 1, 2].map(|n: usize| GateOffer {
+            lends_certificate: false,
             node: NodeId(n as u64),
             site: members[n].site.clone(),
             address: members[n].address.clone(),

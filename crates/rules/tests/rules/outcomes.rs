@@ -93,7 +93,7 @@ fn the_fence_of_a_restarted_primary_proves_no_window() {
         let t = scene.in_phase(Phase::Promote, cause);
         t.proof = Some(Proof::Acknowledged { code: "NOREPLICAS".to_owned() });
         (t.lost, t.lost_time) =
-            (Loss::AboutBytes(30), Some(LossTime { lag_ms: 5, window_ms: 10, gates_lose_nothing: false }));
+            (Loss::AboutBytes(30), Some(LossTime { lag_ms: 5, window_ms: 10, ..LossTime::default() }));
         t.proven_lost_time().is_some()
     };
     assert_eq!([Cause::Death, Cause::Operator].map(is_proven), [false, true]);

@@ -98,6 +98,7 @@ pub(crate) fn of(kind: GroupKind) -> Scene {
         short_leases: None,
         new_members: std::collections::BTreeMap::new(),
         was_async: false,
+        alone_since: None,
     };
     let group = Group {
         spec: common::group(GroupName::new("features").unwrap(), kind, members.collect()),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 
-use super::node_toml::Peer;
+use super::node_toml::{self, Peer};
 use crate::host::Host;
 use crate::http;
 use crate::process::{Process, ProcessSpec};
@@ -46,8 +46,15 @@ impl Node {
     }
 
     pub(super) fn spawn(peer: Peer, ports: Ports, spec: ProcessSpec, host: Option<Host>) -> Result<Self> {
-        let process = Process::start_at(host.as_ref(), &spec)?;
+        let process = Self::start(host.as_ref(), &spec)?;
         Ok(Self { peer, ports, spec, host, process })
+    }
+
+    fn start(host: Option<&Host>, spec: &ProcessSpec) -> Result<Process> {
+        if host.is_some() {
+            node_toml::declare_open(&spec.dir, &spec.program)?;
+        }
+        Process::start_at(host, spec)
     }
 
     /// The id of the node.
@@ -134,7 +141,7 @@ impl Node {
     /// ready.
     pub fn respawn(&mut self) -> Result<()> {
         self.process.kill()?;
-        self.process = Process::start_at(self.host.as_ref(), &self.spec)?;
+        self.process = Self::start(self.host.as_ref(), &self.spec)?;
         Ok(())
     }
 

@@ -11,6 +11,7 @@ use anyhow::{Context, Result};
 use super::ClusterOptions;
 use crate::{Distance, ports};
 
+const OPEN: &str = "[node]\nopen = true\n";
 const PASSWORD_FILE: &str = "redis.password";
 /// The ports of a Kafka gate for brokers.
 const KAFKA_PORTS: u16 = 6;
@@ -54,6 +55,22 @@ pub(super) fn write(dir: &Path, text: &NodeText<'_>, tls: &str) -> Result<()> {
             .with_context(|| format!("cannot write {}", path.display()))?;
     }
     Ok(())
+}
+
+/// Adds `open = true` to the file of a node without TLS, before `program` starts on a host of a WAN, which is a namespace of
+/// the test. The last release does not know the key, so an upgrade adds it as an operator would.
+pub(super) fn declare_open(dir: &Path, program: &Path) -> Result<()> {
+    let path = dir.join("node.toml");
+    let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+    if text.contains("[tls]") || text.contains(OPEN) {
+        return Ok(());
+    }
+    let version = std::process::Command::new(program).arg("--version").output()?.stdout;
+    if String::from_utf8_lossy(&version).contains(" 0.6.") {
+        return Ok(());
+    }
+    std::fs::write(&path, text.replacen("[node]\n", OPEN, 1))
+        .with_context(|| format!("cannot write {}", path.display()))
 }
 
 impl NodeText<'_> {

@@ -486,6 +486,7 @@ mod tests {
             fence: 2 of 3 attached (north-a, west-a, witness n1), 2 must be; lease 2.4 s
             witness: n1 attached, at offset 88,231,904, keeps the last 64 MiB
             paused by ann@ops1 5s ago: kernel update
+            backup: none, so a deletion is final; to get one, set backup_store as deploy/manual/backup.md says
             note: fence = "none": two writers are possible
         "#]]
         .assert_eq(text.split_once("0 lost\n\n").unwrap().1);

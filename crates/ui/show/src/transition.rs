@@ -416,7 +416,7 @@ impl From<&Transition> for TransitionReport {
             outage_ms: transition.outage_ms().map(to_the_us),
             lost: LostReport {
                 omits_transactions: transition.lost_transactions() != Some(&[]),
-                ..transition.lost.into()
+                ..transition.lost_by_clients().into()
             },
             lag_ms: transition.lost_time.map(|time| time.lag_ms),
             window_ms: transition.proven_lost_time().map(|time| time.window_ms),

@@ -101,6 +101,7 @@ impl From<&Primary> for v1::PrimaryRecord {
             }),
             new_members: new_members_to_wire(&primary.new_members),
             was_async: primary.was_async,
+            alone_since_us: primary.alone_since.map(|since| since.0),
         }
     }
 }
@@ -125,6 +126,7 @@ impl TryFrom<v1::PrimaryRecord> for Primary {
             }),
             new_members: new_members_of_wire(&primary.new_members, "new_members")?,
             was_async: primary.was_async,
+            alone_since: primary.alone_since_us.map(WallTime),
         })
     }
 }

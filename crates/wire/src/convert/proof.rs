@@ -43,14 +43,16 @@ impl TryFrom<v1::Loss> for Loss {
 }
 
 impl From<LossTime> for v1::LossTime {
-    fn from(LossTime { lag_ms, window_ms, gates_lose_nothing }: LossTime) -> Self {
-        Self { lag_ms, window_ms, gates_lose_nothing }
+    fn from(LossTime { lag_ms, window_ms, gates_lose_nothing, has_only_gate_clients }: LossTime) -> Self {
+        Self { lag_ms, window_ms, gates_lose_nothing, has_only_gate_clients }
     }
 }
 
 impl From<v1::LossTime> for LossTime {
-    fn from(v1::LossTime { lag_ms, window_ms, gates_lose_nothing }: v1::LossTime) -> Self {
-        Self { lag_ms, window_ms, gates_lose_nothing }
+    fn from(
+        v1::LossTime { lag_ms, window_ms, gates_lose_nothing, has_only_gate_clients }: v1::LossTime,
+    ) -> Self {
+        Self { lag_ms, window_ms, gates_lose_nothing, has_only_gate_clients }
     }
 }
 

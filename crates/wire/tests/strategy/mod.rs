@@ -80,6 +80,7 @@ fn lost_time(lost: Loss) -> Option<LossTime> {
         lag_ms: bytes / 2,
         window_ms: bytes,
         gates_lose_nothing: bytes % 2 == 0,
+        has_only_gate_clients: bytes % 3 == 0,
     })
 }
 
@@ -385,6 +386,7 @@ fn primary() -> impl Strategy<Value = Primary> {
             copy_node,
             degraded,
             was_async: new_members.is_empty(),
+            alone_since: degraded.then_some(since),
             new_members,
         },
     )

@@ -1,5 +1,5 @@
-//! The throughput of a gate with default settings, and of one that relays bytes, compared with HAProxy and twemproxy in
-//! front of the same server. Neither checks a lease or holds a reply.
+//! The throughput of a gate with default settings, compared with HAProxy and twemproxy in front of the same server.
+//! Neither checks a lease or holds a reply.
 
 use std::path::Path;
 
@@ -26,25 +26,21 @@ struct Row {
     haproxy_min: f64,
     /// The figures beside HAProxy, and beside twemproxy.
     names: [&'static str; 2],
-    bytes_name: Option<&'static str>,
 }
 
 /// Measures each load over all paths.
 pub(crate) async fn figures(binary: &Path, plan: &Plan) -> Result<Vec<Figure>> {
-    progress!("gate-haproxy: starting a deployment with two gates at each node");
-    let mut options = small(binary, &[]);
-    options.cluster.gates.push(options.group.clone());
-    options.cluster.gate_lines = vec![String::new(), "relay = \"bytes\"".to_owned()];
-    let mut ours = PrimacyDeployment::start_with(options).await?;
+    progress!("gate-haproxy: starting a deployment");
+    let mut ours = PrimacyDeployment::start_with(small(binary, &[])).await?;
     let primary = ours.ready().await?;
     let (server, node) = (ours.deployment.group.member(&primary)?, ours.node_at(site_of(&primary))?);
     let (haproxy, twemproxy) =
         (Haproxy::start(server.address()).await?, Twemproxy::start(server.address()).await?);
-    let (gate, bytes) = node.gates().zip(node.gates().skip(1)).next().context("a gate is missing")?;
+    let gate = node.gates().next().context("a gate is missing")?;
     let turns = Turns { from: None, node, server, rounds: plan.benchmark.rounds, beside: None };
     let mut loads = Vec::new();
     for row in rows(plan.benchmark) {
-        let measured = rates(turns, [gate, bytes, haproxy.address(), &twemproxy.address], &row).await;
+        let measured = rates(turns, [gate, haproxy.address(), &twemproxy.address], &row).await;
         loads.push(measured.context(row.title));
     }
     loads.push(work_of_the_primary(turns, gate, many(plan.benchmark)).await);
@@ -68,7 +64,6 @@ fn rows(plan: BenchmarkPlan) -> [Row; 8] {
             load: pipelined,
             haproxy_min: 1.2,
             names: ["gate.set_pipelined", "gate.set_pipelined_twemproxy"],
-            bytes_name: Some("gate.bytes_set_pipelined"),
         },
         Row {
             title: "GET, 50 clients, pipeline 16",
@@ -76,7 +71,6 @@ fn rows(plan: BenchmarkPlan) -> [Row; 8] {
             load: pipelined,
             haproxy_min: 1.2,
             names: ["gate.get_pipelined", "gate.get_pipelined_twemproxy"],
-            bytes_name: Some("gate.bytes_get_pipelined"),
         },
         Row {
             title: "SET, 50 clients",
@@ -84,7 +78,6 @@ fn rows(plan: BenchmarkPlan) -> [Row; 8] {
             load: many,
             haproxy_min: 1.2,
             names: ["gate.set", "gate.set_twemproxy"],
-            bytes_name: Some("gate.bytes_set"),
         },
         Row {
             title: "GET, 50 clients",
@@ -92,7 +85,6 @@ fn rows(plan: BenchmarkPlan) -> [Row; 8] {
             load: many,
             haproxy_min: 1.5,
             names: ["gate.get", "gate.get_twemproxy"],
-            bytes_name: Some("gate.bytes_get"),
         },
         Row {
             title: "SET, one client",
@@ -100,7 +92,6 @@ fn rows(plan: BenchmarkPlan) -> [Row; 8] {
             load: one,
             haproxy_min: 1.0,
             names: ["gate.set_alone", "gate.set_alone_twemproxy"],
-            bytes_name: None,
         },
         Row {
             title: "GET, one client",
@@ -108,7 +99,6 @@ fn rows(plan: BenchmarkPlan) -> [Row; 8] {
             load: one,
             haproxy_min: 1.0,
             names: ["gate.get_alone", "gate.get_alone_twemproxy"],
-            bytes_name: None,
         },
         Row {
             title: "SET of 4 KiB, 50 clients",
@@ -116,7 +106,6 @@ fn rows(plan: BenchmarkPlan) -> [Row; 8] {
             load: large,
             haproxy_min: 1.0,
             names: ["gate.set_4k", "gate.set_4k_twemproxy"],
-            bytes_name: None,
         },
         Row {
             title: "GET of 4 KiB, 50 clients",
@@ -124,33 +113,23 @@ fn rows(plan: BenchmarkPlan) -> [Row; 8] {
             load: large,
             haproxy_min: 1.0,
             names: ["gate.get_4k", "gate.get_4k_twemproxy"],
-            bytes_name: None,
         },
     ]
 }
 
-async fn rates(turns: Turns<'_>, paths: [&str; 4], row: &Row) -> Result<Vec<Figure>> {
-    let Row { title, request, load, haproxy_min, names, bytes_name } = *row;
+async fn rates(turns: Turns<'_>, paths: [&str; 3], row: &Row) -> Result<Vec<Figure>> {
+    let Row { title, request, load, haproxy_min, names } = *row;
     progress!("gate-haproxy: {title}");
-    let [gate, bytes, haproxy, twemproxy] = if bytes_name.is_some() {
-        turns.measure(paths, request, load).await?
-    } else {
-        let [gate, haproxy, twemproxy] = turns.measure([paths[0], paths[2], paths[3]], request, load).await?;
-        [gate, PathSamples::default(), haproxy, twemproxy]
-    };
+    let [gate, haproxy, twemproxy] = turns.measure(paths, request, load).await?;
     let figure = |name, of: &str, ours: &PathSamples, goal| {
         Figure::of(name, format!("{of}: {title}"), "1/s", ours.per_second.clone(), Goal::RatioAtLeast(goal))
     };
     let noted = figure(names[0], "default gate", &gate, haproxy_min)?.with_note(gate.note());
-    let mut figures = vec![
-        noted.beside("HAProxy", haproxy.per_second.clone()),
+    Ok(vec![
+        noted.beside("HAProxy", haproxy.per_second),
         figure(names[1], "default gate", &gate, haproxy_min.min(1.0))?
             .beside("twemproxy", twemproxy.per_second),
-    ];
-    if let Some(name) = bytes_name {
-        figures.push(figure(name, "byte relay", &bytes, 0.9)?.beside("HAProxy", haproxy.per_second));
-    }
-    Ok(figures)
+    ])
 }
 
 async fn work_of_the_primary(turns: Turns<'_>, gate: &str, load: BenchmarkLoad) -> Result<Vec<Figure>> {

@@ -12,6 +12,7 @@ pub(crate) async fn run(source: &str, target: &str, topic: &str) -> Result<()> {
         ..ClusterAccess::default()
     };
     let mirror = Mirror::start(MirrorPlan {
+        clients_use_gates: true,
         group: "bench".to_owned(),
         standby: "standby".to_owned(),
         epoch: 1,

@@ -101,11 +101,6 @@ impl Files {
         let rest = if is_arbiter { &rest[..rest.find("[backup.")?] } else { rest };
         let gate = if node <= self.layout.members { gate } else { "" };
         let gate_line = if node == 2 { self.layout.gate_line } else { "" };
-        // A relay of bytes sees no messages.
-        let gate = gate
-            .split_once("on_missed_messages")
-            .filter(|_| gate_line.starts_with("relay"))
-            .map_or(gate, |it| it.0);
         let text = format!("{own}\n{}{gate}{gate_line}", rest.replace("continent", self.profile));
         let mut config = NodeConfig::parse(&text, self.dir.path()).ok()?;
         for store in config.backup.stores.values_mut() {
@@ -142,7 +137,7 @@ fn group(layout: Layout) -> Option<GroupSpec> {
         "rpo" => layout.durability != Durability::Site,
         _ => false,
     };
-    let text = for_sites(GROUPS_FILE, layout.members).replace("durability = \"site\"", &durability);
+    let text = for_sites(GROUPS_FILE, layout.members).replace("\nrto ", &format!("\n{durability}rto "));
     let lines: Vec<&str> = text.lines().filter(|line| !is_left_out(line)).collect();
     GroupsFile::parse(&lines.join("\n")).ok()?.pop()
 }

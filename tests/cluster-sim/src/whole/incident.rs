@@ -41,7 +41,7 @@ pub enum Incident {
     NodeDiesBeforeRemoval,
     /// One standby and the node beside the other are down, and an operator removes that other standby.
     RemovalBesideSilentNode,
-    /// Both standbys stop, and an operator gives up the copy at a second site. One gate relays bytes.
+    /// Both standbys stop, and an operator gives up the copy at a second site.
     AsyncAfterStall,
     /// An operator restores a deleted key while the clients write.
     KeyRestored,
@@ -228,7 +228,6 @@ impl Incident {
                 Trial::Routine(first, Routine::RemoveMember, None),
             ),
             Incident::AsyncAfterStall => {
-                layout.gate_line = "relay = \"bytes\"";
                 let change = fault(12_000, Lasts::Us(0), first, Kind::Routine(Routine::Async));
                 let stops = [first, second].map(|at| fault(0, Lasts::Us(19_000_000), at, Kind::ServerKill));
                 (stops.into_iter().chain([change]).collect(), Trial::None)
@@ -277,7 +276,6 @@ impl Incident {
                 (vec![removal, port, restart], Trial::Forecast(Target::Primary, Kind::ServerFreeze))
             }
             Incident::CutOffNodeRemoved => {
-                layout.gate_line = "relay = \"bytes\"";
                 let cut = lasting(first, isolation);
                 (vec![cut, fault(3_000, Lasts::Us(0), first, Kind::Routine(Routine::MoveNode))], Trial::None)
             }

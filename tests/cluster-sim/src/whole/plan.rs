@@ -74,7 +74,6 @@ impl Layout {
                 ..default
             },
             2 => Layout { durability: Durability::Local, ..default },
-            3 => Layout { gate_line: "relay = \"bytes\"", ..default },
             4 | 5 => Layout { gate_line: "share_connections = \"always\"", ..default },
             6 => Layout { server_line: "replica-ignore-disk-write-errors yes", ..default },
             _ => default,

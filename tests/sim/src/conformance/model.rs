@@ -26,7 +26,11 @@ impl Model {
         let mut setup = Setup::draw(1);
         setup.members = vec![0; count];
         if !setup.spec.is_redis() {
-            setup.spec.kind = GroupKind::Redis(primacy_core::RedisSpec::default());
+            setup.spec.kind = GroupKind::Redis(primacy_core::RedisSpec {
+                durability: primacy_core::Durability::Local,
+                rewinds: false,
+                ..Default::default()
+            });
         }
         (setup.nodes, setup.gates, setup.same_host, setup.faults) = (vec![], vec![], vec![], vec![]);
         // The client writes only when the script says so.

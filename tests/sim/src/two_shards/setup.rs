@@ -120,7 +120,13 @@ impl Setup {
         let place = Shard { number: (1..=3).nth(shard).unwrap_or_default(), ..crate::setup::shard() };
         GroupSpec {
             name: name(GroupName::new(format!("g-{}", place.number))),
-            kind: GroupKind::Redis(RedisSpec { shard: Some(place), max_loss, ..RedisSpec::default() }),
+            kind: GroupKind::Redis(RedisSpec {
+                shard: Some(place),
+                max_loss,
+                durability: primacy_core::Durability::Local,
+                rewinds: false,
+                ..RedisSpec::default()
+            }),
             failover: FailoverMode::Automatic,
             down_after_ms: 1_000,
             members: members.collect(),

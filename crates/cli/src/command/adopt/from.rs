@@ -2,7 +2,6 @@
 
 use crate::command::adoption::GroupArgs;
 use crate::command::import_sentinel::HostSite;
-use crate::command::init::DEGRADE_LINE;
 use crate::command::{Ask, cert, invalid_file};
 use crate::exit::Failure;
 use crate::show::adoption::AdoptionReport;
@@ -11,7 +10,6 @@ use primacy_config::{GroupsFile, Peer, rewrite};
 use primacy_core::{Address, GroupName, GroupSpec, MemberName, MemberSpec, Probe, Shard, SiteName};
 use primacy_node::credentials::access_for;
 use primacy_redis::adoption::Discovery;
-use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 
@@ -50,16 +48,6 @@ pub(super) async fn write_shards(
     let mut lines = found.notes;
     let shards = found.shards.iter().map(|addresses| members(addresses, sites, &config.cluster.peers));
     let shards = shards.collect::<Result<Vec<_>, _>>()?;
-    let has_two_sites = |members: &Vec<MemberSpec>| {
-        members.iter().map(|member| &member.site).collect::<BTreeSet<_>>().len() < 3
-    };
-    if listed.is_empty() && shards.iter().any(has_two_sites) {
-        text.extend(["\n[[redis]]\nname = \"", name.as_str(), "\"\n", DEGRADE_LINE]);
-        lines.push(format!(
-            "{name} gets on_no_site = \"degrade\", because a shard has members at only two sites: when one is lost, the shard \
-             goes on without a second copy; to keep a second copy then, give each shard a replica at a third site"
-        ));
-    }
     for members in &shards {
         let number = numbers.next().ok_or_else(|| Failure::usage(format!("{name} has too many shards")))?;
         text = rewrite::with_shard(&text, name, number, members);
@@ -74,9 +62,6 @@ pub(super) async fn write_shards(
     })?;
     report.notes.extend(lines);
     if listed.is_empty() {
-        report.notes.push(format!(
-            "to lose no write with a site, add durability = \"site\" to {name} in groups.toml, and use gates"
-        ));
         report.notes.push(
             "a lost standby leaves CLUSTER SLOTS within seconds, but CLUSTER NODES flags it only after an hour; connect \
              clients that choose replicas by that flag through gates"

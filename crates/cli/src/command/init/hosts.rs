@@ -8,13 +8,15 @@ use primacy_config::GroupsFile;
 use primacy_core::{GroupSpec, NodeId, SiteName, WallTime};
 use primacy_redis::{ConfSecrets, redis_conf, require_password};
 use primacy_tls::issue::{Authority, IssuedCertificate, secret};
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
 /// The unit of the certificates' lifetimes, which match the defaults of `primacy cert`.
 const YEAR: Duration = Duration::from_hours(365 * 24);
-const APPEND_ONLY: &str = "\n# A power cut at all sites loses only the last second or two.\nappendonly yes\n";
+const APPEND_ONLY: &str =
+    "\n# A power cut at all sites loses no acknowledged write.\nappendonly yes\nappendfsync always\n";
+/// Where `setup` puts the certificate of a host's servers. They cannot read the key of the node.
+pub(in crate::command) const SERVER_TLS_DIRECTORY: &str = "/etc/primacy/server";
 pub(in crate::command) const PUBLIC: u32 = 0o644;
 pub(in crate::command) const SECRET: u32 = 0o600;
 
@@ -29,9 +31,15 @@ pub(super) fn files(args: &InitArgs, groups: &str, profile: &str) -> Result<Vec<
         GroupsFile::parse(groups).map_err(|problems| invalid_file("groups.toml".as_ref(), &problems))?;
     let (of_nodes, of_applications) = (secret()?, secret()?);
     let secrets = ConfSecrets { username: USERNAME.to_owned(), password: Some(of_nodes.as_str().into()) };
+    let tls = format!(
+        "\n# The server speaks only TLS, and admits only clients with a certificate, such as the gates.\n\
+         port 0\ntls-port {SERVER_PORT}\ntls-auth-clients yes\ntls-ca-cert-file {SERVER_TLS_DIRECTORY}/ca.crt\n\
+         tls-cert-file {SERVER_TLS_DIRECTORY}/server.crt\ntls-key-file {SERVER_TLS_DIRECTORY}/server.key\n"
+    );
     let common = format!(
-        "{}# The other sites connect to this server.\nbind * -::*\n",
-        require_password(&of_applications)
+        "{}# The other sites connect to this server.\nbind * -::*\n{}",
+        require_password(&of_applications),
+        if args.has_tls_servers() { &tls } else { "" }
     );
     let mut files = vec![
         file("groups.toml", groups, PUBLIC),
@@ -81,7 +89,10 @@ pub(in crate::command) fn servers(
                 SERVER_PORT => file(&format!("{dir}/primacy.conf"), &lines, SECRET),
                 port => file(
                     &format!("{dir}/servers/{}.conf", spec.name),
-                    &format!("{lines}{common}port {port}\n"),
+                    &format!(
+                        "{lines}{common}{} {port}\n",
+                        if member.address.tls { "tls-port" } else { "port" }
+                    ),
                     SECRET,
                 ),
             });
@@ -97,12 +108,26 @@ pub(in crate::command) fn node_certificate(
     name: &str,
     host: &str,
 ) -> Result<[File; 2], Failure> {
-    let hosts = BTreeSet::from([name, host, "localhost", "127.0.0.1", "::1"]);
-    let hosts: Vec<String> = hosts.into_iter().map(str::to_owned).collect();
+    let hosts = cert::with_loopback(&[name, host]);
     Ok(pair(
         &format!("{dir}/certs/node-{id}"),
         &authority.issue(name, &hosts, WallTime(now_us()), 10 * YEAR)?,
     ))
+}
+
+/// The files for [`SERVER_TLS_DIRECTORY`], but that of the authority.
+pub(in crate::command) fn server_certificate(
+    authority: &Authority,
+    dir: &SiteName,
+    host: &str,
+) -> Result<[File; 2], Failure> {
+    let issued = authority.issue(
+        &format!("server-{host}"),
+        &cert::with_loopback(&[host]),
+        WallTime(now_us()),
+        10 * YEAR,
+    )?;
+    Ok(pair(&format!("{dir}/server/server"), &issued))
 }
 
 fn pair(stem: &str, issued: &IssuedCertificate) -> [File; 2] {
@@ -120,6 +145,13 @@ fn certificates(args: &InitArgs) -> Result<Vec<File>, Failure> {
     let mut files = vec![file("admin/ca.crl", &revoked, PUBLIC)];
     files.extend(pair("admin/ca", &ca));
     files.extend(pair("admin/client-admin", &authority.issue("admin", &[], now, YEAR)?));
+    if args.has_tls_servers() {
+        // It never calls a node, so `status` could not warn of its end.
+        files.extend(pair("admin/client-exporter", &authority.issue("exporter", &[], now, 10 * YEAR)?));
+        for Host { name: dir, at, .. } in args.layout.with_data() {
+            files.extend(server_certificate(&authority, dir, &at.host)?);
+        }
+    }
     for (Host { name: dir, at, .. }, id) in args.layout.0.iter().zip(1..) {
         let name = format!("node-{id}.prod.primacy");
         files.extend(node_certificate(&authority, dir, NodeId(id), &name, &at.host)?);

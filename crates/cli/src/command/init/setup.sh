@@ -126,6 +126,11 @@ if [ -n "$store" ] && [ "$(value read_only node.toml)" != true ]; then
 fi
 # In the server's group the node can read its configuration, and tell how it would restart.
 usermod -aG "$server" primacy
+# A certificate that was renewed on this host stays, unless the host has a new node, and so perhaps a new address.
+if [ -d server ] && { [ ! -d /etc/primacy/server ] || [ -n "$former" ]; }; then
+    install -d /etc/primacy/server
+    install -m 640 -g "$server" server/* certs/ca.crt /etc/primacy/server/
+fi
 
 # With `appendonly yes` a server would ignore a snapshot that it has. So its data is prepared before it gets that line.
 if ! grep -qxF "include $included" "$conf"; then

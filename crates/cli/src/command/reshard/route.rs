@@ -31,7 +31,7 @@ impl Resharding<'_> {
         // `MIGRATE` speaks TLS if the cluster bus does. Only this host's file tells whether gates do.
         let own_gate =
             self.node.iter().flat_map(|node| &node.gates).find_map(|gate| gate.for_group(&to.spec));
-        if own_gate.is_some_and(|gate| gate.speaks_tls(&to.spec) != from.member.address.tls) {
+        if own_gate.is_some_and(|gate| !gate.admits(from.member.address.tls)) {
             return Ok(direct("servers and gates differ in TLS"));
         }
         let reached = to.status.gates.iter().filter_map(|gate| {

@@ -2,6 +2,7 @@
 
 use super::{RestoreArgs, say, warn};
 use crate::args::Global;
+use crate::command::ask;
 use crate::command::backup::others::Use;
 use crate::command::backup::report_damage;
 use crate::command::bar::Bar;
@@ -18,7 +19,7 @@ use primacy_backup_restore::{
     Scratch, Selection, check_directory, into_files, into_server, rehearse, rehearse_into, write_slots,
 };
 use primacy_backup_store::{Backup, ShardSlots};
-use primacy_config::{Secret, TlsFiles};
+use primacy_config::{NodeConfig, Secret, TlsFiles};
 use primacy_core::Address;
 use std::path::{Path, PathBuf};
 
@@ -33,7 +34,7 @@ pub(super) struct ServerArgs {
     #[arg(long, value_name = "FILE")]
     into_password_file: Option<PathBuf>,
 
-    /// The authority of that server, if its address begins with rediss://
+    /// The authority of that server, if its address begins with rediss://; by default your own certificate and authority count
     #[arg(long, value_name = "FILE")]
     into_ca_file: Option<PathBuf>,
 
@@ -60,7 +61,7 @@ pub(super) struct ServerArgs {
 
 pub(super) async fn run(args: &RestoreArgs, global: &Global, screen: Screen) -> Result<(), Failure> {
     let options = options(args);
-    let endpoint = args.into.as_ref().map(|address| args.server.endpoint(address)).transpose()?;
+    let endpoint = args.into.as_ref().map(|address| args.server.endpoint(address, global)).transpose()?;
     args.files
         .iter()
         .try_for_each(|directory| check_directory(directory, options.existing))
@@ -165,18 +166,26 @@ async fn open(args: &RestoreArgs, global: &Global, screen: Screen) -> Result<(Ba
 }
 
 impl ServerArgs {
-    fn endpoint(&self, address: &Address) -> Result<Endpoint, Failure> {
+    fn endpoint(&self, address: &Address, global: &Global) -> Result<Endpoint, Failure> {
         let load = |file: &PathBuf| Secret::load(file).map_err(|problems| invalid_file(file, &problems));
         let password = self.into_password_file.as_ref().map(load).transpose()?;
         let passwords = password.iter().map(|password| password.expose().to_owned()).collect();
         let endpoint =
             Endpoint { address: address.clone(), username: self.into_user.clone(), passwords, tls: None };
-        if address.tls != self.into_ca_file.is_some() {
-            return Err(Failure::usage("TLS needs both an address with rediss:// and --into-ca-file"));
-        }
-        let Some(ca) = self.into_ca_file.clone() else { return Ok(endpoint) };
-        let files =
-            TlsFiles { ca, own: self.into_cert_file.clone().zip(self.into_key_file.clone()), crl: None };
+        let own = self.into_cert_file.clone().zip(self.into_key_file.clone());
+        let named = self.into_ca_file.clone().map(|ca| TlsFiles { ca, own, crl: None });
+        let files = match (address.tls, named, &global.as_node) {
+            (false, None, _) => return Ok(endpoint),
+            (false, Some(_), _) => None,
+            (true, Some(files), _) => Some(files),
+            (true, None, None) => ask::files(global)?,
+            (true, None, Some(path)) => {
+                let config = NodeConfig::load(path).map_err(|problems| invalid_file(path, &problems))?;
+                config.tls.map(|tls| TlsFiles { crl: None, ..tls.files })
+            }
+        };
+        let files = files
+            .ok_or_else(|| Failure::usage("TLS needs both an address with rediss:// and --into-ca-file"))?;
         let pems = files.read().map_err(|error| Failure::usage(error.reason).remedy(error.remedy))?;
         endpoint.with_tls(&pems).map_err(|error| Failure::usage(error.to_string()))
     }

@@ -3,7 +3,7 @@
 //! The problem: the file changes for all members at once, but the servers restart in turn. The idea: a member keeps its
 //! committed address until the leader would accept the new one, which it does when that standby answers there.
 
-use crate::command::{failure_of, understood};
+use crate::command::{failure_of, stored_keys};
 use crate::exit::Failure;
 use primacy_client::Client;
 use primacy_core::GroupSpec;
@@ -11,11 +11,8 @@ use primacy_wire::v1;
 
 /// Gives the members that are not ready for their new address the committed one. Returns why each of them waits.
 pub(super) async fn hold_back(groups: &mut [GroupSpec], client: &Client) -> Result<Vec<String>, Failure> {
-    let status =
-        client.admin().status(v1::StatusRequest { group: None }).await.map_err(|error| failure_of(&error))?;
     let mut waiting = Vec::new();
-    for committed in status.groups.into_iter().filter_map(|group| group.spec) {
-        let committed = understood(GroupSpec::try_from(committed))?;
+    for committed in stored_keys::stored(client).await?.into_values() {
         let Some(spec) = groups.iter_mut().find(|spec| spec.name == committed.name) else { continue };
         for (n, known) in committed.members.iter().enumerate() {
             let Some(member) = spec.members.iter_mut().find(|member| member.name == known.name) else {

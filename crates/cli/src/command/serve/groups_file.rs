@@ -1,13 +1,14 @@
 //! Applies `node.groups_file` when it changes.
 //!
-//! A node keeps a copy of the file that it applied last. So a restart does not undo what an operator has applied since.
+//! A node keeps a copy of the file that it applied last. So neither a restart nor an edit of another key undoes what an operator
+//! has applied since.
 //! For the same reason a node without that copy applies its file only to a cluster without groups.
 
 use super::{changed_sites, changed_tls, in_one_line};
 use crate::command::apply::ApplyOptions;
 use crate::command::apply::{apply_loaded, refuse_problems};
 use crate::command::ask::client_at;
-use crate::command::{failure_of, invalid_file, rejoin, understood};
+use crate::command::{invalid_file, rejoin, stored_keys};
 use crate::exit::{Exit, Failure};
 use crate::show::apply::ApplyReport;
 use primacy_client::Client;
@@ -126,12 +127,9 @@ async fn with_changed_sites(
     if nodes.iter().map(|node| node.site.as_str()).chain(of_members).all(is_unchanged) {
         return Ok(listed.to_vec());
     }
-    let status =
-        client.admin().status(v1::StatusRequest { group: None }).await.map_err(|error| failure_of(&error))?;
     let before = GroupsFile::load(&config.node.data_dir.join(APPLIED)).unwrap_or_default();
     let mut groups = listed.to_vec();
-    for committed in status.groups.into_iter().filter_map(|group| group.spec) {
-        let committed = understood(GroupSpec::try_from(committed))?;
+    for committed in stored_keys::stored(client).await?.into_values() {
         if let Some(spec) = groups.iter_mut().find(|spec| spec.name == committed.name) {
             let before = before.iter().find(|before| before.name == spec.name).unwrap_or(spec);
             *spec = changed_sites::merged(spec, before, &committed, &unchanged);
@@ -175,8 +173,18 @@ impl Attempts {
             grants.retain(|grant| !before.grants.iter().flatten().any(|known| known == grant));
         }
         let mut groups = with_changed_sites(config, &listed, &client).await?;
+        let has_listed_members = groups == listed;
+        stored_keys::until_upgraded(file, &mut groups, &client).await?;
         let waiting = match content {
-            Content::Changed => changed_tls::hold_back(&mut groups, &client).await?,
+            Content::Changed => {
+                stored_keys::where_unedited(
+                    [&config.node.data_dir.join(APPLIED), file],
+                    &mut groups,
+                    &client,
+                )
+                .await?;
+                changed_tls::hold_back(&mut groups, &client).await?
+            }
             Content::First | Content::Applied => vec![],
         };
         let whole = if waiting.is_empty() { Ok(()) } else { Err(Failure::failed(waiting.join("; "))) };
@@ -188,21 +196,21 @@ impl Attempts {
         if settings.is_empty() && answer.changes.iter().all(is_unchanged) {
             return whole;
         }
+        let first_difference = first_difference(&answer);
         refuse_problems(file, &ApplyReport::new(answer, true))?;
         if content != Content::Changed {
-            let status = client.admin().status(v1::StatusRequest { group: None }).await;
-            if content == Content::Applied || !status.map_err(|error| failure_of(&error))?.groups.is_empty() {
+            if content == Content::Applied || !stored_keys::stored(&client).await?.is_empty() {
                 // `primacy apply` would take the members as they are listed, and grant a revoked role again.
                 let or_apply = if !settings.is_empty() {
                     format!("; it would change: {}", settings.join(", "))
-                } else if groups == listed {
+                } else if has_listed_members {
                     let file = std::path::absolute(file)?;
                     format!(", or run on its host: primacy apply -f {}", shell_word(&file.to_string_lossy()))
                 } else {
                     String::new()
                 };
                 return Err(Failure::failed(format!(
-                    "it differs from the cluster, and may be older; give all nodes the same file{or_apply}"
+                    "it differs from the cluster{first_difference}, and may be older; give all nodes the same file{or_apply}"
                 )));
             }
         }
@@ -213,6 +221,14 @@ impl Attempts {
         tracing::info!(file = %file.display(), "the groups are applied");
         whole
     }
+}
+
+/// Such as ` (features: durability: local -> site)`. A key may differ only because a release has changed its default.
+fn first_difference(answer: &v1::ApplyGroupsResponse) -> String {
+    let changed = answer.changes.iter().find(|change| change.kind() == v1::ChangeKind::Changed);
+    changed
+        .and_then(|change| Some(format!(" ({}: {})", change.group, change.lines.first()?)))
+        .unwrap_or_default()
 }
 
 #[cfg(test)]

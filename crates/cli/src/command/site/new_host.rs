@@ -5,7 +5,7 @@ use super::directory::{HostDirectory, HostStage, InitDirectory, JOINING, read};
 use super::goal::{Goal, NextDirectory};
 use crate::command::init::SERVER_PORT;
 use crate::command::init::backup;
-use crate::command::init::hosts::{self, File, PUBLIC, SECRET, file};
+use crate::command::init::hosts::{self, File, PUBLIC, SECRET, SERVER_TLS_DIRECTORY, file};
 use crate::command::redis_conf::USERNAME;
 use crate::command::{cert, invalid_file};
 use crate::exit::Failure;
@@ -60,8 +60,11 @@ pub(super) fn complete(
                 spec.name
             )));
         }
-        if like.address.tls {
-            return Err(unsupported(&format!("`setup` installs no server with TLS, as {} needs", spec.name)));
+        if like.address.tls && !has_tls_of_init(model)? {
+            return Err(unsupported(&format!(
+                "the servers of {} speak TLS, and the redis.conf of {} has no certificate in {SERVER_TLS_DIRECTORY}",
+                spec.name, model.name
+            )));
         }
         // At the same address a member keeps its name, like a server that comes back empty.
         let member = if goal.is_on_host(&like) {
@@ -76,6 +79,11 @@ pub(super) fn complete(
     }
     goal.directory = Some(NextDirectory::New(files(&goal, &node, model, directory, cluster)?));
     Ok(goal)
+}
+
+fn has_tls_of_init(model: &HostDirectory) -> Result<bool, Failure> {
+    Ok(model.path.join("certs").exists()
+        && read(&model.path.join("redis.conf"))?.contains(SERVER_TLS_DIRECTORY))
 }
 
 fn unsupported(reason: &str) -> Failure {
@@ -195,6 +203,9 @@ fn files(
         let authority = cert::authority_in(directory.admin())
             .map_err(|failure| failure.remedy("put ca.crt and ca.key of `primacy init` back there"))?;
         files.extend(hosts::node_certificate(&authority, dir, node.id, &model.names.of(node.id), &host)?);
+        if !model.node.is_arbiter && has_tls_of_init(model)? {
+            files.extend(hosts::server_certificate(&authority, dir, &host)?);
+        }
         for name in ["ca.crt", "ca.crl"] {
             files.push(file(&format!("{dir}/certs/{name}"), &read(&directory.admin().join(name))?, PUBLIC));
         }

@@ -11,9 +11,6 @@ use serde::Serialize;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-/// The cut may take back writes from so long before it: the `rpo` of the scenario.
-const RPO: Duration = Duration::from_secs(1);
-
 /// A part of the demo. A request belongs to the phase in which it ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
@@ -147,19 +144,14 @@ impl ActiveActiveDemoReport {
         let verdict = if self.passed {
             screen.tone(
                 Tone::Good,
-                "Each site read every group and wrote its own without a round trip, and each group had one writer at a time.\n\
+                "Each site read every group without a round trip, and each group had one writer at a time.\n\
                  Only the site that was cut off and its group had errors, and the failback caused none.\n\
-                 No more was lost than reported.",
+                 No acknowledged write is missing.",
             )
         } else {
             screen.tone(Tone::Bad, "Not everything was as promised.")
         };
-        let limit = if self.groups.iter().any(|group| group.lost > 0) {
-            "A local write is not safe against the loss of its site. durability = \"site\" makes it so, for a round trip.\n"
-        } else {
-            ""
-        };
-        format!("\n{}\n{}\n{verdict}\n{limit}", screen.text(&sites), screen.text(&groups))
+        format!("\n{}\n{}\n{verdict}\n", screen.text(&sites), screen.text(&groups))
     }
 }
 
@@ -203,34 +195,23 @@ impl ClientRecord {
     /// A request that is faster than a round trip has not waited for another site. The fastest one counts, because a
     /// busy machine slows the others down.
     fn problem_of_latency(&self, phase: Phase, span: &Range<Instant>) -> Option<String> {
-        let has_local = |is_meant: fn(&Reply) -> bool| {
-            self.within(span).any(|one| is_meant(&one.reply) && one.took < RTT)
-        };
-        let what = if !has_local(|reply| *reply == Reply::Found) {
-            "read from"
-        } else if self.site == self.group && !has_local(|reply| matches!(reply, Reply::Written(_))) {
-            "write to"
-        } else {
-            return None;
-        };
-        Some(format!(
-            "{}: at {}, no {what} {} was faster than a round trip; the machine may be overloaded",
-            phase.words(),
-            SITES[self.site],
-            group_of(self.group)
-        ))
+        let has_local = self.within(span).any(|one| one.reply == Reply::Found && one.took < RTT);
+        (!has_local).then(|| {
+            format!(
+                "{}: at {}, no read from {} was faster than a round trip; the machine may be overloaded",
+                phase.words(),
+                SITES[self.site],
+                group_of(self.group)
+            )
+        })
     }
 
     fn problem_in(&self, phase: Phase, span: &Range<Instant>) -> Option<String> {
         if phase.is_disturbed() && [self.site, self.group].contains(&CUT) {
             return None;
         }
-        let is_on_its_way = |at: Instant| phase == Phase::AtHome && self.group == CUT && at + RPO >= span.end;
         let problem = self.within(span).find_map(|one| match &one.reply {
             Reply::Failed(error) => Some(format!("failed: {error}")),
-            Reply::Written(key) if self.lost.contains(key) && !is_on_its_way(one.at) => {
-                Some("was acknowledged, and is missing".to_owned())
-            }
             Reply::Written(_) | Reply::Found | Reply::Missed(_) => None,
         })?;
         Some(format!(
@@ -249,28 +230,21 @@ fn judge(
     problems: &mut Vec<String>,
 ) -> DemoGroupReport {
     let clients = || clients.iter().filter(|client| client.group == n);
-    let replies =
-        || clients().flat_map(|client| client.exchanges.iter().map(move |one| (client, &one.reply)));
-    // A read may miss a write that the failover has taken back.
-    let is_stale = |(client, reply): &(&ClientRecord, &Reply)| matches!(reply, Reply::Missed(key) if !client.lost.contains(key));
+    let replies = || clients().flat_map(|client| client.exchanges.iter().map(|one| &one.reply));
     let has_writer = group.accepted_at.iter().any(|times| !times.is_empty());
     let row = DemoGroupReport {
         group: group_of(n),
-        acknowledged: replies().filter(|(_, reply)| matches!(reply, Reply::Written(_))).count() as u64,
+        acknowledged: replies().filter(|reply| matches!(reply, Reply::Written(_))).count() as u64,
         lost: clients().map(|client| client.lost.len() as u64).sum(),
         reported: group.reported,
-        stale_reads: replies().filter(is_stale).count() as u64,
+        stale_reads: replies().filter(|reply| matches!(reply, Reply::Missed(_))).count() as u64,
         writers_at_once: usize::from(has_writer) + usize::from(group.has_overlap),
     };
-    let in_stream =
-        |key: &String| format!("*3\r\n$3\r\nSET\r\n${}\r\n{key}\r\n$1\r\n1\r\n", key.len()).len() as u64;
-    let lost_bytes: u64 = clients().flat_map(|client| &client.lost).map(in_stream).sum();
-    let reported_bytes = group.reported.map_or(0, |lost| lost.any_bytes().unwrap_or(u64::MAX));
     let found = [
         (!has_writer, "no direct write was accepted, so nothing is proven"),
         (group.has_overlap, "two members accepted writes at once"),
         (row.stale_reads > 0, "a read missed a write that its gate had acknowledged"),
-        (lost_bytes > reported_bytes, "more was lost than reported"),
+        (row.lost > 0, "an acknowledged write is missing"),
     ];
     problems
         .extend(found.iter().filter(|(is_so, _)| *is_so).map(|(_, what)| format!("{}: {what}", row.group)));
@@ -303,14 +277,15 @@ mod tests {
     fn each_broken_promise_is_a_problem() {
         assert_eq!(problems(Phase::AtHome, |_, _| {}), "");
         assert!(
-            problems(Phase::AtHome, |c, _| c[4].exchanges[0].took = RTT)
-                .contains("at north, no write to users-north")
+            problems(Phase::AtHome, |c, _| c[4].exchanges[1].took = RTT)
+                .contains("at north, no read from users-north")
         );
         assert!(problems(Phase::CutOff, |_, g| g[0].has_overlap = true).contains("two members"));
         assert!(
             problems(Phase::CutOff, |c, _| c[0].exchanges[1].reply = Reply::Missed("k".into()))
                 .contains("missed")
         );
+        assert!(problems(Phase::Failover, |c, _| c[0].lost.push("k".into())).contains("is missing"));
         let fails = |n: usize| {
             move |c: &mut [ClientRecord], _: &mut [GroupRecord]| {
                 c[n].exchanges[1].reply = Reply::Failed("EOF".into());
@@ -325,19 +300,5 @@ mod tests {
             problems(Phase::Failback, fails(0)),
             "failback: a request at east to users-east failed: EOF"
         );
-    }
-
-    #[test]
-    fn only_the_failover_may_lose_writes_and_only_as_many_as_it_reports() {
-        let loses = |bytes| {
-            move |c: &mut [ClientRecord], g: &mut [GroupRecord]| {
-                c[0].lost.push("k".into());
-                g[0].reported = Some(primacy_core::Loss::Exact(bytes).into());
-            }
-        };
-        assert_eq!(problems(Phase::Failover, loses(27)), "");
-        assert_eq!(problems(Phase::AtHome, loses(27)), "", "it was on its way when the site was cut off");
-        assert_eq!(problems(Phase::Failover, loses(26)), "users-east: more was lost than reported");
-        assert!(problems(Phase::Failback, loses(27)).contains("is missing"));
     }
 }

@@ -104,17 +104,21 @@ impl Installation {
 }
 
 impl Host {
-    /// The server gets the two files that `setup` adds to redis.conf. The testbed sets its address.
+    /// The server gets the two files that `setup` adds to redis.conf, and a plain port at which the demo watches it.
     fn server(&self, dir: &Path) -> Result<RedisOptions> {
         let ([port, ..], [default_port, ..]) = (self.ports, HOST_PORTS);
         let common = replace(&read(&dir.join("redis.conf"))?, "bind * -::*", "")?;
+        let common =
+            replace(&common, &format!("port 0\ntls-port {default_port}"), &format!("tls-port {port}"))?;
+        // The server starts in the directory of its certificate.
+        std::fs::copy(dir.join("certs/ca.crt"), dir.join("server/ca.crt"))?;
+        let common = replace(&common, "/etc/primacy/server/", "")?;
         let own = replace(
             &read(&dir.join("primacy.conf"))?,
             &format!("-ip {}.invalid\nreplica-announce-port {default_port}", self.site),
             &format!("-ip 127.0.0.1\nreplica-announce-port {port}"),
         )?;
         Ok(RedisOptions {
-            port: Some(port),
             config: common.lines().chain(own.lines()).map(str::to_owned).collect(),
             credentials: Some(login("primacy", &dir.join("redis.password"))?),
             ..RedisOptions::new(RedisGroup::member_name(self.site), dir.join("server"))

@@ -171,7 +171,7 @@ impl State {
                 return Ok(vec![]);
             }
             Command::AppointCopyNode { group, epoch, node, degraded, at } => {
-                (guards::appoint_copy_node(self, revision, group, *epoch, *node, *degraded)?, *at)
+                (guards::appoint_copy_node(self, revision, group, *epoch, *node, *degraded, *at)?, *at)
             }
             Command::SetShortLeases { group, revision: planned_at, stage, at } => {
                 short_leases::set(self, revision, group, *planned_at, *stage)?;
@@ -179,6 +179,7 @@ impl State {
             }
             Command::SetSyncStandby { group, revision: planned_at, standby, node, at } => {
                 let events = sync_standby::set(self, revision, group, *planned_at, standby.clone(), *node)?;
+                sync_standby::note_alone(self.group_mut(group)?, *at);
                 transition::end_outage_if_complete(self.group_mut(group)?, *at);
                 // A higher stage has no event.
                 crate::state::types::lost_sites::follow(self.group_mut(group)?);

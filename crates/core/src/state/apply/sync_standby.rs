@@ -37,6 +37,19 @@ pub(super) fn set(
     Ok(Vec::from_iter(event))
 }
 
+/// Keeps the time since which the active cluster has records that no standby is proven to have.
+pub(super) fn note_alone(group: &mut Group, at: crate::WallTime) {
+    if let Some(primary) = &mut group.primary {
+        let is_complete =
+            primary.sync_standby.as_ref().is_some_and(|standby| standby.stage == SyncStage::Complete);
+        primary.alone_since = if primary.degraded {
+            primary.alone_since.or(Some(at))
+        } else {
+            primary.alone_since.filter(|_| !is_complete)
+        };
+    }
+}
+
 /// After a switchover the former active cluster is the standby, from the first lease of the new epoch on.
 pub(super) fn after_promotion(group: &mut Group, t: &Transition) {
     let former = t.from.clone().filter(|_| t.planned);

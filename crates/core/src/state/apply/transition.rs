@@ -309,6 +309,7 @@ pub(super) fn confirm_promotion(
         short_leases: None,
         new_members: std::collections::BTreeMap::new(),
         was_async: false,
+        alone_since: None,
     });
     super::sync_standby::after_promotion(group, &transition);
     group.transition = Some(transition);

@@ -115,6 +115,9 @@ pub struct Primary {
     pub copy_node: Option<NodeId>,
     /// Whether gates go on without a remote copy: `on_no_site = "degrade"`.
     pub degraded: bool,
+    /// Since when gates may have acknowledged writes that no other site has. It outlasts `degraded` until the other site is
+    /// proven to have them.
+    pub alone_since: Option<WallTime>,
     /// The Kafka cluster that gates wait for.
     pub sync_standby: Option<super::SyncStandby>,
     /// Set while the gates of a Redis group get short leases.
@@ -210,6 +213,14 @@ impl fmt::Display for StandbyLag {
     }
 }
 
+impl Primary {
+    /// Such as `east-a has served without a second copy since 2027-01-10T06:00:00.000Z`.
+    pub fn alone_words(&self) -> String {
+        let since = self.alone_since.map_or_default(|since| format!(" since {since}"));
+        format!("{} has served without a second copy{since}", self.member)
+    }
+}
+
 impl BlockReason {
     /// Whether the primary may serve its clients all the same.
     fn may_serve(&self) -> bool {
@@ -252,7 +263,7 @@ impl fmt::Display for BlockReason {
                 f.write_str("failover would lose an unknown amount, and may exceed max_loss")
             }
             BlockReason::LossOverBudget { loss, budget: LossBudget::Any } => {
-                write!(f, "failover would lose {}, from a longer time than max_loss allows", loss.amount())
+                write!(f, "failover would lose {}, which is more than max_loss allows", loss.amount())
             }
             BlockReason::LossOverBudget { loss, budget } => {
                 write!(f, "failover would lose {} (budget {budget})", loss.amount())
@@ -511,6 +522,26 @@ impl Group {
             (transition.lost, transition.lost_time) = (*loss, None);
         }
         Some(transition)
+    }
+
+    /// Whether a failover needs the proof that its candidate has every acknowledged write. The default budget is for
+    /// direct clients, and does not cover what gates have acknowledged while the group was degraded.
+    pub fn needs_proof_of_no_loss(&self) -> bool {
+        let was_alone =
+            self.primary.as_ref().is_some_and(|primary| primary.degraded || primary.alone_since.is_some());
+        was_alone
+            && self.spec.durability() == Durability::Site
+            && self.spec.max_loss() == crate::MaxLoss::Auto
+    }
+
+    /// Whether a failover of this Redis group may lose that much without an operator.
+    pub fn may_lose(&self, estimate: crate::Estimate) -> bool {
+        // Only the last turn is in doubt if the witness has seen the primary's process end.
+        let has_all = |time: crate::LossTime| {
+            time.gates_lose_nothing || time.ms() == Transition::TURN.as_millis() as u64
+        };
+        let is_proven = estimate.lost.is_nothing() || estimate.time.is_some_and(has_all);
+        self.spec.max_loss().allows(estimate) && (is_proven || !self.needs_proof_of_no_loss())
     }
 
     /// Which node must have the stream before the group's gates pass on replies.

@@ -1,7 +1,7 @@
 //! One replicated change of primary: its cause, its phase and its loss.
 
 use super::{
-    Epoch, Estimate, Evidence, Finding, GroupName, Lineage, Loss, LossTime, MaxLoss, MemberName, NodeId,
+    Epoch, Estimate, Evidence, Finding, GroupName, Lineage, Loss, LossTime, MemberName, NodeId,
     OrphanedPartition, Position, Proof, Rewind, SlotRecord, WallTime,
 };
 use std::fmt;
@@ -256,13 +256,22 @@ impl Transition {
     }
 
     /// Whether the transition may lose that much: within its group's budget, or because an operator accepted it.
-    pub fn may_lose(&self, estimate: Estimate, budget: MaxLoss) -> bool {
-        self.loss_accepted || self.planned || self.cause == Cause::Initial || budget.allows(estimate)
+    pub fn may_lose(&self, estimate: Estimate, group: &crate::Group) -> bool {
+        self.loss_accepted || self.planned || self.cause == Cause::Initial || group.may_lose(estimate)
     }
 
     /// What clients of gates have lost.
     pub fn lost_through_gates(&self) -> Loss {
         if self.lost_time.is_some_and(|time| time.gates_lose_nothing) { Loss::Exact(0) } else { self.lost }
+    }
+
+    /// What any client has lost. `lost` also counts the writes that a gate has not acknowledged.
+    pub fn lost_by_clients(&self) -> Loss {
+        if self.lost_time.is_some_and(|time| time.has_only_gate_clients) {
+            self.lost_through_gates()
+        } else {
+            self.lost
+        }
     }
 
     /// The ids of the open Kafka transactions that it has lost. None if they are unknown, as after the loss of a site.
@@ -281,8 +290,8 @@ impl Transition {
                 if self.lost.is_nothing() { NO_COMMITTED_LOSS.to_owned() } else { self.lost.to_string() };
             return format!("{records}, {transactions}");
         }
-        if self.lost_through_gates() == self.lost {
-            return self.lost.to_string();
+        if self.lost_through_gates() == self.lost_by_clients() {
+            return self.lost_by_clients().to_string();
         }
         format!("0 lost through gates, otherwise {}", self.lost)
     }

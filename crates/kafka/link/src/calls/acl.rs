@@ -112,6 +112,12 @@ impl Acl {
         Acl { principal, pattern, resource: GROUP, operation: DESCRIBE, permission: ALLOW, host }
     }
 
+    /// The same ACL for one name.
+    #[must_use]
+    pub fn narrowed_to(&self, name: &str) -> Acl {
+        Acl { pattern: AclPattern::named(name), ..self.clone() }
+    }
+
     /// 16 hexadecimal digits that identify the ACL. They are stored, so they must not change.
     pub fn fingerprint(&self) -> String {
         let Acl { principal, pattern: AclPattern { name, kind }, resource, operation, permission, host } =
@@ -171,7 +177,7 @@ impl Acl {
     }
 
     /// Whether the ACL allows changes of a topic, or denies only those: of its records, settings or existence.
-    pub(crate) fn is_about_changes(&self) -> bool {
+    pub fn is_about_changes(&self) -> bool {
         let reads = [READ, DESCRIBE, DESCRIBE_CONFIGS].contains(&self.operation);
         let denies_all = self.denies() && self.operation == ALL_OPERATIONS;
         self.is_of_topic() && !reads && !denies_all

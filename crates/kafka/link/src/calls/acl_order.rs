@@ -13,19 +13,18 @@ pub struct AclPlan<'a> {
     pub left: Vec<&'a Acl>,
 }
 
-/// Decides which of the ACLs that a standby lacks are copied, and in which order.
-pub fn sort_acls(missing: Vec<&Acl>, is_safe: impl Fn(&Acl) -> bool) -> AclPlan<'_> {
+/// Decides which of the ACLs that a standby lacks are copied, and in which order. `may_copy` says that for one ACL by itself.
+pub fn sort_acls(missing: Vec<&Acl>, may_copy: impl Fn(&Acl) -> bool) -> AclPlan<'_> {
     let mut sorted = AclPlan::default();
     let (denials, rights): (Vec<&Acl>, Vec<&Acl>) = missing.into_iter().partition(|acl| acl.denies());
     // A denial for all users would shut out the mirror too.
-    (sorted.left, sorted.denials) = denials
-        .into_iter()
-        .partition(|acl| acl.is_for_all_users() || acl.is_about_changes() || !is_safe(acl));
+    (sorted.left, sorted.denials) =
+        denials.into_iter().partition(|acl| acl.is_for_all_users() || !may_copy(acl));
     let denied = sorted.left.clone();
     for acl in rights {
         // Without the denial, the right would be larger than on the active cluster.
         let is_limited = denied.iter().any(|denial| denial.limits(acl));
-        let copied = !is_limited && !acl.is_about_changes() && is_safe(acl);
+        let copied = !is_limited && may_copy(acl);
         if copied { sorted.rights.push(acl) } else { sorted.left.push(acl) }
     }
     sorted
@@ -40,7 +39,8 @@ mod tests {
     fn sorted(missing: &[&str]) -> [String; 3] {
         let missing: Vec<Acl> = missing.iter().map(|words| acl(words)).collect();
         let is_other = acl("Read on topic other for User:a").pattern;
-        let sorted = sort_acls(missing.iter().collect(), |acl| acl.pattern != is_other);
+        let sorted =
+            sort_acls(missing.iter().collect(), |acl| acl.pattern != is_other && !acl.is_about_changes());
         [sorted.denials, sorted.rights, sorted.left]
             .map(|acls| acls.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
     }

@@ -71,6 +71,7 @@ impl Pair {
     /// A plan from `a` to `b` for topics that begin with `topics`.
     pub fn plan(&self, topics: &str) -> MirrorPlan {
         MirrorPlan {
+            clients_use_gates: false,
             group: topics.to_owned(),
             standby: "west".to_owned(),
             epoch: 1,

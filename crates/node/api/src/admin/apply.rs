@@ -45,6 +45,7 @@ impl Api {
         let operation = operation(&changes);
         // Before the inspection, which sends the passwords of this node to the addresses in the request.
         self.guard.permit_all(&requester.caller, AccessRole::Admin, &named(&changes), operation.action)?;
+        groups.iter().try_for_each(|spec| self.permit_new_addresses(&requester.caller, spec))?;
         problems.extend(
             groups
                 .iter()

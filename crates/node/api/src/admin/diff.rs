@@ -264,13 +264,13 @@ address = "10.0.0.2:6379"
         let edited = FILE
             .replace(
                 "name = \"features\"",
-                "name = \"features\"\ndown_after = \"2s\"\nfailover = \"manual\"\ntail_max = \"1 GiB\"\ndurability = \"site\"",
+                "name = \"features\"\ndown_after = \"2s\"\nfailover = \"manual\"\ntail_max = \"1 GiB\"\ndurability = \"local\"",
             )
             .replace("10.0.0.2:6379", "10.0.0.3:6379");
         assert_eq!(
             told(&state, &edited),
             "CHANGE_KIND_CHANGED features: failover: automatic -> manual | down_after: 1s -> 2s | \
-             tail_max: 64 MiB -> 1 GiB | durability: local -> site | \
+             tail_max: 64 MiB -> 1 GiB | durability: site -> local | \
              member west-a: west at 10.0.0.2:6379, priority 100 -> west at 10.0.0.3:6379, priority 100"
         );
         assert_eq!(told(&state, ""), "CHANGE_KIND_REMOVED features: ");

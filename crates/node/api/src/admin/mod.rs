@@ -16,6 +16,7 @@ mod replaced_members;
 mod restore;
 mod settings;
 mod shared_clusters;
+mod shared_login;
 mod status;
 mod transition;
 mod turn;

@@ -5,6 +5,7 @@ use crate::{Api, refuse};
 use primacy_core::state::findings::Remedy;
 use primacy_core::view::{Facts, MemberRole, MemberStatus, View, group_entries};
 use primacy_core::{CollectOrdered, Group, GroupName, MemberSpec, Moment, Primary, Revision, SiteName};
+use primacy_node::observe::GateTable;
 use primacy_rules::decide::detect;
 use primacy_rules::decide::plan::{self, Away, Failback, Wait};
 use primacy_rules::report::assess::{self, GroupAssessment, Source};
@@ -30,7 +31,12 @@ impl Api {
                         .map(|wait| wait_status(wait, at)),
                     away: plan::away(facts, group)
                         .map(|away| away_status(facts, group, away, assessment.source)),
-                    ..GroupView { group, view, at }.status(state.revision, fresh, assessed)
+                    ..GroupView { group, view, at }.status(
+                        &self.neighbours.gates,
+                        state.revision,
+                        fresh,
+                        assessed,
+                    )
                 })
             });
             (around.clone(), assessment.findings, groups.collect::<Vec<_>>())
@@ -91,9 +97,15 @@ struct GroupView<'a> {
 }
 
 impl GroupView<'_> {
-    fn status(&self, revision: Revision, fresh: Freshness, assessed: GroupAssessment) -> v1::GroupStatus {
+    fn status(
+        &self,
+        gates: &GateTable,
+        revision: Revision,
+        fresh: Freshness,
+        assessed: GroupAssessment,
+    ) -> v1::GroupStatus {
         let group = self.group;
-        let mut summary = answer::summary(group, revision, fresh, &assessed);
+        let mut summary = answer::summary(group, gates, revision, fresh, &assessed);
         // Clients route by the committed state, but do not read it here.
         if let Some(primary) = &mut summary.primary {
             (primary.state, primary.reason) = (summary.state, summary.reason.clone());

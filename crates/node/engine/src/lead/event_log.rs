@@ -173,7 +173,7 @@ impl EventLog {
         counter!("primacy_transitions_total", &labels).increment(1);
         self.uncounted.push((name.clone(), epoch));
         self.losses.note_ended(group, t);
-        if let Some(bytes) = t.lost.bytes() {
+        if let Some(bytes) = t.lost_by_clients().bytes() {
             counter!("primacy_transition_lost_bytes_total", "group" => name.to_string()).increment(bytes);
         }
         if self.spans.get(name).is_some_and(|(of, _)| *of == epoch) {

@@ -34,7 +34,7 @@ impl Losses {
             let covered = Duration::from_millis(time.lag_ms.saturating_add(time.window_ms));
             is_idle(&offsets, t.end.as_ref().map(|end| end.offset_bytes), covered.saturating_add(IDLE_FOR))
         });
-        let may_have_lost = match t.lost {
+        let may_have_lost = match t.lost_by_clients() {
             Loss::Exact(n) | Loss::Records(n) | Loss::AboutRecords(n) => n > 0,
             Loss::Measured(n) => !Writes::may_be_pings(n),
             Loss::AboutBytes(n) => n > 0 && !was_idle,
@@ -53,10 +53,14 @@ impl Losses {
 }
 
 /// An old primary is back with `bytes` that no other member has. Its clients may have begun to write after the nodes
-/// lost sight of it. After a drain, these bytes are what Redis wrote by itself, such as expiries.
+/// lost sight of it. After a drain, these bytes are what Redis wrote by itself, such as expiries. Where all
+/// clients use gates, none of them was acknowledged.
 pub(super) fn note_orphaned(group: &Group, epoch: Epoch, bytes: u64) {
-    let is_drained =
-        group.transition.iter().chain(&group.history).any(|t| t.epoch == epoch && t.lost.is_nothing());
+    let is_drained = group
+        .transition
+        .iter()
+        .chain(&group.history)
+        .any(|t| t.epoch == epoch && t.lost_by_clients().is_nothing());
     if !(group.spec.is_redis() && (is_drained || Writes::may_be_pings(bytes))) {
         count(&group.spec.name);
     }

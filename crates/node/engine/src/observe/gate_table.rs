@@ -22,10 +22,12 @@ impl GateTable {
         nodes.insert(node, (at, gates));
     }
 
+    /// The gates of a node.
     pub fn at(&self, node: NodeId) -> Vec<v1::GateStatus> {
         self.0.lock().get(&node).map_or_default(|(_, gates)| gates.clone())
     }
 
+    /// The gates of a group on all nodes.
     pub fn of(&self, group: &str) -> Vec<v1::GateStatus> {
         let nodes = self.0.lock();
         let of_group = nodes.values().flat_map(|(_, gates)| {

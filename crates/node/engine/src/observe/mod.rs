@@ -33,6 +33,7 @@ use crate::changes::Changes;
 use crate::latest_config::LatestConfig;
 pub(crate) use active_clusters::ActiveClusters;
 pub use cluster_view::{ClusterView, LeaseAsk, LeaseGrants, learners, voters};
+pub use gate_table::GateTable;
 pub use neighbours::{Neighbours, NodeHosts};
 use pace::Pace;
 use parking_lot::Mutex;

@@ -7,7 +7,7 @@
 use parking_lot::{Mutex, MutexGuard};
 use primacy_core::Moment;
 use primacy_redis::Tail;
-use primacy_relay::EXPECT_EVERY;
+use primacy_redis_gate::EXPECT_EVERY;
 use primacy_runtime::{now, timeout, watch};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;

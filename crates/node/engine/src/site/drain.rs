@@ -77,10 +77,7 @@ impl SiteServices {
     /// Lets these gates finish their requests, and removes them.
     pub(crate) async fn remove_gates(&self, gates: Vec<Arc<Entrance>>) {
         for gate in &gates {
-            let is_redis = self
-                .consensus
-                .read(|state| state.groups.get(gate.group()).is_some_and(|g| g.spec.is_redis()));
-            gate.drain(is_redis, self.config.cluster.timings.rtt);
+            gate.drain(self.config.cluster.timings.rtt);
         }
         wait(REQUESTS_WITHIN, || gates.iter().all(|gate| gate.is_drained())).await;
         for gate in &gates {

@@ -4,11 +4,6 @@
 //! primary accepts writes. A gate needs a lease if it is the only fence, as for endpoints and Kafka. A gate
 //! that holds replies needs a lease, or the confirmations of all standbys. A Redis gate that passes replies at
 //! once needs neither: the fence quorum protects it, and a failure of the coordinator nodes must not stop clients.
-//!
-//! When a transition begins, a held reply may be the only copy of an element that a client popped from the
-//! old primary. So the gate passes on a held reply once the new primary is known to have its writes. After a
-//! switchover the new primary has everything that the old one answered. After a failover it has what lies
-//! before the offset at which its new history begins.
 
 mod bypasses;
 mod clients;
@@ -21,7 +16,6 @@ mod kafka;
 mod kafka_peers;
 mod kafka_scope;
 mod redis;
-mod replies;
 mod sample;
 mod stalls;
 mod standbys;
@@ -39,9 +33,9 @@ use entrance::{Listeners, Relay};
 use metrics::gauge;
 use parking_lot::Mutex;
 use primacy_config::NodeConfig;
-use primacy_core::{CollectOrdered, Group, GroupName, Moment, Phase, RepliesOn};
+use primacy_core::{CollectOrdered, Group, GroupKind, GroupName, Moment, Phase};
 use primacy_redis_gate::Stage;
-use primacy_relay::{NewScanner, RelayMode, Upstream};
+use primacy_relay::Upstream;
 pub(crate) use sample::sample_gates;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -58,14 +52,6 @@ pub(crate) struct Gates {
     trackers: Trackers,
     bypasses: bypasses::Bypasses,
     kafka_holds: kafka::Holds,
-}
-
-/// Where the gates of a group lead.
-enum Destination {
-    To(Upstream),
-    /// Away from the old primary, which another member replaces. Held replies may still pass.
-    Away(RelayMode),
-    Nowhere,
 }
 
 impl SiteServices {
@@ -194,85 +180,47 @@ impl Gates {
             self.forget_tracker(name);
             return false;
         }
-        self.hand_over(name, group);
-        let way = self.way(services, name, group, at);
-        let upstream = if let Destination::To(upstream) = &way { Some(upstream) } else { None };
+        if !group.spec.holds_replies() {
+            self.forget_held(name);
+        } else if intent(group) == Intent::Unplanned {
+            self.stop_following(name);
+        }
+        let (upstream, node) = (endpoint(services, group, at), services.latest());
         let mut leads = false;
         for entrance in entrances {
-            if entrance.is_ended() || entrance.is_unusable(group) {
+            if entrance.is_ended() || entrance.is_unusable(group, &node) {
                 entrance.close();
                 continue;
             }
-            entrance.fit(group, services, upstream, at);
-            match (&*entrance.relay(), &way) {
-                (Relay::Unknown, _) => {}
-                (Relay::Redis(gate), _) => {
+            entrance.fit(group, services, upstream.as_ref(), at);
+            match &*entrance.relay() {
+                Relay::Unknown => {}
+                Relay::Redis(gate) => {
                     let route = self.route(services, group, at);
                     gate.lead(route.as_ref());
                     leads |= route.is_some_and(|route| matches!(route.stage, Stage::Open(_)));
                 }
-                (Relay::Kafka(gate), _) if entrance.is_draining() && intent(group) != Intent::Unplanned => {
+                Relay::Kafka(gate) if entrance.is_draining() && intent(group) != Intent::Unplanned => {
                     gate.pause();
                 }
-                (Relay::Kafka(gate), _) => {
-                    leads |= kafka::follow(gate, &entrance.config, services, group, at);
+                Relay::Kafka(gate) => {
+                    leads |= kafka::follow(gate, &entrance.latest(&node), services, group, at);
                 }
-                (Relay::Tcp(gate), Destination::To(upstream)) => {
-                    gate.lead(Some(upstream));
-                    leads = true;
+                Relay::Tcp(gate) => {
+                    gate.lead(upstream.as_ref());
+                    leads |= upstream.is_some();
                 }
-                (Relay::Tcp(gate), Destination::Away(passing)) => gate.lead_away(*passing, at),
-                (Relay::Tcp(gate), Destination::Nowhere) => gate.lead(None),
             }
         }
         leads
     }
+}
 
-    /// Where the gates lead that pass bytes on.
-    fn way(&self, services: &Arc<SiteServices>, name: &GroupName, group: &Group, at: Moment) -> Destination {
-        let held = group.spec.holds_replies();
-        if !held {
-            self.forget_held(name);
-        }
-        match intent(group) {
-            Intent::None => {}
-            Intent::Planned if held => return Destination::Away(RelayMode::Replies),
-            Intent::Unplanned if held => {
-                self.stop_following(name);
-                return Destination::Away(RelayMode::HeldReplies);
-            }
-            Intent::Planned | Intent::Unplanned => return Destination::Nowhere,
-        }
-        if let Some(t) = group.transition.as_ref().filter(|t| t.phase == Phase::Redirect) {
-            // The gate is not open yet. It follows the copy of the new stream from now on, so that the offset is known
-            // when the gate opens.
-            if held && group.replies_on() != RepliesOn::NoNode {
-                self.tracker(services, name, group, at);
-            }
-            return Destination::Away(if t.planned { RelayMode::Replies } else { RelayMode::HeldReplies });
-        }
-        self.upstream(services, name, group, held, at).map_or(Destination::Nowhere, Destination::To)
-    }
-
-    fn upstream(
-        &self,
-        services: &Arc<SiteServices>,
-        name: &GroupName,
-        group: &Group,
-        held: bool,
-        at: Moment,
-    ) -> Option<Upstream> {
-        let primary = group.primary.as_ref()?;
-        let target = group.spec.member(&primary.member)?;
-        let (until, hold) = if group.spec.gates_need_lease() {
-            let hold = if held { Some(self.tracker(services, name, group, at)?) } else { None };
-            (Some(self.until(services, name, group, at)?), hold)
-        } else {
-            (None, None)
-        };
-        let (epoch, target) = (primary.epoch, target.address.clone());
-        let is_readable = group.spec.is_redis() && !target.tls;
-        let scanner = is_readable.then_some(replies::scanner as NewScanner);
-        Some(Upstream { epoch, target, until, hold, passing: RelayMode::All, scanner })
-    }
+/// Where the gates of a group of endpoints lead now.
+fn endpoint(services: &SiteServices, group: &Group, at: Moment) -> Option<Upstream> {
+    let is_opening = group.transition.as_ref().is_some_and(|t| t.phase == Phase::Redirect);
+    let serves = group.spec.kind == GroupKind::Endpoint && intent(group) == Intent::None && !is_opening;
+    let epoch = group.primary.as_ref().filter(|_| serves)?.epoch;
+    let until = services.leases.until(&group.spec.name, epoch, at)?;
+    Some(Upstream { epoch, target: group.primary_member()?.address.clone(), until })
 }

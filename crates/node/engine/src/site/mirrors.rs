@@ -324,6 +324,7 @@ impl SiteServices {
                 GapPolicy::Fill if job.spec.entrance == Entrance::Gate => Gaps::Hide,
                 GapPolicy::Fill => Gaps::Fill,
             },
+            clients_use_gates: job.spec.entrance == Entrance::Gate,
             rate: job.spec.rate_max_bytes.map(|rate| self.mirrors.limit(group, rate)),
             authority: Authority::new(move || holds.holds(now())),
             buffer_bytes_max: MirrorPlan::BUFFER_BYTES_MAX,

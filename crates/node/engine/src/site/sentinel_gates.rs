@@ -9,7 +9,7 @@ use primacy_core::{Address, CollectOrdered, GroupName, NodeId, SiteName};
 use primacy_rules::decide::standby_confirmation;
 use primacy_rules::upkeep::sentinel_gate::{self, GateOffer};
 use primacy_runtime::{Task, interval, now, sleep, spawn, timeout, watch};
-use primacy_sentinel::NamedGates;
+use primacy_sentinel::{NamedGate, NamedGates};
 use primacy_wire::v1;
 use primacy_wire::v1::site_client::SiteClient;
 use std::collections::BTreeMap;
@@ -54,6 +54,7 @@ impl SiteServices {
         let gates = offers.get(&self.me).into_iter().flatten().map(|((group, _), gate)| v1::SentinelGate {
             group: group.to_string(),
             address: gate.address.to_string(),
+            lends_certificate: gate.lends_certificate,
             serves_for_ms: gate.serves_for.map(|time| time.as_millis() as u64),
         });
         v1::SentinelGates { gates: gates.collect() }
@@ -129,7 +130,8 @@ impl SiteServices {
                         members,
                         &evacuated,
                     )?;
-                    Some((name.clone(), gate.address.clone()))
+                    let reaches_tls_servers = gate.address.tls && !gate.lends_certificate;
+                    Some((name.clone(), NamedGate { address: gate.address.clone(), reaches_tls_servers }))
                 });
                 Arc::new(chosen.collect_ordered())
             })
@@ -142,21 +144,22 @@ impl SiteServices {
         let before = self.gate_offers.lock().get(&self.me).cloned().unwrap_or_default();
         for gate in config.gates.iter().rev().filter(|gate| gate.kafka.is_none() && gate.cluster.is_none()) {
             let Some(sentinel) = self.naming_section() else { break };
-            let Some(mut address) = announced(gate, sentinel) else { continue };
-            address.tls = self.consensus.read(|state| {
-                state.groups.get(&gate.group).map_or(gate.tls.is_some(), |group| gate.speaks_tls(&group.spec))
-            });
-            let key = (gate.group.clone(), address.tls);
+            let Some(address) = gate.reached_at(&sentinel.announce) else { continue };
             let was_frozen = passed > 2 * ANSWER_WITHIN;
-            let so_far = before.get(&key).and_then(|offer| offer.serves_for).unwrap_or_default();
-            let serves_for = if !was_frozen && self.gate_serves(gate, sentinel) {
-                so_far + passed
-            } else {
-                Duration::ZERO
-            };
-            let serves_for = (!self.cluster_view.is_leaving()).then_some(serves_for);
-            let site = self.config.node.site.clone();
-            own.insert(key, GateOffer { node: self.me, site, address, serves_for });
+            let serves = !was_frozen && self.gate_serves(gate, sentinel);
+            for tls in [false, true].into_iter().filter(|tls| gate.admits(*tls)) {
+                let key = (gate.group.clone(), tls);
+                let so_far = before.get(&key).and_then(|offer| offer.serves_for).unwrap_or_default();
+                let serves_for = if serves { so_far + passed } else { Duration::ZERO };
+                let offer = GateOffer {
+                    node: self.me,
+                    site: self.config.node.site.clone(),
+                    address: Address { tls, ..address.clone() },
+                    lends_certificate: gate.lends_certificate(),
+                    serves_for: (!self.cluster_view.is_leaving()).then_some(serves_for),
+                };
+                own.insert(key, offer);
+            }
         }
         self.gate_offers.lock().insert(self.me, own);
     }
@@ -177,7 +180,13 @@ impl SiteServices {
                 (gate.address.parse::<Address>().ok()?, gate.serves_for_ms.map(Duration::from_millis));
             Some((
                 (gate.group.parse().ok()?, address.tls),
-                GateOffer { node, site: site.clone(), address, serves_for },
+                GateOffer {
+                    node,
+                    site: site.clone(),
+                    address,
+                    lends_certificate: gate.lends_certificate,
+                    serves_for,
+                },
             ))
         };
         for _ in 0..2 {
@@ -192,15 +201,4 @@ impl SiteServices {
             gate.serves_for = None;
         }
     }
-}
-
-/// None for a gate on loopback, if clients come from other hosts.
-fn announced(gate: &GateConfig, sentinel: &SentinelSection) -> Option<Address> {
-    gate.sentinel_announce.clone().or_else(|| {
-        let (ip, port) = (gate.listen.ip(), gate.listen.port());
-        let host = if ip.is_unspecified() { sentinel.announce.host.clone() } else { ip.to_string() };
-        let are_local =
-            sentinel.announce.ip().map_or(sentinel.announce.host == "localhost", |ip| ip.is_loopback());
-        (!ip.is_loopback() || are_local).then_some(Address { host, port, tls: false })
-    })
 }

@@ -41,7 +41,8 @@ impl Passwords {
         self
     }
 
-    pub(crate) fn first(&self) -> &str {
+    /// The one that is tried first.
+    pub fn first(&self) -> &str {
         &self.first
     }
 

@@ -27,9 +27,9 @@ pub(crate) const DEFAULT_DENIED_6: &str = "-psync -sync -replconf -replicaof -sl
      -module +config|get +config|resetstat +acl|whoami +acl|cat +acl|users +acl|list +acl|getuser +acl|log \
      +acl|genpass +acl|save +module|list";
 
-/// What is also taken from applications in a shard: all of `CLUSTER` but what clients read. That includes the atomic
+/// What is also taken from applications in a shard: `ACL SAVE`, and all of `CLUSTER` but what clients read. That includes the atomic
 /// migration of Redis 8, which deletes keys if its target is short of replicas.
-pub(crate) const SHARD_DENIED: &str = "-cluster +cluster|slots +cluster|shards +cluster|nodes +cluster|info \
+pub(crate) const SHARD_DENIED: &str = "-acl|save -cluster +cluster|slots +cluster|shards +cluster|nodes +cluster|info \
      +cluster|myid +cluster|keyslot +cluster|replicas +cluster|slaves +cluster|countkeysinslot \
      +cluster|getkeysinslot +cluster|links";
 

@@ -39,7 +39,7 @@ impl UserPasswords {
 }
 
 /// The words of these rules. No category gives a command that can undo a fence. Nor does one give a user with only some
-/// keys a command that destroys the keys of all users. A later rule that names such a command gives it.
+/// keys a command that destroys the keys of all users. A later rule that names such a command gives it, except `CONFIG REWRITE`.
 pub fn fenced_rules(rules: &str) -> Vec<String> {
     let is_among = |rule: &str, list: &[&str]| list.iter().any(|one| one.eq_ignore_ascii_case(rule));
     let words = words_by_selector(rules);
@@ -48,8 +48,12 @@ pub fn fenced_rules(rules: &str) -> Vec<String> {
         let has_all_keys = own.any(|(.., rule)| is_among(rule, &["~*", "allkeys", "%RW~*", "%W~*"]));
         let is_wide = is_among(rule, &["allcommands", "+@all", "+@admin", "+@dangerous", "+@slow"]);
         let may_flush = is_wide || is_among(rule, &["+@write", "+@keyspace", "+@fast"]);
-        let denied =
-            [is_wide.then_some(DEFAULT_DENIED), (may_flush && !has_all_keys).then_some(OF_ALL_KEYS_DENIED)];
+        let may_rewrite = is_among(rule, &["+config", "+config|rewrite"]);
+        let denied = [
+            is_wide.then_some(DEFAULT_DENIED),
+            may_rewrite.then_some("-config|rewrite"),
+            (may_flush && !has_all_keys).then_some(OF_ALL_KEYS_DENIED),
+        ];
         word.replace(rule, &[Some(*rule)].into_iter().chain(denied).flatten().collect::<Vec<_>>().join(" "))
     });
     limited.collect::<Vec<_>>().join(" ").split_whitespace().map(str::to_owned).collect()

@@ -84,7 +84,9 @@ pub fn redis_conf(spec: &GroupSpec, member: &MemberName, secrets: &ConfSecrets) 
     }
     let mut lines = Lines::default();
     lines.add(&format!("# Primacy: group {}, member {} at {}.", spec.name, this.name, this.address));
-    lines.add("# Append to redis.conf. Never run CONFIG REWRITE: it would replace the fence below.");
+    lines.add(
+        "# Append to redis.conf. Deny CONFIG REWRITE to your own users: it would replace the fence below.",
+    );
     fence(&mut lines, Mode::of(spec));
     replication(&mut lines, this);
     users(&mut lines, spec, this, secrets);

@@ -43,6 +43,7 @@ impl Scene {
             name: group(),
             kind: GroupKind::Redis(RedisSpec {
                 shard: Some(Shard { cluster: group(), number: 1 }),
+                rewinds: false,
                 ..RedisSpec::default()
             }),
             failover: FailoverMode::Automatic,

@@ -56,6 +56,8 @@ pub(super) struct PrimaryLink {
     /// What is sent before the next request of the client.
     pub(super) restoration: VecDeque<Request>,
     pub(super) last_sent: LastSent,
+    /// Whether the primary has refused a check of the fence, and answered no request of the client since.
+    pub(super) is_fenced: bool,
     /// What `$` stands for in the next request, for each of its streams.
     pub(super) last_entries: Vec<Option<Vec<u8>>>,
     pub(super) writes: Writes,
@@ -258,6 +260,7 @@ impl Connection {
                     proven_by: primary.durability.enlist(),
                     restoration: identify.into_iter().chain(seen.restoration()).collect(),
                     last_sent: LastSent::Request,
+                    is_fenced: false,
                     last_entries: Vec::new(),
                     writes: if seen.greatest.is_some_and(Kind::has_effect) {
                         Writes::OnFormerLink

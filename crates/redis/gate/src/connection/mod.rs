@@ -13,6 +13,7 @@
 
 mod client;
 mod end;
+mod fence_check;
 mod held;
 mod identity;
 mod links;

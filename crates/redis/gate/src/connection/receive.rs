@@ -115,6 +115,7 @@ impl Connection {
                 let proven_by = self.links.open().map(|open| open.proven_by);
                 self.take_probe(ProbeAnswer::of(self.replies.collected()), proven_by);
             }
+            Origin::FenceCheck => self.take_fence_check(),
             Origin::LastEntry => self.take_last_entry(),
             Origin::LastMessage => self.note_last_message(),
             Origin::Message => self.take_count(request, Right::Publish),
@@ -155,7 +156,7 @@ impl Connection {
             self.replies.replace_collected(if self.session.seen.is_resp3 { b"_\r\n" } else { b"*-1\r\n" });
             outcome = Outcome::Nil;
         }
-        if self.translate_reply(&request, outcome, from).is_none() {
+        if self.has_met_fence(&request, outcome) || self.translate_reply(&request, outcome, from).is_none() {
             hold = Hold::Unknown;
         }
         if outcome != Outcome::Failed {

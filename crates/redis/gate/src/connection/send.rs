@@ -30,7 +30,7 @@ pub(super) const MOVED_PAUSE: Duration = Duration::from_millis(2);
 /// How the gate learns where the requests of one turn have run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Probe {
-    /// No probe follows the requests: a barrier tells where they have run.
+    /// No probe follows the requests: a barrier tells where they have run. `HELLO` follows a check of the fence.
     None,
     /// `ROLE` follows them.
     Offset,
@@ -287,12 +287,20 @@ impl Connection {
         if class.blocks {
             self.prepare_blocking(&mut request);
         }
-        request.is_probed = !ends_probes
-            && match probe {
-                Probe::None => false,
-                Probe::Offset => class.kind.shows_data() && !after.is_logging_in,
-                Probe::Role => class.is_opaque || class.kind.runs_at_replica(),
-            };
+        request.may_hide_refusal = request.part != Part::Piece && self.needs_fence_checks(&request);
+        if request.may_hide_refusal && self.session.outlook.allows_probe() && !self.links.is_inside_request()
+        {
+            self.check_fence();
+        }
+        // The probe makes the reply wait for the check before it.
+        let is_checked = request.may_hide_refusal && !ends_probes;
+        request.is_probed = is_checked
+            || !ends_probes
+                && match probe {
+                    Probe::None => false,
+                    Probe::Offset => class.kind.shows_data() && !after.is_logging_in,
+                    Probe::Role => class.is_opaque || class.kind.runs_at_replica(),
+                };
         request.is_leased = class.kind.runs_at_replica()
             && self.primary.as_ref().is_some_and(|primary| primary.durability.releases_offsets());
         if let Some(open) = self.links.open_mut() {
@@ -306,6 +314,9 @@ impl Connection {
         }
         self.session.outlook = after;
         self.enqueue(Member::Primary, instead, request);
+        if is_checked {
+            self.check_fence();
+        }
     }
 
     /// Fits a request to its transaction and to the time that it has waited. Returns what is sent instead of it.
@@ -343,7 +354,7 @@ impl Connection {
     fn send_probe(&mut self, probe: Probe) {
         if let Some(open) = self.links.open_mut().filter(|open| open.last_sent == LastSent::Unprobed) {
             open.last_sent = LastSent::Request;
-            let question = if probe == Probe::Role { HELLO } else { ROLE };
+            let question = if probe == Probe::Offset { ROLE } else { HELLO };
             self.send_own(Request::own(Bytes::from_static(question), Origin::Probe));
         }
     }

@@ -246,9 +246,6 @@ impl Client {
         };
         let Some(run) = receipt.filter(|run| history.runs[*run].operation == id) else { return false };
         operation.answer = Answer::Receipt { run, at: now() };
-        if operation.action.is_script() && !history.runs[run].has_written {
-            self.note_trouble("a script whose write was refused");
-        }
         true
     }
 

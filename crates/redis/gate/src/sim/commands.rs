@@ -82,6 +82,7 @@ impl Member {
             b"PING" | b"SUBSCRIBE" | b"SSUBSCRIBE" => None,
             _ if state.is_subscribed && !state.login.is_resp3 => Some("ERR not allowed in this context"),
             b"FUNCTION" => self.refusal(),
+            b"EVAL" if command.operation.is_none() => self.refusal(),
             // A server that has restarted still claims its slots.
             _ if self.is_shard && self.role == Role::Replica && self.epoch > 0 => {
                 let has_key = name == b"XREVRANGE" || has(Action::has_key);
@@ -258,7 +259,7 @@ impl Member {
             b"SPUBLISH" | b"FUNCTION" => state.awaited_position = self.log.len(),
             b"READONLY" => state.is_read_only = true,
             b"GET" if !state.is_asking => return Value::error("MOVED 2 127.0.0.1:3"),
-            b"ASKING" | b"GET" => {}
+            b"ASKING" | b"GET" | b"EVAL" => {}
             b"HELLO" => {
                 state.is_shared |= command.words.len() > 2;
                 state.login.is_resp3 = command.number(1).map_or(state.login.is_resp3, |version| version == 3);

@@ -127,6 +127,11 @@ impl Checker<'_> {
                 run.epoch.is_some(),
                 "#{id} of d{of}, {action:?}, ran at a replica"
             );
+            ensure!(
+                AcknowledgedTookEffect,
+                run.has_written,
+                "#{id} of d{of}, {action:?}, was refused by the fence"
+            );
             let is_kept = self.has_survived(run) || self.may_be_lost(run);
             ensure!(AcknowledgedTookEffect, is_kept, "#{id} of d{of}, {action:?}, is lost");
         }

@@ -119,6 +119,7 @@ fn each_defect_is_found() {
         &[
             (Defect::RunsAbandonedWrites, Invariant::NoLateWrite),
             (Defect::TrustsScriptAtReplica, Invariant::AcknowledgedTookEffect),
+            (Defect::TrustsScriptAtFence, Invariant::AcknowledgedTookEffect),
             (Defect::RepeatsPublish, Invariant::AtMostOnce),
             (Defect::ReadsScriptErrors, Invariant::AtMostOnce),
             (Defect::MovesAnySubscriber, Invariant::NoGapOrRepeat),

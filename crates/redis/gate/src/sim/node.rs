@@ -146,6 +146,7 @@ impl Node {
                         true,
                         true,
                         true,
+                        true,
                     ]));
                 }),
                 Job::Multiplex(link) => spawn(driver::multiplex(self.clone(), link)),

@@ -6,10 +6,10 @@ use super::member::{ENTRY_BYTES, Member, Role};
 use super::node::Node;
 use crate::primary::Primary;
 use crate::standby::Standby;
+use crate::tracker::{DurabilityTracker, StreamEnd};
 use futures::future::BoxFuture;
 use primacy_core::view::MemberRole;
 use primacy_redis::ServerPosition;
-use primacy_relay::{DurabilityTracker, StreamEnd};
 use primacy_runtime::watch;
 use std::cell::Cell;
 use std::io;
@@ -200,10 +200,6 @@ impl DurabilityTracker for Tracker {
 
     fn confirm(&self, _: u64) -> BoxFuture<'static, io::Result<()>> {
         unreachable!()
-    }
-
-    fn needs_none(&self, _: &[u8]) -> bool {
-        false
     }
 
     fn want(&self, _: u64) {}

@@ -184,7 +184,8 @@ impl Workload {
                 format!("XREAD COUNT #{id} BLOCK {} STREAMS stream $", pick(&[20, 200, 800]))
             }
             Action::Publish => format!("PUBLISH news #{id}"),
-            Action::Call | Action::ProtectedCall | Action::FeignRefusal => format!("EVAL {action:?} 0 #{id}"),
+            Action::Call | Action::FeignRefusal => format!("EVAL {action:?} 0 #{id}"),
+            Action::ProtectedCall => format!("EVAL pcall 0 #{id}"),
             Action::ModuleWrite => format!("MODULE.ADD #{id}"),
             Action::Watch => format!("WATCH list #{id}"),
             Action::Wait => format!("WAIT #{id} 0"),

@@ -191,9 +191,11 @@ fn waits(
             if sites > 2 && kept_open_by == KeptOpenBy::Standbys {
                 wait(
                     fenced,
-                    Remedy::edit_groups(
-                        "if all clients use gates, set entrance = \"gate\" and durability = \"site\"",
-                    ),
+                    Remedy::edit_groups(if spec.durability() == primacy_core::Durability::Site {
+                        "if all clients use gates, set entrance = \"gate\""
+                    } else {
+                        "if all clients use gates, set entrance = \"gate\" and durability = \"site\""
+                    }),
                 )
             } else if sites > 2 {
                 wait(lease + times.passive_bound, second_standby())

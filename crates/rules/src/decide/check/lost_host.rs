@@ -61,6 +61,13 @@ pub(crate) fn why_stops(
         let remedies = missing.into_iter().chain(strangers.map(Remedy::Repair));
         return would_block(&why, remedies.collect());
     }
+    if spec.is_redis()
+        && group.needs_proof_of_no_loss()
+        && !detect::would_keep_tail(fault, group, view, to, now)
+    {
+        let why = format!("{}, and {to} may lack those writes", primary.alone_words());
+        return would_block(&why, absent::second_site(group, view, now).1);
+    }
     let (key, budget, is_allowed) = match spec.mirror() {
         Some(mirror) => (
             "max_lag",

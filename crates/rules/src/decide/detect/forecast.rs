@@ -61,6 +61,19 @@ pub(crate) fn failover_after<'a>(
     }
 }
 
+/// Whether the witness would outlast the fault, and give `to` all that it has.
+pub(crate) fn would_keep_tail(
+    fault: Fault,
+    group: &Group,
+    view: &View,
+    to: &MemberName,
+    now: Moment,
+) -> bool {
+    !matches!(fault, Fault::LostHost { .. })
+        && could_read_from_witness(group, view, to, now)
+        && view.witness(group).is_some_and(|(node, _)| !rescue::is_out_of_reach(group, view, node, to, now))
+}
+
 /// How long the nodes would need to be certain of it, if the process of a Redis primary ended now. None if they would wait it out.
 pub(crate) fn death_shows_after(group: &Group, view: &View, now: Moment) -> Option<Duration> {
     let (name, primary) = (&group.spec.name, group.primary_member().filter(|_| group.spec.is_redis())?);

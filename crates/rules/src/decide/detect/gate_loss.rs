@@ -6,7 +6,7 @@
 use super::{Tail, Until};
 use crate::decide::shards;
 use primacy_core::view::{View, WitnessReport, group_entries};
-use primacy_core::{Group, MemberName, Moment, NodeId, RepliesOn};
+use primacy_core::{Estimate, Group, LossTime, MemberName, Moment, NodeId, RepliesOn};
 use std::time::Duration;
 
 /// What a dead primary had sent has reached the remote copy after this time.
@@ -14,8 +14,27 @@ const ARRIVED_AFTER: Duration = Duration::from_millis(200);
 /// A witness that lacks more of the stream may have been replaced meanwhile.
 const WITNESS_LAG_MAX: Duration = Duration::from_secs(1);
 
-/// Whether that holds once `to` has read `tail`. A rescue seals a tail before it reads it to its end.
-pub(crate) fn gates_lose_nothing(
+/// An estimate with what is proven for clients of gates once `to` has read `tail`.
+pub(crate) fn for_gates(
+    estimate: Estimate,
+    group: &Group,
+    view: &View,
+    (to, tail): (&MemberName, Tail),
+    until: Until,
+    now: Moment,
+) -> Estimate {
+    let gates_lose_nothing = gates_lose_nothing(group, view, to, tail, until, now);
+    let has_only_gate_clients = group.spec.has_only_gate_clients()
+        && group_entries(&view.gates, &group.spec.name)
+            .all(|(_, report)| report.entrance.bypasses.is_empty());
+    Estimate {
+        time: estimate.time.map(|time| LossTime { gates_lose_nothing, has_only_gate_clients, ..time }),
+        ..estimate
+    }
+}
+
+/// A rescue seals a tail before it reads it to its end.
+pub(super) fn gates_lose_nothing(
     group: &Group,
     view: &View,
     to: &MemberName,
@@ -68,7 +87,7 @@ pub(crate) fn gates_lose_nothing(
 
 /// Whether data up to `reach_bytes` has all that gates acknowledged without a remote copy. A gate that is cut off goes
 /// on in that way until its lease ends, so only a later sample of the primary proves it.
-fn has_degraded_writes(group: &Group, view: &View, reach_bytes: u64, now: Moment) -> bool {
+pub(crate) fn has_degraded_writes(group: &Group, view: &View, reach_bytes: u64, now: Moment) -> bool {
     if !group.may_have_degraded() || group.is_fenced_by_gates() {
         return true;
     }

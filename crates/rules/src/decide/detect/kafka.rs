@@ -3,6 +3,7 @@
 
 use super::{Health, Verdict, candidates, current, verdict, verdict_on_primary};
 use crate::decide::sync_standby;
+use primacy_core::Durability;
 use primacy_core::state::findings::{self, FindingKind, Remedy};
 use primacy_core::view::{
     ClusterStatus, ConnectFailure, MirrorEnding, MirrorMode, MirrorReport, Observation, Reach, View,
@@ -186,11 +187,17 @@ pub(crate) fn is_within_budget(group: &Group, to: &MemberName, view: &View, esti
 /// Why a member may lack records for which gates have promised that no failover loses them.
 pub(crate) fn why_unproven(group: &Group, to: &MemberName, view: &View) -> Option<String> {
     let other = group.sync_standby().filter(|standby| standby.member != *to);
-    let is_promised = other.is_some() || (group.spec.has_sync_standby() && !group.spec.may_degrade());
-    let is_waived = group.spec.mirror().is_some_and(|mirror| mirror.max_lag == LagBudget::Any);
+    let budget = group.spec.mirror().map(|mirror| mirror.max_lag);
+    // Only a budget that a person has named gives up what gates have acknowledged while the group was degraded.
+    let keeps_all = group.spec.durability() == Durability::Site && budget == Some(LagBudget::Auto);
+    let is_promised =
+        other.is_some() || (group.spec.has_sync_standby() && (keeps_all || !group.spec.may_degrade()));
+    let is_waived = budget == Some(LagBudget::Any);
+    let alone = group.primary.as_ref().filter(|primary| primary.degraded || primary.alone_since.is_some());
+    let alone = alone.map_or_default(|primary| format!("{}, and ", primary.alone_words()));
     (is_promised && !is_waived && sync_standby::proof(group, to, view).is_none()).then(|| match other {
         Some(standby) => format!("gates have waited for {}, not for {to}", standby.member),
-        None => format!("it is not proven that {to} has every acknowledged record"),
+        None => format!("{alone}it is not proven that {to} has every acknowledged record"),
     })
 }
 

@@ -26,6 +26,8 @@ use std::time::Duration;
 /// Bytes of the stream that one client can write within one turn of the event loop.
 const TURN_BYTES_PER_CLIENT: u64 = 256;
 const TURN: Duration = primacy_core::Transition::TURN;
+/// An append-only file that is synced every second lacks the writes of this time at most.
+const LOG_LACKS_MAX: Duration = Duration::from_secs(2);
 /// After a silence this long, what a primary wrote in its first moments no longer predicts its writes.
 const UNKNOWN_AFTER: Duration = Duration::from_secs(1);
 /// After this time the measured rate of a group's first primary is that of its clients.
@@ -44,15 +46,25 @@ pub fn residue(group: &Group, view: &View) -> Estimate {
 /// file can lose its last seconds, and keeps no offset that would show it.
 pub(crate) fn may_outdo_log(group: &Group, view: &View, now: Moment) -> bool {
     let Some(primary) = &group.primary else { return false };
-    let is_relied_on =
-        shards::is_loss_unknown(group, view) || (group.spec.holds_every_write() && !primary.degraded);
+    let is_long_behind = |standby: &super::Candidate<'_>| {
+        let heard_at = view.last_of_primary(group).map_or_default(|(at, _)| at);
+        let lag = loss_time::of(group, view, standby.reach_bytes, heard_at, TURN)
+            .map(|time| Duration::from_millis(time.lag_ms));
+        let unlinked = view
+            .unlinked_since(&group.spec.name, &standby.member.name, now)
+            .map(|since| heard_at.since(since));
+        primary.degraded && lag.max(unlinked) >= Some(LOG_LACKS_MAX)
+    };
+    let is_relied_on = |standby: &super::Candidate<'_>| {
+        shards::is_loss_unknown(group, view) || (group.spec.holds_every_write() && !is_long_behind(standby))
+    };
     let has_run = |standby: &super::Candidate<'_>| {
         let answer = view.answer(&group.spec.name, &standby.member.name, now);
         standby.in_lineage
             && primary.fence.replicas.contains(&standby.member.name)
             && answer.is_some_and(|(_, status)| !status.condition.from_disk)
     };
-    is_relied_on && super::candidates(group, view, now).iter().any(has_run)
+    super::candidates(group, view, now).iter().any(|standby| has_run(standby) && is_relied_on(standby))
 }
 
 /// When the residue was written.

@@ -46,7 +46,26 @@ pub fn tail(group: &Group, view: &View, to: &MemberName, now: Moment) -> Tail {
     };
     let further =
         copy(group, view, to, now).filter(|(_, end_bytes)| by_witness == Tail::None || *end_bytes > known_to);
-    further.map_or(by_witness, |(node, _)| Tail::At(node))
+    let tail = further.map_or(by_witness, |(node, _)| Tail::At(node));
+    // A failover that counted on it would wait for the line, even when the primary is back with its data.
+    let is_cut_off = |node| group.needs_proof_of_no_loss() && is_out_of_reach(group, view, node, to, now);
+    if tail.node().is_some_and(is_cut_off) { Tail::None } else { tail }
+}
+
+/// Whether each way from the tail at `tail_node` to the member `to` is known to be cut.
+pub(super) fn is_out_of_reach(
+    group: &Group,
+    view: &View,
+    tail_node: NodeId,
+    to: &MemberName,
+    now: Moment,
+) -> bool {
+    let may_pass_on = |node: &NodeId| {
+        !view.arbiters.contains(node)
+            && !view.cut_lines.contains(&(*node, tail_node))
+            && !view.misses(*node, &group.spec.name, to, now)
+    };
+    !view.nodes.keys().any(may_pass_on)
 }
 
 pub(super) fn witness_tail(group: &Group, view: &View, to: &MemberName, now: Moment) -> Tail {

@@ -59,9 +59,7 @@ pub(crate) fn against_obstacle(group: &Group, obstacle: &Obstacle, view: &View, 
     vec![match obstacle {
         Obstacle::Durability => Remedy::edit_groups("set durability = \"site\""),
         Obstacle::DirectClient => Remedy::repair(format!("connect every client of {primary} to a gate")),
-        Obstacle::Relay(..) => {
-            Remedy::edit_node("set relay = \"commands\" for that gate, and cert_file if the members use TLS")
-        }
+        Obstacle::Relay(id, _) => Remedy::repair(format!("upgrade the node {}", node(*id, view))),
         Obstacle::NoRemoteCopy => return second_site(group, view, now).1,
         Obstacle::StandbyMissing(name) => return any_standby(group, view, now, |m| m.name == *name),
         Obstacle::NodeSilent(id) => Remedy::repair(format!("start the node {}", node(*id, view))),

@@ -96,9 +96,10 @@ fn saved(
     file: &OrphanFile,
 ) -> Option<Finding> {
     let OrphanFile { node, path, bytes, state } = file;
-    // Gates were the fence, so no direct client was known then. Each such write has failed for its client, or a gate
+    // No direct client was known then, which also holds where gates were the fence. Each such write has failed for its client, or a gate
     // has sent it again. A replay would run it a second time.
-    let is_needless = t.lost_through_gates().is_nothing() && matches!(t.proof, Some(Proof::Sealed { .. }));
+    let is_needless = t.lost_by_clients().is_nothing()
+        || (t.lost_through_gates().is_nothing() && matches!(t.proof, Some(Proof::Sealed { .. })));
     let (flaw, replay) = match state {
         OrphanFileState::Replayed => return None,
         OrphanFileState::Ready | OrphanFileState::NoDatabase | OrphanFileState::Incomplete if is_needless => {

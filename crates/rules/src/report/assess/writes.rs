@@ -105,7 +105,17 @@ impl Service {
                 let health = detect::verdict(group, &primary.member, facts.view, facts.now).health;
                 let moving =
                     if shards::is_loss_unknown(group, facts.view) { ", its slots were moving" } else { "" };
-                format!("the primary {} is {}{moving}, and {}", primary.member, health.word(), cause.reason)
+                let alone = if group.needs_proof_of_no_loss() {
+                    format!("; {}", primary.alone_words())
+                } else {
+                    String::new()
+                };
+                format!(
+                    "the primary {} is {}{moving}, and {}{alone}",
+                    primary.member,
+                    health.word(),
+                    cause.reason
+                )
             }
             _ => cause.reason,
         };

@@ -57,7 +57,7 @@ impl Incident {
                 .map(|_| !writes::misses(objectives.rto_ms, whole))
                 .filter(|is_met| !(*is_met && (is_first || t.holds_acknowledgements()))),
             gates: loss(t.lost_through_gates()),
-            direct: loss(t.lost),
+            direct: loss(t.lost_by_clients()),
         })
     }
 }

@@ -9,6 +9,7 @@ use crate::decide::{plan, shards, short_leases, sync_standby};
 use crate::report::run::schedule::AnnouncedDrill;
 use crate::report::{canary, run};
 use primacy_core::state::findings::{Finding, FindingKind, Remedy};
+use primacy_core::view::SafetyTimes;
 use primacy_core::view::{Facts, MemberRole, View};
 use primacy_core::{
     CollectOrdered, Durability, FailoverMode, Group, GroupKind, GroupName, MemberName, MemberSpec, Moment,
@@ -159,7 +160,9 @@ impl Outlook {
         let pause =
             plan::failover_pause(group, view, now).filter(|_| spec.failover == FailoverMode::Automatic);
         let late = forecasts.iter().filter_map(|forecast| late(forecast, primary, spec.policy.rto_ms?));
-        let lossy = above_rpo(facts, group, at_risk).or_else(|| never_lossless(group));
+        let lossy = above_rpo(facts, group, at_risk)
+            .or_else(|| never_lossless(group))
+            .or_else(|| cut_misses_rpo(group, &view.times));
         let drills = state.admin.journal.progress.drills.get(&spec.name);
         let announced = drills.and_then(|drills| AnnouncedDrill::of(state, &spec.name, drills));
         let drill_planned_at = announced.as_ref().map(|drill| drill.next(wall));
@@ -459,6 +462,17 @@ fn never_lossless(group: &Group) -> Option<Finding> {
         GroupKind::Redis(_) | GroupKind::Endpoint | GroupKind::Kafka(_) => return None,
     };
     Some(misses_rpo(rpo, "a write is acknowledged before another site has it", Remedy::edit_groups(change)))
+}
+
+/// A primary whose site is cut off acknowledges writes for seconds, whatever its standbys lack now.
+fn cut_misses_rpo(group: &Group, times: &SafetyTimes) -> Option<Finding> {
+    let rpo = group
+        .spec
+        .policy
+        .rpo
+        .filter(|_| group.spec.is_redis() && group.spec.durability() != Durability::Site)?;
+    let why = "a primary whose site is cut off goes on acknowledging writes for some seconds";
+    (!times.keeps_without_second_site(rpo)).then(|| misses_rpo(rpo, why, Remedy::edit_groups(BY_GATES)))
 }
 
 fn misses_rpo(rpo: Rpo, why: &str, remedy: Remedy) -> Finding {

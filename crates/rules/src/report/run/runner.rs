@@ -275,7 +275,7 @@ fn next(facts: &Facts<'_>, request: &RunRequest, step: &mut RunStep, reason: Str
             Next::Wait(ENDS_WITHIN, format!("the producers of {} wait for a standby", t.to))
         }
         Some(t) => {
-            (step.to, step.epoch, step.lost) = (Some(t.to.clone()), Some(t.epoch), Some(t.lost));
+            (step.to, step.epoch, step.lost) = (Some(t.to.clone()), Some(t.epoch), Some(t.lost_by_clients()));
             step.outage_us = step.outage_us.max(outage_us(t));
             match (detect::verdict(group, &present.name, facts.view, facts.now).health, &group.spec.kind) {
                 _ if present.name != t.to => fail("another failover has followed"),

@@ -210,7 +210,8 @@ fn failovers_and_periods_that_touch_are_one_outage_that_is_judged_whole() {
 fn a_loss_is_judged_for_clients_of_gates_and_for_direct_ones_in_bytes_and_in_time() {
     let verdicts = |rpo: &str, gates_lose_nothing| {
         let mut record = change(false, 1, 2, Loss::AboutBytes(2_000));
-        let time = v1::LossTime { lag_ms: 500, window_ms: 4_000, gates_lose_nothing };
+        let time =
+            v1::LossTime { lag_ms: 500, window_ms: 4_000, gates_lose_nothing, has_only_gate_clients: false };
         record.transition.as_mut().unwrap().lost_time = Some(time);
         record.objectives.as_mut().unwrap().rpo = Some(rpo.to_owned());
         let incident = &report(0, 10, vec![record]).groups[0].incidents[0];

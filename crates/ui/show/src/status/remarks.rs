@@ -9,6 +9,7 @@ use crate::mirror::Bar;
 use crate::outlook::OutlookReport;
 use crate::remark::Remark;
 use crate::screen::units::{ago, millis};
+use crate::vocabulary::GroupKind;
 
 impl GroupStatusReport {
     /// What does not belong to one member: the fence, the transition under way, the pause and the notes.
@@ -44,6 +45,12 @@ impl GroupStatusReport {
         let notes = notes.map(|finding| Remark::new("note", finding.words()));
         let losses = self.assessment.site_losses.iter();
         let losses = losses.map(|loss| Remark::new(format!("if {} is lost", loss.site), loss.words()));
+        let no_backup = (self.backup.is_none() && self.group.kind == GroupKind::Redis).then(|| {
+            Remark::new(
+                "backup",
+                "none, so a deletion is final; to get one, set backup_store as deploy/manual/backup.md says",
+            )
+        });
         // The count is that of the primary's last answer.
         let is_lost = self.primary().is_some_and(MemberReport::is_lost);
         let fence = self.fence.iter().flat_map(|fence| {
@@ -66,6 +73,7 @@ impl GroupStatusReport {
             .chain(self.hooks.iter().map(|hook| hook.line(now_us)))
             .chain(self.outlook.iter().flat_map(OutlookReport::lines))
             .chain(self.backup.iter().flat_map(BackupStatusReport::lines))
+            .chain(no_backup)
             .chain(losses)
             .chain(notes)
             .collect()

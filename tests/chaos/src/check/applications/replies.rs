@@ -16,9 +16,7 @@ pub(super) fn check(seen: Observations<'_>, findings: &mut Findings) {
 
 fn broken_promise(outcome: &Outcome) -> Option<(&'static str, &'static str)> {
     match outcome {
-        // Only a primary counts its replicas.
-        Outcome::PcallFailed(error) => (!error.contains("NOREPLICAS"))
-            .then_some(("scripts_run_at_primary", "reported success, and wrote nothing")),
+        Outcome::PcallFailed(_) => Some(("scripts_have_written", "reported success, and wrote nothing")),
         Outcome::Scanned { missed: 1.., .. } => Some(("scans_are_complete", "has missed constant keys")),
         Outcome::Scanned { cursor_max: CURSOR_LIMIT.., .. } => {
             Some(("cursors_fit", "got a cursor of 2^53 or more"))

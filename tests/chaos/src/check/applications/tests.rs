@@ -133,12 +133,12 @@ fn a_transaction_runs_as_a_whole() {
 }
 
 #[test]
-fn a_script_may_meet_a_primary_without_replicas_but_no_replica() {
+fn a_script_that_reports_success_has_met_no_refusal() {
     let met = |error: &str| {
         Scene::one(Request::Write(WriteKind::PcallScript), PcallFailed(error.to_owned())).broken("")
     };
-    assert_eq!(met("NOREPLICAS Not enough good replicas to write."), NONE);
-    assert_eq!(met("READONLY You can't write against a read only replica."), ["scripts_run_at_primary"]);
+    assert_eq!(met("NOREPLICAS Not enough good replicas to write."), ["scripts_have_written"]);
+    assert_eq!(met("READONLY You can't write against a read only replica."), ["scripts_have_written"]);
 }
 
 /// A write that is given up, and an acknowledged one on the next connection.

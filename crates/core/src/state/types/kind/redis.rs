@@ -57,7 +57,7 @@ impl Shard {
     }
 }
 
-/// The defaults of groups.toml.
+/// The defaults of groups.toml. `rewinds` and `durability` yield to the keys that exclude them.
 impl Default for RedisSpec {
     fn default() -> RedisSpec {
         RedisSpec {
@@ -65,14 +65,14 @@ impl Default for RedisSpec {
             fence: FencePolicy::Witness,
             tail_max_bytes: 64 << 20,
             may_kill: false,
-            rewinds: false,
+            rewinds: true,
             busy_max_ms: 10_000,
-            durability: Durability::Local,
+            durability: Durability::Site,
             on_no_site: OnNoSite::Refuse,
             entrance: Entrance::Direct,
             announced: BTreeMap::new(),
             sentinel_name: None,
-            users: UserPolicy::Compare,
+            users: UserPolicy::Copy,
             backup: None,
             shard: None,
         }

@@ -2,12 +2,14 @@
 //!
 //! The problem: clients must not change the standby's topics before the failover, and no client may get a
 //! right there that it lacks on the active cluster. The idea: the mirror copies each ACL as it is, deny ACLs
-//! first. It leaves out the ACLs about changes of topics, and those that may concern other topics or groups
-//! of the standby. The status names what is missing. The mirror does not touch the ACLs of its own users. An
-//! ACL that both clusters had is deleted when the source deletes it.
+//! first. Where clients use gates, they cannot reach the standby, so it copies the rights to change topics too, and narrows
+//! an ACL that may concern other topics or groups to the mirrored ones. Elsewhere it leaves both out, and the status names what
+//! is missing. The mirror does not touch the ACLs of its own users. An ACL that both clusters had is deleted when the source
+//! deletes it.
 //!
 //! It also leaves out ACLs of the cluster, denials for all users, and the first ACL of a topic or group, which would
-//! shut all others out where a cluster allows what no ACL names. It copies none if it logs in by certificate alone.
+//! shut all others out where a cluster allows what no ACL names. If it logs in by certificate alone, it does not know its
+//! own name, and so copies no denial.
 
 mod memory;
 pub(crate) mod quotas;
@@ -78,6 +80,7 @@ async fn copy(context: &Context) -> Result<Option<String>, LinkError> {
         never_copied(&scope, source.as_ref().unwrap_or(&BTreeSet::new()), &target),
     );
     let Some(source) = source else { return Ok(closed_topics(&scope, &target)) };
+    let source = scope.narrowed(source, &target);
     let memory = AclHistory::of(context, &source, &target);
     let gone = target.difference(&source).filter(|acl| memory.has(acl) && scope.has_held(acl));
     let (revoked, mut gone): (Vec<&Acl>, Vec<&Acl>) = gone.partition(|acl| scope.is_safe(acl));
@@ -85,8 +88,10 @@ async fn copy(context: &Context) -> Result<Option<String>, LinkError> {
     let missing = source.iter().filter(|acl| scope.holds(acl) && !staying.iter().any(|t| t.includes(acl)));
     // Some clusters let all users in where no ACL is found. There the first ACL would shut out all others.
     let is_first = |acl: &Acl| !target.iter().any(|known| known.covers(acl));
-    let AclPlan { denials, rights, left } =
-        sort_acls(missing.collect(), |acl| scope.is_safe(acl) && !is_first(acl));
+    let may_copy = |acl: &Acl| {
+        scope.is_safe(acl) && !is_first(acl) && (context.plan.clients_use_gates || !acl.is_about_changes())
+    };
+    let AclPlan { denials, rights, left } = sort_acls(missing.collect(), may_copy);
     let common = target.intersection(&source).filter(|acl| scope.has_held(acl));
     let common: Vec<&Acl> = common.chain([&denials, &rights, &gone].into_iter().flatten().copied()).collect();
     for created in [denials, rights] {
@@ -103,11 +108,11 @@ async fn copy(context: &Context) -> Result<Option<String>, LinkError> {
     memory.replace(context, &common).await?;
     gone.retain(|acl| scope.holds(acl));
     let standby = &context.plan.target;
+    let when = if context.plan.clients_use_gates { "" } else { " once the clients use gates" };
     let left = list(&left).zip(left.first()).map(|(acls, first)| {
         let add = Command::add_acl(standby, first);
         format!(
-            "these ACLs are not on the standby, and no failover creates them: {acls}; create them once the clients \
-             use gates; for the first, {add}"
+            "these ACLs are not on the standby, and no failover creates them: {acls}; create them{when}; for the first, {add}"
         )
     });
     let gone = list(gone).map(|acls| {
@@ -191,20 +196,49 @@ impl Scope<'_> {
             && !acl.principal.strip_prefix("User:").is_some_and(|user| is_own_user(self.context, user))
     }
 
-    /// Whether the mirror may copy or delete an ACL: it is only about names that are mirrored, and the mirror knows
-    /// its own name among the users.
+    /// Whether the mirror may copy or delete an ACL: it is only about names that are mirrored, and cannot shut the mirror out.
     fn is_safe(&self, acl: &Acl) -> bool {
         let plan = &self.context.plan;
-        let is_mirrored = acl.pattern.literal().is_some()
+        // Transactional ids belong to no group. A mirror in the other direction would copy a deleted ACL back.
+        let is_of_all_groups = acl.resource() == Resource::TransactionalId && plan.topics.is_shared();
+        let may_be_own =
+            own_user(&plan.target.security).is_none() && (acl.denies() || !plan.clients_use_gates);
+        self.is_within_mirror(acl) && !is_of_all_groups && !may_be_own
+    }
+
+    fn is_within_mirror(&self, acl: &Acl) -> bool {
+        let plan = &self.context.plan;
+        acl.pattern.literal().is_some()
             || match acl.resource() {
                 Resource::Topic => plan.topics.match_all_with(acl.pattern.prefix()),
                 Resource::Group => plan.groups.match_all_with(acl.pattern.prefix()),
                 Resource::TransactionalId => true,
                 Resource::Cluster => false,
-            };
-        // Transactional ids belong to no group. A mirror in the other direction would copy a deleted ACL back.
-        let is_of_all_groups = acl.resource() == Resource::TransactionalId && plan.topics.is_shared();
-        is_mirrored && !is_of_all_groups && own_user(&plan.target.security).is_some()
+            }
+    }
+
+    /// Replaces each ACL that reaches beyond the mirrored names, and that the standby lacks, by one for each of them.
+    fn narrowed(&self, source: BTreeSet<Acl>, target: &BTreeSet<Acl>) -> BTreeSet<Acl> {
+        let plan = &self.context.plan;
+        let topics: Vec<&String> =
+            self.at_source.topics.keys().filter(|topic| plan.topics.match_topic(topic)).collect();
+        let groups: Vec<String> = self.context.status.borrow().groups.keys().cloned().collect();
+        let narrow = |acl: Acl| {
+            if !plan.clients_use_gates
+                || self.is_within_mirror(&acl)
+                || !self.holds(&acl)
+                || target.contains(&acl)
+            {
+                return vec![acl];
+            }
+            let names = if acl.is_of_topic() { topics.clone() } else { groups.iter().collect() };
+            names
+                .into_iter()
+                .filter(|name| acl.pattern.matches(name))
+                .map(|name| acl.narrowed_to(name))
+                .collect()
+        };
+        source.into_iter().flat_map(narrow).collect()
     }
 }
 

@@ -28,6 +28,7 @@ fn state(members: &[&str]) -> State {
         name: group(),
         kind: GroupKind::Redis(primacy_core::RedisSpec {
             max_loss: MaxLoss::Any,
+            durability: primacy_core::Durability::Local,
             ..primacy_core::RedisSpec::default()
         }),
         failover: FailoverMode::Automatic,
@@ -259,6 +260,7 @@ fn a_node_that_knows_a_weaker_durability_than_committed_gets_no_lease() {
         short_leases: None,
         new_members: std::collections::BTreeMap::new(),
         was_async: false,
+        alone_since: None,
     });
     cluster_view.begin_leading(Term(3), Moment(1), &state);
     let granted_with = |state: &State, on_witness, copy_node| {

@@ -25,9 +25,9 @@ fn gate_path(
     let own = config.canary.of(&spec.name);
     let (service, speaks_tls) = match spec.kind {
         GroupKind::Redis(_) if spec.shard().is_some() => {
-            (Service::ShardGate { key: key_in(slots)? }, gate.speaks_tls(spec))
+            (Service::ShardGate { key: key_in(slots)? }, uses_tls(gate, own))
         }
-        GroupKind::Redis(_) => (Service::RedisGate, gate.speaks_tls(spec)),
+        GroupKind::Redis(_) => (Service::RedisGate, uses_tls(gate, own)),
         GroupKind::Kafka(_) => {
             let sasl = own.sasl.map(|mechanism| mechanism.name().to_owned());
             (Service::KafkaGate { topic: canary_topic(&spec.name), sasl }, gate.tls.is_some())
@@ -64,8 +64,9 @@ fn sentinel_path(
         .gates
         .iter()
         .filter(|gate| gate.group == spec.name && section.primary == SentinelPrimary::Gate);
-    let of_gate =
-        gates.map(|gate| gate.speaks_tls(spec)).max_by_key(|speaks_tls| *speaks_tls == tls.is_some());
+    let of_gate = gates
+        .map(|gate| uses_tls(gate, config.canary.of(&spec.name)))
+        .max_by_key(|speaks_tls| *speaks_tls == tls.is_some());
     let speaks_tls = of_gate.unwrap_or_else(|| spec.members.iter().all(|member| member.address.tls));
     let username = password.as_ref().map(|_| section.username.clone());
     let route = Route {
@@ -79,6 +80,11 @@ fn sentinel_path(
         },
     };
     (format!("sentinel {listen}"), route)
+}
+
+/// At a gate for both kinds of clients, the canary speaks TLS if it knows an authority.
+fn uses_tls(gate: &GateConfig, own: &CanaryLogin) -> bool {
+    !gate.admits(false) || (gate.admits(true) && own.ca_file.is_some())
 }
 
 /// The first numbered key in these slots.

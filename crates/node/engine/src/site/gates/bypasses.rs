@@ -3,8 +3,8 @@
 //! The witness lists the clients of the primary, because it is near, and asks every node for those of its gates.
 //! [`DirectClients`] has the rule. Each node adds the clients to which its Sentinel port has named the server.
 
+use super::Gates;
 use super::entrance::Relay;
-use super::{Gates, redis};
 use crate::site::SiteServices;
 use futures::future::join_all;
 use parking_lot::Mutex;
@@ -68,9 +68,6 @@ impl Gates {
                 report.bypasses.extend(present.map(|(address, _)| Bypass { kind, address: address.clone() }));
             }
         }
-        let relay = self.of(name).into_iter().find(|gate| !redis::reads_commands(&gate.config, group));
-        let address = relay.map(|gate| gate.config.listen.to_string());
-        report.bypasses.extend(address.map(|address| Bypass { kind: BypassKind::Relay, address }));
         report
     }
 

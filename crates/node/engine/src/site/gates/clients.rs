@@ -64,7 +64,7 @@ impl SiteServices {
             match &*entrance.relay() {
                 Relay::Redis(gate) => found.extend(gate.clients().into_iter().map(|client| (listen, client))),
                 Relay::Unknown => note("has not accepted its clients yet"),
-                Relay::Tcp(_) => note("passes bytes on, and keeps no list of clients"),
+                Relay::Tcp(_) => note("passes bytes on to an endpoint, and keeps no list of clients"),
                 Relay::Kafka(_) => note("leads to Kafka, and keeps no list of clients"),
             }
         }

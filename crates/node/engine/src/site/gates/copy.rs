@@ -5,7 +5,7 @@ use crate::site::pauses::Pauses;
 use crate::site::{SiteServices, tails};
 use primacy_core::{Epoch, GroupName, NodeId, RepliesOn};
 use primacy_redis::Tail;
-use primacy_relay::EXPECT_EVERY;
+use primacy_redis_gate::EXPECT_EVERY;
 use primacy_runtime::{sleep, timeout, watch};
 use primacy_wire::v1;
 use primacy_wire::v1::site_client::SiteClient;

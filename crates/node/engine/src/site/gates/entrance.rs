@@ -7,11 +7,11 @@ use crate::site::SiteServices;
 use crate::telemetry::Totals;
 use metrics::gauge;
 use parking_lot::{Mutex, MutexGuard};
-use primacy_config::GateConfig;
+use primacy_config::{GateConfig, NodeConfig};
 use primacy_core::{CollectOrdered, Group, GroupName, Moment};
 use primacy_kafka_gate::KafkaGate;
 use primacy_redis_gate::{ReadReason, RedisGate, SharedCount};
-use primacy_relay::{Gate, GateOptions, GateStats, RelayMode, Upstream};
+use primacy_relay::{Gate, GateOptions, GateStats, Upstream};
 use primacy_runtime::{Listener, now, watch};
 use std::collections::BTreeMap;
 use std::io;
@@ -24,12 +24,9 @@ use tracing::error;
 /// How long connecting to the primary may take: two lost packets, which TCP sends again after one second and
 /// three.
 const CONNECT_WITHIN: Duration = Duration::from_secs(4);
-/// How long a client keeps its connection after Redis has closed it, while the client sends nothing.
+/// How long a client keeps its connection after the endpoint has closed it, while the client sends nothing.
 const LEFT_OPEN_MAX: Duration = Duration::from_secs(30);
-/// How long connections stay open during a transition. A switchover that takes longer is rolled back.
-const SWITCH_MAX: Duration = Duration::from_secs(3);
 /// A gate that drains waits so long, and a round trip, for further replies. An endpoint may stream its reply.
-const QUIET_REDIS: Duration = Duration::from_millis(20);
 const QUIET_ENDPOINT: Duration = Duration::from_secs(1);
 
 /// One `[[gate]]`, or its part for one shard.
@@ -48,7 +45,7 @@ pub(crate) struct Entrance {
 pub(super) type Listeners = BTreeMap<SocketAddr, Arc<Listener>>;
 
 pub(super) enum Relay {
-    /// The node does not know the group yet, or has no upstream for a relay of bytes. New connections wait in the queue
+    /// The node does not know the group yet, or has no upstream for its endpoints. New connections wait in the queue
     /// of the listener.
     Unknown,
     Tcp(TcpGate),
@@ -56,7 +53,7 @@ pub(super) enum Relay {
     Kafka(KafkaGate),
 }
 
-/// A gate that passes bytes on, to Redis or an endpoint.
+/// A gate that passes bytes on to an endpoint. Without an upstream it closes each connection.
 pub(super) struct TcpGate {
     upstream: watch::Sender<Option<Upstream>>,
     gate: Gate,
@@ -101,6 +98,12 @@ impl Entrance {
         &self.config.group
     }
 
+    /// Its keys with the TLS of the last node.toml.
+    pub(super) fn latest(&self, node: &NodeConfig) -> GateConfig {
+        let latest = node.gates.iter().find(|gate| gate.is_same_gate(&self.config)).unwrap_or(&self.config);
+        GateConfig { group: self.config.group.clone(), listen: self.config.listen, ..latest.clone() }
+    }
+
     pub(super) fn relay(&self) -> MutexGuard<'_, Relay> {
         self.relay.lock()
     }
@@ -111,7 +114,7 @@ impl Entrance {
         (at < until && matches!(*self.relay(), Relay::Unknown)).then_some(until)
     }
 
-    /// Takes the relay that the group needs. Only the group says whether its members are Redis servers, and speak TLS.
+    /// Takes the relay that the group needs. Only the group says whether its members are Redis servers.
     pub(super) fn fit(
         &self,
         group: &Group,
@@ -120,17 +123,17 @@ impl Entrance {
         at: Moment,
     ) {
         let node = &services.latest();
-        let reads_commands = redis::reads_commands(&self.config, group);
-        if !reads_commands && upstream.is_none() && self.waits_until(at).is_some() {
+        let is_redis = group.spec.is_redis();
+        if !is_redis && upstream.is_none() && self.waits_until(at).is_some() {
             return;
         }
         let mut relay = self.relay();
-        match (&*relay, reads_commands) {
-            (Relay::Redis(gate), true) => gate.renew_tls(redis::tls(node, &self.config)),
+        match (&*relay, is_redis) {
+            (Relay::Redis(gate), true) => gate.renew_tls(redis::tls(node, &self.latest(node))),
             (Relay::Kafka(_), _) | (Relay::Tcp(_), false) => {}
             (Relay::Unknown | Relay::Redis(_), false) => self.relay_bytes(&mut relay, upstream),
             (Relay::Unknown | Relay::Tcp(_), true) => self.replace(&mut relay, |listener| {
-                let (options, tls) = (redis::options(&self.config), redis::tls(node, &self.config));
+                let (options, tls) = (redis::options(&self.config), redis::tls(node, &self.latest(node)));
                 let gate = match &self.shard {
                     Some(shard) => shard.cluster.spawn_shard(shard.number, options, tls),
                     None => RedisGate::spawn(listener, options, tls),
@@ -163,12 +166,12 @@ impl Entrance {
     }
 
     /// Closes its ports, and takes no further request on a connection whose last one has its reply.
-    pub(crate) fn drain(&self, is_redis: bool, rtt: Duration) {
+    pub(crate) fn drain(&self, rtt: Duration) {
         self.listeners.lock().clear();
         self.shard.iter().for_each(|shard| shard.cluster.drain());
         match &*self.relay() {
             Relay::Unknown => {}
-            Relay::Tcp(tcp) => tcp.gate.drain(rtt + if is_redis { QUIET_REDIS } else { QUIET_ENDPOINT }),
+            Relay::Tcp(tcp) => tcp.gate.drain(rtt + QUIET_ENDPOINT),
             Relay::Redis(gate) => gate.drain(),
             Relay::Kafka(gate) => gate.drain(),
         }
@@ -198,8 +201,9 @@ impl Entrance {
     }
 
     /// Whether the clients of the group could not use this gate.
-    pub(super) fn is_unusable(&self, group: &Group) -> bool {
-        let Some(primacy_config::Problem { key, reason, remedy }) = self.config.unusable_for(&group.spec)
+    pub(super) fn is_unusable(&self, group: &Group, node: &NodeConfig) -> bool {
+        let Some(primacy_config::Problem { key, reason, remedy }) =
+            self.latest(node).unusable_for(&group.spec)
         else {
             return false;
         };
@@ -304,27 +308,12 @@ impl TcpGate {
 
     pub(super) fn lead(&self, upstream: Option<&Upstream>) {
         self.upstream.send_if_modified(|led| {
-            let news = !same(led.as_ref(), upstream);
+            let news = led.as_ref() != upstream;
             if news {
                 *led = upstream.cloned();
             }
             news
         });
-    }
-
-    /// Lets nothing but held replies pass where the gate holds replies, and cuts the other connections.
-    pub(super) fn lead_away(&self, passing: RelayMode, at: Moment) {
-        let led = self.upstream.borrow().clone().filter(|upstream| upstream.hold.is_some());
-        let leaving = led.map(|upstream| {
-            let latest = at.after(SWITCH_MAX);
-            let until = if upstream.passing == RelayMode::All {
-                upstream.until.min(Some(latest))
-            } else {
-                upstream.until
-            };
-            Upstream { passing, until, ..upstream }
-        });
-        self.lead(leaving.as_ref());
     }
 }
 
@@ -332,19 +321,4 @@ pub(super) fn take_listener(listeners: &Listeners, address: SocketAddr) -> Resul
     let listener = listeners.get(&address).ok_or_else(|| io::ErrorKind::NotFound.into());
     let copy = listener.and_then(|listener| listener.try_clone());
     copy.map_err(|error| StartError::Listen { key: "gate.listen", address, error })
-}
-
-fn same(a: Option<&Upstream>, b: Option<&Upstream>) -> bool {
-    match (a, b) {
-        (None, None) => true,
-        (Some(a), Some(b)) => {
-            let hold = match (&a.hold, &b.hold) {
-                (None, None) => true,
-                (Some(a), Some(b)) => Arc::ptr_eq(a, b),
-                (None, Some(_)) | (Some(_), None) => false,
-            };
-            hold && (a.epoch, &a.target, a.until, a.passing) == (b.epoch, &b.target, b.until, b.passing)
-        }
-        (None, Some(_)) | (Some(_), None) => false,
-    }
 }

@@ -33,9 +33,7 @@ pub(super) fn options(config: &GateConfig) -> Option<KafkaGateOptions> {
     })
 }
 
-/// The certificates of a gate in the last node.toml.
-fn tls(node: &NodeConfig, opened_as: &GateConfig) -> GateTls {
-    let config = node.gates.iter().find(|gate| gate.is_same_gate(opened_as)).unwrap_or(opened_as);
+fn tls(node: &NodeConfig, config: &GateConfig) -> GateTls {
     GateTls {
         clients: config.tls.clone(),
         brokers: node.kafka.of(&config.group).tls.as_ref().map(|own| for_clients(own, config)),

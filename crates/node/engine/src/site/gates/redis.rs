@@ -1,4 +1,4 @@
-//! The gates of this node that read the commands of Redis.
+//! The gates of this node to Redis.
 
 use super::Gates;
 use super::entrance::Relay;
@@ -15,13 +15,6 @@ use std::time::Duration;
 
 /// How long requests wait for a primary: longer than a failover that waits out a silent one.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(10);
-
-/// Whether a gate reads the commands of its clients. It cannot read TLS that it passes on.
-pub(super) fn reads_commands(config: &GateConfig, group: &Group) -> bool {
-    let member = group.primary_member().or(group.spec.members.first());
-    let passes_tls_on = config.passes_tls_on() && member.is_some_and(|member| member.address.tls);
-    group.spec.is_redis() && !config.relays_bytes && !passes_tls_on
-}
 
 pub(super) fn options(config: &GateConfig) -> RedisGateOptions {
     let (follows_all_connections, stale_max) = (config.reads == Reads::Session, config.stale_max);
@@ -45,15 +38,13 @@ pub(super) fn options(config: &GateConfig) -> RedisGateOptions {
     }
 }
 
-/// The certificates of a gate in the last node.toml.
-pub(super) fn tls(node: &NodeConfig, opened_as: &GateConfig) -> GateTls {
-    let config = node.gates.iter().find(|gate| gate.is_same_gate(opened_as)).unwrap_or(opened_as);
-    let members = node.redis.of(&opened_as.group).tls.as_ref().map(|own| for_clients(&own.client, config));
-    GateTls { clients: config.tls.clone(), members }
+pub(super) fn tls(node: &NodeConfig, config: &GateConfig) -> GateTls {
+    let members = node.redis.of(&config.group).tls.as_ref().map(|own| for_clients(&own.client, config));
+    GateTls { clients: config.tls.clone(), admits_plain_clients: config.has_plain_clients, members }
 }
 
 impl Gates {
-    /// Whether the gates of a group that read commands wait for replies. Only a switchover waits for the last ones.
+    /// Whether the gates of a Redis group wait for replies. Only a switchover waits for the last ones.
     pub(in crate::site) fn requests(&self, group: &GroupName, intent: Intent, leads: bool) -> GateRequests {
         let is_stopped = self.of(group).into_iter().filter_map(|entrance| match &*entrance.relay() {
             Relay::Redis(gate) if intent == Intent::Planned => {

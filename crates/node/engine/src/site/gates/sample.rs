@@ -6,6 +6,7 @@ use super::entrance::{Entrance, Relay};
 use super::intake::Intake;
 use crate::observe::Neighbours;
 use crate::site::SiteServices;
+use primacy_config::NodeConfig;
 use primacy_runtime::interval;
 use primacy_wire::v1;
 use std::collections::BTreeMap;
@@ -32,6 +33,7 @@ pub(crate) async fn sample_gates(services: Arc<SiteServices>, neighbours: Arc<Ne
                 group: gate.group().to_string(),
                 node_id: services.me.0,
                 listen: gate.config.listen.to_string(),
+                address: address(&services.latest(), &gate),
                 open: !gate.is_closed(),
                 lost: gate.is_lost(),
                 offer: cluster_peers::offer(&services, &gate),
@@ -58,6 +60,14 @@ pub(crate) async fn sample_gates(services: Arc<SiteServices>, neighbours: Arc<Ne
             }
         }
     }
+}
+
+/// None for a gate on loopback, if the node is reached from other hosts.
+fn address(node: &NodeConfig, entrance: &Entrance) -> Option<v1::GateAddress> {
+    let gate = entrance.latest(node);
+    let address = gate.reached_at(&node.node.advertise.parse().ok()?)?.authority();
+    let site = node.node.site.to_string();
+    Some(v1::GateAddress { address, site, admits_tls: gate.admits(true), admits_plain: gate.admits(false) })
 }
 
 /// Only a server knows its commands, so neither `primacy check` nor a reload can refuse these names.

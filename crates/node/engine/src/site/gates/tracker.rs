@@ -4,11 +4,11 @@
 //! healthy group. The idea: the standbys stand in for both (ADR 0065). Their answers to this node's probes keep the
 //! gates open, and their answers to new questions release replies.
 
+use super::Gates;
 use super::copy::Source;
 use super::stalls::StallWatch;
 use super::standbys::Standbys;
 use super::trial::{Stall, TRY_EVERY, Trials};
-use super::{Gates, replies};
 use crate::site::SiteServices;
 use crate::site::covered::DurableOffset;
 use futures::FutureExt;
@@ -16,7 +16,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use primacy_core::{Durability, Epoch, Group, GroupName, MemberSpec, Moment, Proof, RepliesOn};
 use primacy_redis::StreamOffset;
-use primacy_relay::{DurabilityTracker, EVERYTHING, StreamEnd};
+use primacy_redis_gate::{DurabilityTracker, StreamEnd};
 use primacy_rules::decide::standby_confirmation;
 use primacy_runtime::{Task, now, sleep, spawn, watch};
 use std::collections::BTreeMap;
@@ -49,9 +49,7 @@ struct ReplyWait {
     stalls: StallWatch,
     trials: Arc<Trials>,
     tracker: Arc<ReplyTracker>,
-    /// The replication id of the history that the offsets belong to.
-    replid: String,
-    /// The highest offset of that history in the answers to this node's probes.
+    /// The highest offset of the lineage in the answers to this node's probes.
     probed_bytes: u64,
     /// `None` once the primary is lost. From then on the next primary's history decides which replies are
     /// durable.
@@ -63,19 +61,6 @@ impl ReplyWait {
         (self.epoch, self.on, self.durability) == (epoch, group.replies_on(), group.spec.durability())
             && self.members == group.spec.members
             && self.following.is_some()
-    }
-
-    /// Marks as durable what the next primary has, if it continues the same history.
-    fn hand_over(&self, group: &Group) {
-        let Some(primary) = group.primary.as_ref().filter(|p| p.epoch != self.epoch) else { return };
-        if primary.lineage.previous.as_ref() != Some(&self.replid) {
-            return;
-        }
-        self.tracker.covered.raise_by_standbys(if has_all(group) {
-            EVERYTHING
-        } else {
-            primary.lineage.start.offset_bytes
-        });
     }
 }
 
@@ -119,13 +104,7 @@ impl Gates {
     /// Until when requests may go to the present primary: the later of the end of the lease, and of the time for
     /// which this node's probes confirm it. A lease does not count once no node has kept a copy for too long.
     /// Neither counts once no reply has passed for too long, unless the primary may still answer.
-    pub(super) fn until(
-        &self,
-        services: &SiteServices,
-        name: &GroupName,
-        group: &Group,
-        at: Moment,
-    ) -> Option<Moment> {
+    fn until(&self, services: &SiteServices, name: &GroupName, group: &Group, at: Moment) -> Option<Moment> {
         let epoch = group.primary.as_ref()?.epoch;
         let lacks_copy = self.trackers.followed.lock().get(name).is_some_and(|known| {
             (known.epoch, known.on) == (epoch, RepliesOn::NoNode)
@@ -160,7 +139,7 @@ impl Gates {
         self.trackers.followed.lock().get(name)?.trials.failing_since()
     }
 
-    /// Like `until`, for a gate that reads commands. Its new requests also wait during a long command, and under short
+    /// Like `until`, but new requests also wait during a long command, and under short
     /// leases after this node has stalled.
     pub(super) fn requests_until(
         &self,
@@ -212,13 +191,6 @@ impl Gates {
     pub(super) fn probed_bytes(&self, name: &GroupName, epoch: Epoch) -> u64 {
         let followed = self.trackers.followed.lock();
         followed.get(name).filter(|known| known.epoch == epoch).map_or(0, |known| known.probed_bytes)
-    }
-
-    /// Once another primary has taken over, decides which replies of the old one are durable.
-    pub(super) fn hand_over(&self, name: &GroupName, group: &Group) {
-        if let Some(followed) = self.trackers.followed.lock().get(name) {
-            followed.hand_over(group);
-        }
     }
 
     /// From now on only the next primary's history makes replies durable.
@@ -287,7 +259,6 @@ fn follow(services: &Arc<SiteServices>, group: &Group, trials: Arc<Trials>, at: 
         stalls: StallWatch::default(),
         trials,
         tracker,
-        replid: primary.lineage.start.replid.clone(),
         probed_bytes: 0,
         following: Some(following),
     })
@@ -390,10 +361,6 @@ impl DurabilityTracker for ReplyTracker {
                 Some(()) = leased => Ok(()),
             }
         })
-    }
-
-    fn needs_none(&self, said: &[u8]) -> bool {
-        replies::says_nothing_of_data(said)
     }
 
     fn want(&self, offset: u64) {

@@ -4,7 +4,7 @@
 //! then `default` loses the rights of a replica. On a server that the nodes control already, only the users
 //! and the login change. That is how a password is changed.
 
-use super::lines::{MASTER_AUTH, MASTER_USER, MIN_REPLICAS, SHARD_DEFAULTS};
+use super::lines::{MASTER_AUTH, MASTER_USER, MIN_REPLICAS, SHARD_DEFAULTS, major};
 use super::server::{ADMIN, LOG_IN, Survey, config_set};
 use super::{Plan, Record, Servers, Step, Work, edits, problem, set_commands, shard, words};
 use crate::link::logins::replication_user;
@@ -35,11 +35,14 @@ impl Adoption<'_> {
         self.known.is_some_and(|known| known.member(&server.member.name).is_some())
     }
 
+    /// The user gets no command that would let the server restart without its fence, or take a role by itself.
     fn admin_rules(&self, server: &Survey) -> Option<Vec<String>> {
         let limit = shard::has_unsafe_migration(server).then_some(shard::NO_MIGRATION);
-        self.admin_password.map(|password| {
-            words(["on", &format!("#{}", hash(password)), "~*", "&*", "+@all"].into_iter().chain(limit))
-        })
+        // Before Redis 7.0 no rule can deny a subcommand.
+        let denied = (major(&server.server) >= 7).then_some("-config|rewrite");
+        let of_shard = ["-cluster|failover", "-acl|save"].into_iter().filter(|_| server.node.is_some());
+        let rights = ["~*", "&*", "+@all"].into_iter().chain(denied).chain(of_shard).chain(limit);
+        Some([words(["on", &format!("#{}", hash(self.admin_password?))]), words(rights)].concat())
     }
 }
 

@@ -45,8 +45,14 @@ pub(crate) fn failover(
         Some(Choice { candidate: c, certain: true }) => {
             let (to, until) = (&c.member.name, Until::of(&verdict, now));
             let tail = detect::tail(group, view, to, now);
-            detect::expected_loss(group, view, c, until, now)
-                .for_gates(detect::gates_lose_nothing(group, view, to, tail, until, now))
+            detect::for_gates(
+                detect::expected_loss(group, view, c, until, now),
+                group,
+                view,
+                (to, tail),
+                until,
+                now,
+            )
         }
         Some(_) | None => Estimate::UNKNOWN,
     };
@@ -192,11 +198,17 @@ fn answers(group: &Group, member: &MemberSpec, view: &View, now: Moment) -> bool
 
 fn loss(list: &mut Checklist, group: &Group, request: &Request, lost: Estimate) {
     let budget = group.spec.max_loss();
-    let within = budget.allows(lost);
+    let within = group.may_lose(lost);
     let detail = if within {
         format!("would lose {} (budget {budget})", amount(lost))
     } else if request.allow_data_loss {
         format!("would lose {}: accepted by --allow-data-loss", amount(lost))
+    } else if let Some(primary) = group.primary.as_ref().filter(|_| group.needs_proof_of_no_loss()) {
+        format!(
+            "would lose {}, because {}; --allow-data-loss accepts it",
+            amount(lost),
+            primary.alone_words()
+        )
     } else {
         format!("would lose {}, the budget is {budget}; --allow-data-loss accepts it", amount(lost))
     };

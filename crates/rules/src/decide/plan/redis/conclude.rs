@@ -233,7 +233,9 @@ fn rescued(
     };
     let (group, epoch, end) = (t.group.clone(), t.epoch, Some(end.clone()));
     let is_residue = complete && residue != t.lost;
-    let lost_time = if is_residue { Some(LossTime { gates_lose_nothing, ..last_turn_time() }) } else { time };
+    let LossTime { lag_ms, window_ms, .. } = last_turn_time();
+    let lost_time =
+        if is_residue { Some(LossTime { lag_ms, window_ms, ..time.unwrap_or_default() }) } else { time };
     Command::ConfirmRescue {
         group,
         epoch,

@@ -152,7 +152,7 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
     }
     let until = Until::of(verdict, c.now);
     let estimate = detect::expected_loss(c.group, c.view, best, until, c.now);
-    if !c.group.spec.max_loss().allows(estimate) {
+    if !c.group.may_lose(with_proof(c, &best.member.name, estimate, until)) {
         return Decision::Block(over_budget(c, &best.member.name, estimate));
     }
     if may_lack_later_answers(c, primary) {
@@ -168,12 +168,22 @@ fn decide(c: &Context<'_>, primary: &Primary, verdict: &Verdict) -> Decision {
     Decision::Start(Box::new(start(c, primary, best, verdict, proof, estimate, origin)))
 }
 
+/// An estimate with what is proven if `to` reads the tail that it can read now.
+pub(super) fn with_proof(c: &Context<'_>, to: &MemberName, estimate: Estimate, until: Until) -> Estimate {
+    detect::for_gates(estimate, c.group, c.view, (to, detect::tail(c.group, c.view, to, c.now)), until, c.now)
+}
+
 /// The reason for which a failover to `to` needs an operator. The reason has no place for times, so the group waits
 /// with them.
 pub(super) fn over_budget(c: &Context<'_>, to: &MemberName, estimate: Estimate) -> BlockReason {
     let budget = c.group.spec.max_loss();
     let excess = match (budget, estimate.time) {
         _ if shards::is_loss_unknown(c.group, c.view) => Some(shards::KEYS_ON_THEIR_WAY.to_owned()),
+        _ if c.group.needs_proof_of_no_loss() => c
+            .group
+            .primary
+            .as_ref()
+            .map(|primary| format!("{}, and {to} may lack those writes", primary.alone_words())),
         (MaxLoss::Bytes(_) | MaxLoss::Any, _) => None,
         (MaxLoss::Auto | MaxLoss::Ms(_), None) => Some(format!("no node knows how far {to} is behind")),
         (MaxLoss::Auto, Some(time)) => {
@@ -257,10 +267,11 @@ pub(crate) fn start(
     // tail is chosen again.
     let tail = (!origin.planned).then(|| detect::tail(c.group, c.view, &best.member.name, c.now));
     let rescue = tail.and_then(Tail::node);
-    let until = Until::of(verdict, c.now);
-    let estimate = estimate.for_gates(tail.is_some_and(|tail| {
-        detect::gates_lose_nothing(c.group, c.view, &best.member.name, tail, until, c.now)
-    }));
+    let estimate = if origin.planned {
+        estimate
+    } else {
+        with_proof(c, &best.member.name, estimate, Until::of(verdict, c.now))
+    };
     StartTransition {
         group: c.group.spec.name.clone(),
         from: Some((primary.member.clone(), primary.epoch)),

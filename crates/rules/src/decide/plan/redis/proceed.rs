@@ -136,7 +136,7 @@ fn confirm_fence(
         return vec![];
     }
     let estimate = loss::for_gates(c, t, tail, lost_by_now(c, t, until), until);
-    if !t.may_lose(estimate, c.group.spec.max_loss()) {
+    if !t.may_lose(estimate, c.group) {
         return match better(c, t, until) {
             Some(why) => give_up(c, t, rule, why),
             None => over_budget(c, t, rule, estimate),
@@ -215,7 +215,8 @@ fn is_open_after_all(c: &Context<'_>, t: &Transition) -> Option<String> {
 fn better(c: &Context<'_>, t: &Transition, until: Until) -> Option<String> {
     let candidates = detect::candidates(c.group, c.view, c.now);
     let best = candidates.first().filter(|best| best.member.name != t.to && t.cause.automatic())?;
-    let fits = c.group.spec.max_loss().allows(detect::expected_loss(c.group, c.view, best, until, c.now));
+    let estimate = detect::expected_loss(c.group, c.view, best, until, c.now);
+    let fits = c.group.may_lose(fail_over::with_proof(c, &best.member.name, estimate, until));
     let why = format!("{} holds more than {}", best.member.name, t.to);
     // Try this only once. If it changed nothing, an operator is told.
     let again = c.group.history.back().is_some_and(|last| last.failure.as_ref() == Some(&why));
@@ -249,7 +250,9 @@ fn over_budget(c: &Context<'_>, t: &Transition, rule: &'static str, estimate: Es
 /// restart its disk may have that data. The rules for restarts find out, once no tail is left to wait for.
 fn is_back(c: &Context<'_>, t: &Transition) -> Option<String> {
     let from = old_primary(c, t)?;
-    let status = answer_of(c, t, from)?;
+    // The last answer to a node that has died with it may still count.
+    let is_dead = detect::verdict(c.group, &from.name, c.view, c.now).health == detect::Health::Dead;
+    let status = answer_of(c, t, from).filter(|_| !is_dead)?;
     if is_itself(c, status) {
         return status.is_primary().then(|| format!("{} answers again", from.name));
     }
@@ -338,7 +341,7 @@ fn promote(c: &Context<'_>, t: &Transition) -> Vec<Step> {
         return give_up(c, t, RULE, why);
     }
     let estimate = lost_at_last(c, t);
-    if !t.may_lose(estimate, c.group.spec.max_loss()) {
+    if !t.may_lose(estimate, c.group) {
         return match is_back(c, t) {
             Some(why) => give_up(c, t, RULE, why),
             None => over_budget(c, t, RULE, estimate),
@@ -358,7 +361,7 @@ fn promote(c: &Context<'_>, t: &Transition) -> Vec<Step> {
 /// Why a shard whose slots move waits for another one. That may know of a move which no probe has seen.
 fn unheard_shard(c: &Context<'_>, t: &Transition) -> Option<String> {
     let other = shards::unheard_shard(c.group, c.view, phase_since(c))?;
-    let goes_on_without = t.may_lose(Estimate::UNKNOWN, c.group.spec.max_loss()) || t.keeps_primary();
+    let goes_on_without = t.may_lose(Estimate::UNKNOWN, c.group) || t.keeps_primary();
     (!goes_on_without || c.now.since(phase_since(c)) < OTHER_SHARDS_WITHIN)
         .then(|| format!("slots are moving, and the primary of {other} has not answered"))
 }

@@ -32,12 +32,22 @@ pub(super) fn steps(c: &Context<'_>, primary: &Primary, member: &MemberSpec) -> 
         Durability::Site => wanted(c, primary, &member.site),
         Durability::Async | Durability::Local => (None, false),
     };
-    if (node, degraded) == (primary.copy_node, primary.degraded) {
+    if (node, degraded) == (primary.copy_node, primary.degraded) && !has_caught_up(c, primary) {
         return vec![];
     }
     let (group, epoch) = (c.group.spec.name.clone(), primary.epoch);
     let command = Command::AppointCopyNode { group, epoch, node, degraded, at: c.wall };
     vec![Step { rule: RULE, kind: StepKind::Propose(command) }]
+}
+
+/// Whether the remote copy has all that gates have acknowledged without it, and the log does not say so yet. A repeated
+/// appointment commits that, so that a later leader knows it too.
+fn has_caught_up(c: &Context<'_>, primary: &Primary) -> bool {
+    let copy = c.view.copy_node(c.group).filter(|(_, report)| report.covers && !report.sealed);
+    let has_all = |(node, _)| {
+        detect::has_degraded_writes(c.group, c.view, detect::copied_to(c.group, c.view, node), c.now)
+    };
+    primary.alone_since.is_some() && !primary.degraded && copy.is_some_and(has_all)
 }
 
 /// The node that should keep the copy, and whether gates should go on without one.

@@ -88,10 +88,9 @@ pub(super) fn steps(c: &Context<'_>, failover: Vec<Step>) -> Vec<Step> {
         }
         Ok(best) => {
             let lost = lost(c, primary, best, back, &verdict);
-            let budget = c.group.spec.max_loss();
-            let needs_consent =
-                budget.is_zero() || (!best.is_primary && shards::is_loss_unknown(c.group, c.view));
-            if needs_consent && !budget.allows(lost) {
+            let may_lack_more = shards::is_loss_unknown(c.group, c.view) || c.group.needs_proof_of_no_loss();
+            let needs_consent = c.group.spec.max_loss().is_zero() || (!best.is_primary && may_lack_more);
+            if needs_consent && !c.group.may_lose(lost) {
                 return propose(block(c, over_budget(c, &best.spec.name, lost)));
             }
             begin(c, primary, &verdict, best, lost)

@@ -45,7 +45,7 @@ pub(super) fn for_gates(
     estimate: Estimate,
     until: Until,
 ) -> Estimate {
-    estimate.for_gates(detect::gates_lose_nothing(c.group, c.view, &t.to, tail, until, c.now))
+    detect::for_gates(estimate, c.group, c.view, (&t.to, tail), until, c.now)
 }
 
 /// The loss right before the promotion. An earlier leader may have committed only its amount.

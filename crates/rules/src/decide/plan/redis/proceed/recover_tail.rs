@@ -83,7 +83,7 @@ pub(super) fn steps(c: &Context<'_>, t: &Transition) -> Vec<Step> {
         }
         let estimate = for_gates(c, t, Tail::None, without_tail(c, t, 0), until(c, t));
         let tried_at = c.view.failures.get(&key).map(|f| f.at);
-        if !t.may_lose(estimate, c.group.spec.max_loss()) {
+        if !t.may_lose(estimate, c.group) {
             if let Some(why) = is_back(c, t).or_else(|| better(c, t, until(c, t))) {
                 return give_up(c, t, RULE, why);
             }
@@ -148,7 +148,7 @@ fn read_from(
         && shards::wrong_claim(c.group, c.view, t).is_none()
         && shards::handover(c.group, c.view, t).is_none()
         && residue.lost != Loss::Unknown
-        && t.may_lose(residue, c.group.spec.max_loss());
+        && t.may_lose(residue, c.group);
     // The committed estimate assumes the tail of the committed node.
     let counted_on = t.rescue == Some(tail_node);
     let lost = if counted_on {
