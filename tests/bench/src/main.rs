@@ -125,10 +125,12 @@ enum Subject {
     Sentinel,
     /// A gate, compared with a direct connection.
     Gate,
-    /// The throughput of a default gate and of a byte relay, compared with HAProxy and twemproxy.
+    /// The throughput of a default gate, compared with HAProxy and twemproxy.
     GateHaproxy,
     /// Gates that share connections, compared with gates that do not: beside large replies, far away, and at a standby.
     GateSharing,
+    /// A gate with TLS to the servers and to the clients, compared with one without.
+    GateTls,
     /// Reads and writes through a gate that is far from the primary, compared with a direct connection.
     FarGate,
     /// A witness, compared with a group without a witness.
@@ -149,6 +151,8 @@ enum Subject {
     BackupBuild,
     /// Replies that wait for another site.
     Site,
+    /// The same with servers that sync each write, compared with servers that sync once a second.
+    SiteDisk,
     /// The Kafka mirror, compared with MirrorMaker 2.
     Kafka,
     /// The Kafka mirror between distant sites.
@@ -259,6 +263,7 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::Gate => gate::figures(binary, plan).await,
         Subject::GateHaproxy => gate::haproxy::figures(binary, plan).await,
         Subject::GateSharing => gate::sharing::figures(binary, plan),
+        Subject::GateTls => Box::pin(gate::tls::figures(binary, plan)).await,
         Subject::FarGate => site::far::figures(binary, plan),
         Subject::Witness => Box::pin(witness::figures(binary, plan)).await,
         Subject::Backup => Box::pin(backup::cost(binary, plan)).await,
@@ -269,6 +274,7 @@ async fn measure(subject: Subject, binary: &Path, plan: &Plan) -> Result<Vec<Fig
         Subject::BackupFlaky => Box::pin(backup::bad_day::flaky(binary, plan)).await,
         Subject::BackupBuild => backup::build::figures(),
         Subject::Site => site::figures(binary, plan),
+        Subject::SiteDisk => site::disk::figures(binary, plan),
         Subject::Kafka => kafka::figures(plan).await,
         Subject::KafkaFar => kafka::far_figures(plan),
         Subject::KafkaFillers => kafka::fillers::figures(plan),

@@ -58,7 +58,7 @@ pub(crate) async fn set(from: Option<&Host>, address: &str, sets: BenchmarkLoad)
     run(from, address, Request::SET, sets).await
 }
 
-/// Sends `request` to `address`, from a host of a WAN or from this machine.
+/// Sends `request` to `address`, from a host of a WAN or from this machine. It speaks TLS to `rediss://`, and trusts any certificate.
 ///
 /// # Errors
 /// If the program is not installed, does not end in two minutes, or prints no result.
@@ -71,9 +71,11 @@ pub(crate) async fn run(
     let program =
         on_path("redis-benchmark").context("redis-benchmark is not installed (Debian: redis-tools)")?;
     let workdir = Workdir::create()?;
+    let (tls, address) =
+        address.strip_prefix("rediss://").map_or(("", address), |rest| ("--tls --insecure ", rest));
     let (host, port) = address.rsplit_once(':').context("an address is host:port")?;
     let text = format!(
-        "-h {host} -p {port} -c {} -P {} -n {} --csv {}",
+        "{tls}-h {host} -p {port} -c {} -P {} -n {} --csv {}",
         load.clients,
         load.pipeline,
         load.requests,

@@ -7,6 +7,7 @@
 
 pub(crate) mod haproxy;
 pub(crate) mod sharing;
+pub(crate) mod tls;
 mod turns;
 mod twemproxy;
 
@@ -26,7 +27,7 @@ struct GateGoals {
     durability: &'static str,
     throughput: &'static str,
     throughput_min: f64,
-    /// None for the default, which [`haproxy`] compares.
+    /// None for replies that are held, which [`haproxy`] compares.
     beside_haproxy: Option<&'static str>,
     added: &'static str,
     added_us_max: f64,

@@ -4,6 +4,7 @@
 //! The clients are at the primary's site and use the gate there. The throughput cannot exceed the number of
 //! clients divided by the round-trip time, nor the throughput of a gate that waits for no other site.
 
+pub(crate) mod disk;
 pub(crate) mod far;
 
 use std::path::Path;
