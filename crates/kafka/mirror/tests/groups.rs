@@ -460,7 +460,13 @@ async fn clients_find_their_groups_and_their_rights_on_the_standby() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_of_gates_get_their_rights_to_write_and_wide_ones_for_the_mirrored_topics() {
-    let pair = guarded().await;
+    // No ACL names the mirror's user, so each of these is the first on the standby.
+    let pair = Pair::start_as(|options| {
+        options.authorize(&[("primacy", "secret")], &[]);
+        options.config.push("allow.everyone.if.no.acl.found=true".to_owned());
+    })
+    .await;
+    create_acls(&pair.a, &[("primacy", ALLOW, ALL, TOPIC, "*", LITERAL)]).await;
     for topic in ["y-orders", "elsewhere"] {
         create_topic(&pair.a, topic, 1, &[]).await;
     }
@@ -479,6 +485,9 @@ async fn clients_of_gates_get_their_rights_to_write_and_wide_ones_for_the_mirror
     let copied = BTreeSet::from([(ALLOW, WRITE, "y-".to_owned()), (DENY, WRITE, "y-closed".to_owned())]);
     eventually("the rights to write", async || acls_of(&pair.b, "app").await == copied).await;
     until(&mirror, "nothing is missing", |status| !status.problems.contains_key(CLIENT_RIGHTS)).await;
+
+    write(&pair.a, "y-orders", 0, 100, 10, &[]).await;
+    until_copied(&mirror, &pair.a, "y-orders").await;
 
     delete_acls_of(&pair.a, "reader").await;
     eventually("the revocation", async || acls_of(&pair.b, "reader").await.is_empty()).await;

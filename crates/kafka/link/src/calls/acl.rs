@@ -118,6 +118,13 @@ impl Acl {
         Acl { pattern: AclPattern::named(name), ..self.clone() }
     }
 
+    /// An ACL that lets a user do everything with the names of this one.
+    #[must_use]
+    pub fn opened_to(&self, user: &str) -> Acl {
+        let (principal, host) = (format!("User:{user}"), EVERYWHERE.to_owned());
+        Acl { principal, host, operation: ALL_OPERATIONS, permission: ALLOW, ..self.clone() }
+    }
+
     /// 16 hexadecimal digits that identify the ACL. They are stored, so they must not change.
     pub fn fingerprint(&self) -> String {
         let Acl { principal, pattern: AclPattern { name, kind }, resource, operation, permission, host } =

@@ -7,9 +7,8 @@
 //! is missing. The mirror does not touch the ACLs of its own users. An ACL that both clusters had is deleted when the source
 //! deletes it.
 //!
-//! It also leaves out ACLs of the cluster, denials for all users, and the first ACL of a topic or group, which would
-//! shut all others out where a cluster allows what no ACL names. If it logs in by certificate alone, it does not know its
-//! own name, and so copies no denial.
+//! It also leaves out ACLs of the cluster, and denials for all users. If it logs in by certificate alone, it does not know its
+//! own name, and so copies no ACL that could shut it out.
 
 mod memory;
 pub(crate) mod quotas;
@@ -22,7 +21,7 @@ use crate::findings::{Finding, Role, Subject, own_user};
 use crate::metadata::Occasion;
 use memory::AclHistory;
 use primacy_kafka::OWN_PREFIX;
-use primacy_kafka::calls::{Acl, AclPlan, Resource, acls, create_acls, delete_acls, sort_acls};
+use primacy_kafka::calls::{Acl, AclPattern, AclPlan, Resource, acls, create_acls, delete_acls, sort_acls};
 use primacy_kafka::link::{LinkError, TopicSelection, Topology};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -86,15 +85,23 @@ async fn copy(context: &Context) -> Result<Option<String>, LinkError> {
     let (revoked, mut gone): (Vec<&Acl>, Vec<&Acl>) = gone.partition(|acl| scope.is_safe(acl));
     let staying: Vec<&Acl> = target.iter().filter(|acl| !revoked.contains(acl)).collect();
     let missing = source.iter().filter(|acl| scope.holds(acl) && !staying.iter().any(|t| t.includes(acl)));
-    // Some clusters let all users in where no ACL is found. There the first ACL would shut out all others.
+    // Some clusters let all users in where no ACL is found. There the first ACL of a name shuts out all others, as it does on
+    // the active cluster. So the mirror first admits itself, and leaves the transactional ids of other applications alone.
     let is_first = |acl: &Acl| !target.iter().any(|known| known.covers(acl));
+    let own = own_user(&context.plan.target.security).filter(|_| context.plan.clients_use_gates);
+    let is_of_all_ids =
+        |acl: &Acl| acl.resource() == Resource::TransactionalId && acl.pattern == AclPattern::prefixed("");
     let may_copy = |acl: &Acl| {
-        scope.is_safe(acl) && !is_first(acl) && (context.plan.clients_use_gates || !acl.is_about_changes())
+        scope.is_safe(acl)
+            && (!is_first(acl) || (own.is_some() && !is_of_all_ids(acl)))
+            && (context.plan.clients_use_gates || !acl.is_about_changes())
     };
     let AclPlan { denials, rights, left } = sort_acls(missing.collect(), may_copy);
     let common = target.intersection(&source).filter(|acl| scope.has_held(acl));
     let common: Vec<&Acl> = common.chain([&denials, &rights, &gone].into_iter().flatten().copied()).collect();
-    for created in [denials, rights] {
+    let first = denials.iter().chain(&rights).filter(|acl| is_first(acl));
+    let admissions: BTreeSet<Acl> = first.filter_map(|acl| Some(acl.opened_to(own?))).collect();
+    for created in [admissions.iter().collect(), denials, rights] {
         context.may_write()?;
         create_acls(&context.target, &created).await?;
     }
