@@ -4,7 +4,13 @@ set -eu
 dir=/var/lib/primacy/redis
 umask 077
 mkdir -p $dir
-{ printf 'dir %s\nappendonly yes\n' $dir && cat "/secrets/$SITE/redis.conf" "/secrets/$SITE/primacy.conf"; } >$dir/primacy.conf
+own=/secrets/$SITE
+{
+    printf 'dir %s\nappendonly yes\n' $dir
+    # All sites share /etc/primacy here, so the certificates stay where they were written.
+    sed "s|/etc/primacy/server/ca|$own/certs/ca|; s|/etc/primacy|$own|" "$own/redis.conf"
+    cat "$own/primacy.conf"
+} >$dir/primacy.conf
 # The lines that `primacy redis-set` appends to this file stay.
 [ -s $dir/server.conf ] || echo "include $dir/primacy.conf" >$dir/server.conf
 exec redis-server $dir/server.conf
