@@ -17,7 +17,7 @@ cases:
       rejoin: manual
       existingSecret: other
       auth: {usersExistingSecret: "{{ .Release.Name }}-users"}
-      tls: {source: none}
+      tls: {source: none, servers: none}
       redis:
         image: *image
         group: shop

@@ -14,7 +14,6 @@ CHART, HERE = Path("deploy/helm/primacy"), Path(__file__).parent
 SCRATCH = Path(unittest.enterModuleContext(tempfile.TemporaryDirectory()))
 SECRET = {"existingSecret": "own"}
 LIMIT = {"redis": {"resources": {"limits": {"memory": "1Gi"}}}}
-ONE_LINE_EACH = {"redis": {"config": "loglevel verbose", "settings": 'rto = "30s"'}}
 
 
 def directory(files):
@@ -90,10 +89,14 @@ class Rendering:
     def in_force(self):
         return self.group.get("durability"), self.server["appendonly"], self.server.get("maxmemory")
 
-    def safer_keys(self):
-        gate, sentinel = self.node["gate"][0], self.node["sentinel"]
-        of_group = map(self.group.get, ("users", "entrance"))
-        return *of_group, gate.get("on_missed_messages"), sentinel.get("primary")
+    def kept(self):
+        """What an upgrade keeps."""
+        return self.group.get("entrance"), self.server.get("maxmemory"), self.files["tls.servers"]
+
+    def certificate(self):
+        """The Secret of gates and servers, and its keys."""
+        [secret] = [one["secret"] for one in self.pods[0]["spec"]["volumes"] if one["name"] == "tls"]
+        return secret["secretName"], [item["key"] for item in secret["items"]]
 
     def demands(self, files, secrets=None):
         """The values that the hook asks for, if the release has these files and these Secrets."""
@@ -137,10 +140,11 @@ class Values(unittest.TestCase):
         self.assertIn(str(Path(named["credentials_file"]).parent), [one["mountPath"] for one in mounts])
 
     def test_secrets_are_generated_only_on_request(self):
-        tls = {"tls": {"enabled": True, "source": "none"}}
         self.assertRaisesRegex(AssertionError, "existingSecret", helm)
-        self.assertRaisesRegex(AssertionError, r"tls\.existingSecret", helm, SECRET, tls)
-        self.assertEqual(helm(tls, {"renderSecret": True}).count("kind: Secret"), 2)
+        self.assertNotIn("kind: Secret", helm(SECRET))
+        for values, names in (({}, ["primacy", "primacy-tls"]), (SECRET, ["primacy-tls"])):
+            printed = parse(helm(values, {"renderSecret": True}, flags=["-s", "templates/secret.yaml"]))
+            self.assertEqual([secret["metadata"]["name"] for secret in printed], names)
 
     def test_each_key_of_node_toml_has_a_value(self):
         """The tests of the program compare these tables of the manual with the keys that the node reads."""
@@ -172,20 +176,20 @@ class Values(unittest.TestCase):
         self.assertGreater(len(examples), 5)
         for example in examples:
             site = {"localSite": "east" if "sites.yaml" in example else ""}
-            helm(SECRET, site, {"tls": {"existingSecret": "own"}}, example)
+            helm(SECRET, site, example)
 
 
 class Defaults(unittest.TestCase):
     def test_only_its_own_name_replaces_a_default(self):
         lines = {"config": "appendonly no\nmaxmemory 9mb", "settings": " durability='local' # why"}
         for redis, expected in (
-            (ONE_LINE_EACH["redis"], ("site", "yes", "496mb")),
-            ({"config": "# appendonly no\nmaxmemory-policy allkeys-lru"}, ("site", "yes", "496mb")),
+            ({"config": "loglevel verbose", "settings": 'rto = "30s"'}, (None, "yes", "496mb")),
+            ({"config": "# appendonly no\nmaxmemory-policy allkeys-lru"}, (None, "yes", "496mb")),
             (lines, ("local", "no", "9mb")),
             ({**lines, "durability": "site", "appendonly": True, "maxmemory": "none"}, ("site", "yes", None)),
             ({"settings": 'fence = "none"', "maxmemory": 2_000_000_000}, (None, "yes", "2000000000")),
-            ({"resources": {"limits": {"memory": "1.5G"}}}, ("site", "yes", "699mb")),
-            ({"resources": {"limits": {"memory": 1 << 31}}}, ("site", "yes", "1008mb")),
+            ({"resources": {"limits": {"memory": "1.5G"}}}, (None, "yes", "699mb")),
+            ({"resources": {"limits": {"memory": 1 << 31}}}, (None, "yes", "1008mb")),
         ):
             self.assertEqual(Rendering(LIMIT, {"redis": redis}).in_force(), expected, redis)
 
@@ -197,53 +201,110 @@ class Defaults(unittest.TestCase):
         with self.assertRaisesRegex(AssertionError, "less than 32Mi"):
             helm(SECRET, flags=["--set=redis.resources.limits.memory=512m"])
 
-    def test_an_upgrade_keeps_what_0_4_0_made_of_the_values(self):
-        new = Rendering()
-        self.assertEqual(new.safer_keys(), ("copy", "gate", "close", "gate"))
-        self.assertNotIn("entrance", Rendering({"redis": {"sentinelPrimary": "server"}}).group)
+    def test_a_default_of_the_node_has_a_line_only_if_a_value_names_it(self):
+        def lines(rendering):
+            of_group = map(rendering.group.get, ("durability", "users", "rewind"))
+            gate, sentinel = rendering.node["gate"][0], rendering.node["sentinel"]
+            return *of_group, gate.get("on_missed_messages"), sentinel.get("primary")
+
+        self.assertEqual(lines(Rendering()), (None,) * 5)
+        self.assertEqual(lines(Rendering(flags=["--is-upgrade"])), (None,) * 5)
+        keys = ("durability", "users", "rewind", "onMissedMessages", "sentinelPrimary")
+        for words in (
+            ("local", "compare", False, "ignore", "server"),
+            ("site", "copy", True, "close", "gate"),
+        ):
+            rendering = Rendering({"redis": dict(zip(keys, words, strict=True))})
+            self.assertEqual(lines(rendering), words)
+            self.assertEqual("entrance" in rendering.group, "gate" in words)
+
+    def test_an_upgrade_assumes_no_default_that_could_lock_clients_out(self):
+        new = Rendering(LIMIT)
+        self.assertEqual(new.kept(), ("gate", "496mb", "mutual"))
         reused = shutil.copytree(CHART, SCRATCH / "reused")
         shutil.copy(HERE / "values-0.4.0.yaml", reused / "values.yaml")
         for chart in (CHART, reused):
-            for values, expected in (({}, ("site", "yes", None)), (ONE_LINE_EACH, (None, "no", None))):
-                upgrade = Rendering(LIMIT, values, chart=chart, flags=["--is-upgrade"])
-                self.assertEqual((upgrade.in_force(), upgrade.safer_keys()), (expected, (None,) * 4))
-        self.assertEqual(Rendering(chart=reused).pods[0]["spec"], new.pods[0]["spec"])
+            self.assertEqual(
+                Rendering(LIMIT, chart=chart, flags=["--is-upgrade"]).kept(), (None, None, "none")
+            )
+        self.assertEqual(Rendering(LIMIT, chart=reused).pods[0]["spec"], new.pods[0]["spec"])
 
-    def test_only_a_new_installation_rewinds(self):
-        new = Rendering()
-        self.assertIs(new.group["rewind"], True)
-        self.assertIs(Rendering({"redis": {"settings": "rewind = false"}}).group["rewind"], False)
-        self.assertNotIn("rewind", Rendering({"redis": {"settings": 'fence = "none"'}}).group)
-        self.assertNotIn("rewind", Rendering(flags=["--is-upgrade"]).group)
-        self.assertEqual(new.demands(Rendering({"redis": {"rewind": "no"}}).files), ["redis.rewind=no"])
-
-    def test_a_release_or_an_image_before_0_6_0_is_refused(self):
-        self.assertRaisesRegex(AssertionError, "chart 0.6.0", helm, SECRET, {"image": {"tag": "0.5.0"}})
+    def test_an_earlier_image_and_a_release_before_0_6_0_are_refused(self):
+        for tag in ("0.5.0", "0.6.0"):
+            self.assertRaisesRegex(AssertionError, "before 0.7.0", helm, SECRET, {"image": {"tag": tag}})
         new = Rendering()
         older = {name: text for name, text in new.files.items() if name != "peers.toml"}
         self.assertEqual(new.demands(older), ["0.6.0"])
 
     def test_a_hook_refuses_a_change_that_no_value_asks_for(self):
-        values = {"redis": {"settings": "rto = '30s'", "config": "maxmemory 200mb"}}
-        earlier = Rendering(values, flags=["--is-upgrade"]).files
+        earlier = Rendering({"redis": {"config": "maxmemory 200mb"}}, flags=["--is-upgrade"]).files
         new = Rendering()
         self.assertEqual(new.demands({}) + new.demands(new.files), [])
         demands = new.demands(earlier)
         kept = Rendering(flags=["--set", ",".join(demands)])
-        self.assertEqual((kept.in_force(), kept.safer_keys()), ((None, "no", "200mb"), (None,) * 4))
+        self.assertEqual(kept.kept(), (None, "200mb", "none"))
         self.assertEqual((kept.demands(earlier), new.demands(kept.files)), ([], demands))
         self.assertEqual(Rendering({"clusterName": "other"}).demands(new.files), [new.files["fixed"]])
-        secured = Rendering({"tls": {"servers": "require", "existingSecret": "own"}})
-        self.assertEqual(secured.demands(new.files), ["tls.servers=allow"])
+        for servers in ("require", "mutual"):
+            self.assertEqual(
+                Rendering({"tls": {"servers": servers}}).demands(new.files | {"tls.servers": "none"}),
+                ["tls.servers=allow"],
+            )
+        self.assertEqual(Rendering({"tls": {"servers": "none"}}).demands(new.files), ["tls.servers=allow"])
+
+    def test_a_hook_keeps_from_pods_of_0_6_0_what_they_would_misread(self):
+        files = Rendering({"tls": {"servers": "require"}}).files
+        files["chosen"] += 'durability: "site"\nusers: "copy"\nrewind: "yes"\n'
+        demands = Rendering().demands(files)
+        self.assertEqual(
+            demands, ["redis.durability=site", "redis.rewind=yes", "tls.servers=require", "redis.users=copy"]
+        )
+        flags = ["--set", ",".join(demands)]
+        self.assertEqual(Rendering(flags=flags).demands(files), [])
+        mutual = Rendering(flags=[*flags, "--set=tls.servers=mutual"])
+        self.assertEqual(mutual.demands(files), ["tls.servers=require"])
 
     def test_a_hook_refuses_a_secret_that_is_missing_or_lacks_a_key(self):
-        new = Rendering({"tls": {"source": "none"}, "extraSecret": "extra"})
+        new = Rendering({"tls": {"source": "none", "servers": "mutual"}, "extraSecret": "extra"})
         keys = {"own/redis.password", "own/app.password", "extra/any"}
+        keys |= {f"primacy-tls/{key}" for key in ("ca.crt", "tls.crt", "tls.key")}
         self.assertEqual(new.demands(new.files, dict.fromkeys(keys, "")), [])
         for missing in keys:
             secrets = dict.fromkeys(keys - {missing}, "")
             self.assertEqual(new.demands(new.files, secrets), ["check.references=false"])
             self.assertEqual(new.demands({}, secrets), [], "a first sync")
+
+
+class Tls(unittest.TestCase):
+    def test_new_servers_admit_only_clients_with_a_certificate_and_have_no_key_of_a_node(self):
+        new = Rendering()
+        self.assertLessEqual(
+            {"port": "0", "tls-port": "6379", "tls-auth-clients": "yes"}.items(), new.server.items()
+        )
+        self.assertTrue(all(member["address"].startswith("rediss://") for member in new.group["member"]))
+        [gate] = new.node["gate"]
+        self.assertLessEqual({"cert_file", "member_cert_file", "plain_clients"}, gate.keys())
+        self.assertEqual(new.certificate(), ("primacy-tls", ["ca.crt", "tls.crt", "tls.key"]))
+        server = new.pods[0]["spec"]["initContainers"][-1]
+        self.assertNotIn("secret", [mount["name"] for mount in server["volumeMounts"]])
+
+    def test_a_gate_that_requires_tls_takes_no_plain_client(self):
+        [gate] = Rendering({"tls": {"enabled": True}}).node["gate"]
+        self.assertEqual(("member_cert_file" in gate, "plain_clients" in gate), (True, False))
+
+    def test_only_a_value_gives_plain_servers_or_an_open_node(self):
+        self.assertNotIn("open", Rendering().node["node"])
+        for tls, is_open in (({"servers": "none"}, None), ({"source": "none"}, True)):
+            plain = Rendering({"tls": tls})
+            self.assertEqual(plain.node["node"].get("open"), is_open)
+            self.assertEqual(plain.node["gate"], [{"group": "features", "listen": "0.0.0.0:6400"}])
+            self.assertNotIn("tls-port", plain.server)
+
+    def test_the_release_of_a_site_takes_the_certificate_that_init_has_written(self):
+        sites = {"sites": Sites.sites({"name": "north", "arbiter": True})}
+        for site, stem in (("east", "server"), ("north", "node-3")):
+            found = Rendering(sites, {"localSite": site}).certificate()
+            self.assertEqual(found, ("own", ["ca.crt", f"{stem}.crt", f"{stem}.key"]))
 
 
 class Sites(unittest.TestCase):
@@ -322,7 +383,7 @@ class Clusters(unittest.TestCase):
         for values, ports in (
             ({}, {26379, 6400}),
             ({"redis": {"sentinelPrimary": "server"}}, {26379, 6400, 6379}),
-            ({"tls": {"enabled": True, "existingSecret": "own"}}, {26379, 6380}),
+            ({"tls": {"enabled": True, "existingSecret": "own"}}, {26379, 6400, 6380}),
         ):
             policy = Rendering(values, {"networkPolicy": {"enabled": True}}).get("NetworkPolicy")["spec"]
             nodes, clients, commands = policy["ingress"]

@@ -49,6 +49,7 @@ profile: lan
 rejoin: automatic
 
 # A Secret with redis.password and app.password. For tls.source secret it also has ca.crt, node-ID.crt and node-ID.key.
+# With localSite it also has server.crt and server.key, unless tls.existingSecret or cert-manager has those.
 # monitoring.serviceMonitor needs client-prometheus.crt and client-prometheus.key there.
 # It may be a template. Empty: the chart creates one, and keeps it through upgrades.
 existingSecret: ""
@@ -63,17 +64,18 @@ auth:
   usersExistingSecret: ""
 
 tls:
-  # The certificates of the nodes: secret, certManager or none.
+  # The certificates of the nodes: secret, certManager or none. With none, every program that reaches a node can command it.
   source: secret
   # For certManager: an issuer that puts ca.crt into its Secrets.
   issuerRef: {}
-  # TLS for applications, at the gates and the Sentinel port.
+  # Applications must speak TLS, at the gates and the Sentinel port. With false they may, unless `servers` is none.
   enabled: false
-  # The gates with TLS ask for a certificate of the authority below.
+  # With `enabled`, the gates ask for a certificate of the authority below.
   requireClientCertificate: false
-  # TLS to and between the servers: none or require. A running release changes by way of allow.
-  # Clients of Sentinel that connect to a server need both this and `enabled`, or neither.
-  servers: none
+  # TLS to and between the servers. mutual: only TLS, and only for clients with a certificate, such as the gates.
+  # require: only TLS. none: no TLS. A running release changes to or from none by way of allow.
+  # Empty: an upgrade keeps what the release has, and a new installation takes mutual, or none with `source: none`.
+  servers: ""
   # The certificate of gates and servers, and its keys. Empty: the chart or cert-manager issues one.
   # To change the authority, first put both into ca.crt.
   existingSecret: ""
@@ -100,27 +102,29 @@ redis:
   # `share_connections` of its gates: busy, never or always. Empty is busy.
   shareConnections: ""
 
-  # If one of the next eight is empty, a new installation takes its first word, and an upgrade keeps what the release has.
+  # If one of the next two is empty, a new installation takes its first word, and an upgrade keeps what the release has.
   # That holds also after you remove a value.
-  # `helm template` assumes a new installation. With --is-upgrade it assumes none, server, ignore, compare, direct and no
-  # for maxmemory to rewind. Its hook needs sh in this image.
-  # `durability` of the group: site, local or async.
-  durability: ""
-  # The append-only file: yes or no.
-  appendonly: ""
+  # `helm template` assumes a new installation. With --is-upgrade it assumes none and direct, and none for tls.servers.
+  # Its hook needs sh in this image.
   # auto, none, or a size such as 2gb. auto is nearly half of resources.limits.memory, if that is set.
   # An installation on existing claims derives none.
   maxmemory: ""
+  # `entrance` of the group: gate or direct. Set direct if an application connects to port 6379 of a pod.
+  entrance: ""
+
+  # If one of the next seven is empty, it has its first word.
+  # `durability` of the group: site, local or async.
+  durability: ""
+  # `users` of the group: copy or compare.
+  users: ""
+  # `rewind` of the group: yes repairs a former primary, no gives it a full copy.
+  rewind: ""
+  # The append-only file: yes or no.
+  appendonly: ""
   # What the Sentinel port names as the primary: gate or server.
   sentinelPrimary: ""
   # `on_missed_messages` of its gates: close or ignore.
   onMissedMessages: ""
-  # `users` of the group: copy or compare.
-  users: ""
-  # `entrance` of the group: gate or direct. Set direct if an application connects to port 6379 of a pod.
-  entrance: ""
-  # `rewind` of the group: yes repairs a former primary, no gives it a full copy.
-  rewind: ""
   # yes: a script starts the server again, so that the gate stays in the Service. no: Kubernetes does, and the image needs no sh.
   supervised: ""
 

@@ -11,8 +11,9 @@ if [ ! -f peers.toml ]; then
     exit 1
 fi
 
-# in_force KEY: the word that the release has chosen.
+# in_force KEY: the word that the release has chosen, or nothing.
 in_force() {
+    [ "$1" != servers ] || echo "$before"
     while read -r name word; do
         word=${word#\"}
         [ "$name" != "$1:" ] || echo "${word%\"}"
@@ -26,19 +27,28 @@ if [ "$were" != "$1" ] && [ "$were" != "${PREVIOUS:-}" ]; then
     status=1
 fi
 read -r before <tls.servers
-case $before-$2 in none-require | require-none)
-    echo "The pods could not reach each other during this rollout. First roll out tls.servers=allow"
-    status=1
-    ;;
-esac
+after=$2
 shift 2
 for assumed in "$@"; do
     key=${assumed%%=*} new=${assumed#*=}
-    has=$(in_force "$key")
-    case ,$new, in *",$has,"*) continue ;; esac
-    echo "This rendering would change redis.$key to ${new%%,*}. Set that value, or keep what the release has: redis.$key=$has"
+    has=$(in_force "$key") value=redis.$key
+    [ "$key" != servers ] || value=tls.servers after=$before
+    case ,$new,, in *",$has,"*) continue ;; esac
+    echo "This rendering would change $value to ${new%%,*}. Set that value, or keep what the release has: $value=$has"
     status=1
 done
+case $before-$after in
+none-require | none-mutual | require-none | mutual-none)
+    echo "The pods could not reach each other during this rollout. First roll out tls.servers=allow"
+    status=1
+    ;;
+allow-mutual | require-mutual)
+    if [ -n "$(in_force durability)" ]; then
+        echo "The gates of 0.6.0 show the servers no certificate. First roll out tls.servers=$before"
+        status=1
+    fi
+    ;;
+esac
 set +f
 for file in ${NEEDED:-}; do
     [ ! -e "$file" ] || continue

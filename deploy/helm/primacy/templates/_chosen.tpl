@@ -1,40 +1,47 @@
 {{/*
-The values below `redis` that an upgrade keeps. Each is the first of: its own value, a line of redis.settings or
-redis.config, what the release has, and the default of a new installation.
+An upgrade keeps redis.entrance, redis.maxmemory and tls.servers, because a change could lock clients out or refuse their
+writes. Each is the first of: its own value, a line of redis.settings or redis.config, what the release has, and the
+default of a new installation.
 */}}
 
-{{/* Adds to the root: .found, the ConfigMap of the release; .chosen; .named, what the values say; .defaults. */}}
+{{/*
+Adds to the root: .found, the ConfigMap of the release; .named, what the values say; .chosen, that and what is kept;
+.isRolling; and .earlier, what the chart 0.6.0 has chosen, for as long as one of its pods can run.
+*/}}
 {{- define "primacy.choose" -}}
 {{- if not .chosen }}
-{{- $redis := .Values.redis }}
-{{- $found := lookup "v1" "ConfigMap" .Release.Namespace (include "primacy.name" .) }}
-{{- $defaults := dict "durability" "site" "appendonly" "yes" "maxmemory" "auto" "users" "copy" "onMissedMessages" "close" "sentinelPrimary" "gate" "entrance" "gate" "rewind" "yes" "supervised" "yes" }}
-{{- $withoutLine := dict "durability" "local" "appendonly" "no" "maxmemory" "none" "users" "compare" "onMissedMessages" "ignore" "sentinelPrimary" "server" "entrance" "direct" "rewind" "no" "supervised" "no" }}
+{{- $name := include "primacy.name" . }}
+{{- $found := lookup "v1" "ConfigMap" .Release.Namespace $name }}
+{{- $recorded := dig "data" "chosen" "" $found | fromYaml }}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $isRolling := ne (dig "status" "currentRevision" "" $set) (dig "status" "updateRevision" "" $set) }}
+{{- $mayRunEarlier := or $isRolling (eq (dig "metadata" "labels" "app.kubernetes.io/version" "" $set) "0.6.0") }}
+{{- $earlier := ternary (pick $recorded "durability" "users" "rewind") dict $mayRunEarlier }}
 
-{{- $named := include "primacy.readLines" (pick $redis "settings" "config") | fromJson }}
-{{- range $key := keys $defaults }}
-{{- with include "primacy.word" (get $redis $key) }}{{ $_ := set $named $key . }}{{ end }}
+{{- $named := include "primacy.readLines" (pick .Values.redis "settings" "config") | fromJson }}
+{{- range $key, $value := pick .Values.redis "durability" "users" "entrance" "rewind" "appendonly" "maxmemory" }}
+{{- with include "primacy.word" $value }}{{ $_ := set $named $key . }}{{ end }}
 {{- end }}
+{{- with .Values.tls.servers }}{{ $_ := set $named "servers" . }}{{ end }}
 
+{{- $defaults := dict "maxmemory" "auto" "servers" (eq .Values.tls.source "none" | ternary "none" "mutual") }}
+{{- $_ := set $defaults "entrance" (include "primacy.namesServers" . | empty | ternary "gate" "direct") }}
 {{- $kept := dict }}
-{{- if ($found.data).chosen }}
-{{- $kept = fromYaml $found.data.chosen }}
+{{- if $recorded }}
+{{- $kept = set (pick $recorded "entrance" "maxmemory") "servers" (dig "data" "tls.servers" "none" $found) }}
 {{- else if and .Release.IsUpgrade (not (include "primacy.canLookUp" .)) }}
-{{- /* The release may have begun with 0.4.0, and still have what that chart made of these values. */}}
-{{- $kept = deepCopy $withoutLine }}
-{{- if kindIs "invalid" $redis.settings }}{{ $_ := unset $kept "durability" }}{{ end }}
-{{- if kindIs "invalid" $redis.config }}{{ $_ := unset $kept "appendonly" }}{{ end }}
-{{- else if lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" (include "primacy.name" .)) }}
-{{- /* The data of an uninstalled release may not fit into a derived size. */}}
-{{- $kept = pick $withoutLine "maxmemory" }}
+{{- /* The release may have begun before these defaults. */}}
+{{- $kept = dict "entrance" "direct" "maxmemory" "none" "servers" "none" }}
+{{- else if lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" $name) }}
+{{- /* The data of an uninstalled release may not fit into a derived size, and its nodes know the servers' addresses. */}}
+{{- $servers := dig "metadata" "annotations" "tls.servers" "" (lookup "v1" "Secret" .Release.Namespace (print $name "-tls")) }}
+{{- if and .Values.redis.enabled (not (or $servers $named.servers)) }}
+{{- fail "tls.servers: it is empty, and the claims of an earlier release exist; set what that release had, which is none if it began before 0.7.0 and otherwise mutual, or delete the claims" }}
+{{- end }}
+{{- $kept = dict "entrance" "direct" "maxmemory" "none" "servers" $servers }}
 {{- end }}
 
-{{- $isNew := not $kept }}
-{{- /* Only a new installation is known to have no client that uses a server itself. */}}
-{{- if or $kept (eq (get $named "sentinelPrimary") "server") }}{{ $_ := merge $kept (pick $withoutLine "entrance") }}{{ end }}
-{{- if not $isNew }}{{ $_ := merge $kept (pick $withoutLine "rewind") }}{{ end }}
-{{- $chosen := merge dict $named $kept $defaults }}
-{{- range $key, $value := dict "found" $found "named" $named "defaults" $defaults "chosen" $chosen }}
+{{- range $key, $value := dict "found" $found "named" $named "chosen" (merge dict $named $kept $defaults) "isRolling" $isRolling "earlier" $earlier }}
 {{- $_ := set $ $key $value }}
 {{- end }}
 {{- end }}

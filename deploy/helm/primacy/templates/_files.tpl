@@ -21,9 +21,8 @@
 
 {{/* The keys of a gate for its reads, its connections and its subscribers, as JSON. */}}
 {{- define "primacy.gateKeys" -}}
-{{- $keys := dict "reads" .reads "stale_max" .staleMax "standby_commands" .standbyCommands }}
+{{- $keys := dict "reads" .reads "stale_max" .staleMax "standby_commands" .standbyCommands "on_missed_messages" .onMissedMessages }}
 {{- if has .shareConnections (list "never" "always") }}{{ $_ := set $keys "share_connections" .shareConnections }}{{ end }}
-{{- if eq (toString .onMissedMessages) "close" }}{{ $_ := set $keys "on_missed_messages" "close" }}{{ end }}
 {{- toJson $keys }}
 {{- end }}
 
@@ -31,7 +30,8 @@
 {{- define "primacy.gatePorts" -}}
 {{- $ports := list }}
 {{- if include "primacy.hasServer" . }}
-{{- $ports = compact (list (and (include "primacy.hasPlainGate" .) 6400) (and .Values.tls.enabled 6380)) }}
+{{- /* While a rollout closes the plain gate, the pods that still have it serve clients with TLS there. */}}
+{{- $ports = compact (list 6400 (and .Values.tls.enabled 6380)) }}
 {{- end }}
 {{- range include "primacy.gates" . | fromJsonArray }}{{ $ports = append $ports .port }}{{ end }}
 {{- toJson $ports }}
@@ -44,7 +44,6 @@
 {{- end }}
 
 {{- define "primacy.nodeToml" -}}
-{{- include "primacy.choose" . }}
 {{- $hasServerTls := ne (include "primacy.serverTls" .) "none" }}
 {{- $certificate := dict "cert_file" "/etc/primacy/tls/tls.crt" "key_file" "/etc/primacy/tls/tls.key" }}
 {{- /* A listener on all addresses of IPv6 takes IPv4 too. */}}
@@ -56,6 +55,7 @@
 {{- end }}
 {{- if include "primacy.isSupervised" . }}{{ $_ := set $node "server_error_file" "/run/server/error" }}{{ end }}
 {{- if include "primacy.isArbiter" . }}{{ $_ := set $node "arbiter" true }}{{ end }}
+{{- if eq .Values.tls.source "none" }}{{ $_ := set $node "open" true }}{{ end }}
 {{- include "primacy.table" (list . "node" $node) | trim }}
 
 {{- include "primacy.table" (list . "cluster" (dict "name" .Values.clusterName "profile" .Values.profile)) }}
@@ -67,8 +67,8 @@
 {{- end }}
 
 {{- $sentinel := dict "tls" (empty (include "primacy.hasPlainGate" .)) "password_file" "/etc/primacy/secret/app.password" }}
-{{- if .Values.tls.enabled }}{{ $_ := merge $sentinel $certificate }}{{ end }}
-{{- if eq .chosen.sentinelPrimary "gate" }}{{ $_ := set $sentinel "primary" "gate" }}{{ end }}
+{{- if include "primacy.tlsVolume" . }}{{ $_ := merge $sentinel $certificate }}{{ end }}
+{{- $_ := set $sentinel "primary" .Values.redis.sentinelPrimary }}
 {{- include "primacy.table" (list . "sentinel" $sentinel) }}
 
 {{- $login := dict "username" "primacy" "password_file" "/etc/primacy/secret/redis.password" }}
@@ -77,9 +77,11 @@
 
 {{- $gateTls := merge (dict "client_ca_file" (ternary "/etc/primacy/tls/ca.crt" "" (not (not .Values.tls.requireClientCertificate)))) $certificate }}
 {{- if include "primacy.hasServer" . }}
-{{- $own := set (include "primacy.gateKeys" (merge (pick .chosen "onMissedMessages") .Values.redis) | fromJson) "group" .Values.redis.group }}
+{{- $own := set (include "primacy.gateKeys" .Values.redis | fromJson) "group" .Values.redis.group }}
+{{- if $hasServerTls }}{{ $_ := merge $own (dict "member_cert_file" $certificate.cert_file "member_key_file" $certificate.key_file) }}{{ end }}
 {{- if include "primacy.hasPlainGate" . }}
 {{- $plain := dict "listen" (print $any "6400") "plain_clients" (ternary true "" $hasServerTls) }}
+{{- if and $hasServerTls (not .Values.tls.enabled) }}{{ $_ := merge $plain $certificate }}{{ end }}
 {{- include "primacy.section" (list "[[gate]]" (merge $plain $own) (.Values.nodeKeys).gate) }}
 {{- end }}
 {{- if .Values.tls.enabled }}
@@ -118,7 +120,7 @@
 [[redis.member]]
 name     = {{ quote .member }}
 site     = {{ quote .site }}
-address  = "{{ if eq (include "primacy.serverTls" $) "require" }}rediss://{{ end }}{{ .authority }}:6379"
+address  = "{{ if include "primacy.hasTlsServers" $ }}rediss://{{ end }}{{ .authority }}:6379"
 priority = {{ ternary 100 50 (or $areEqual (eq $n 0)) }}
 {{- end }}
 {{- end }}
@@ -128,15 +130,18 @@ priority = {{ ternary 100 50 (or $areEqual (eq $n 0)) }}
 {{- if .Values.redis.enabled }}
 {{- $settings := include "primacy.remainingLines" (dict "redis" .Values.redis "text" .Values.redis.settings "keys" (list "durability" "users" "entrance" "rewind")) }}
 {{- $said := include "primacy.readLines" (dict "settings" $settings) | fromJson }}
+{{- $words := pick .named "durability" "users" "rewind" }}
+{{- if eq .chosen.entrance "gate" }}{{ $_ := set $words "entrance" "gate" }}{{ end }}
+{{- /* A node of 0.6.0 applies this file too, and takes a missing line for the less safe word. */}}
+{{- range $key, $word := .earlier }}
+{{- if has $word (list "site" "copy" "yes") }}{{ $_ := merge $words (dict $key $word) }}{{ end }}
+{{- end }}
 [[redis]]
 name = {{ quote .Values.redis.group }}
-{{- range $key, $withoutLine := dict "durability" "local" "users" "compare" "entrance" "direct" }}
-{{- if ne (get $.chosen $key) (get $said $key | default $withoutLine) }}
-{{ $key }} = {{ get $.chosen $key | quote }}
+{{- range $key, $word := $words }}
+{{- if ne $word (get $said $key) }}
+{{ $key }} = {{ ternary (eq $word "yes") (quote $word) (eq $key "rewind") }}
 {{- end }}
-{{- end }}
-{{- if and (eq .chosen.rewind "yes") (ne (get $said "rewind") "yes") }}
-rewind = true
 {{- end }}
 {{- if and (include "primacy.degrades" .) (not (regexMatch (include "primacy.line" "on_no_site") $settings)) }}
 on_no_site = "degrade"

@@ -4,7 +4,7 @@
 {{- $said := include "primacy.readLines" (dict "config" $config) | fromJson -}}
 dir /data
 {{- if not $said.appendonly }}
-appendonly {{ .chosen.appendonly }}
+appendonly {{ .named.appendonly | default "yes" }}
 {{- end }}
 {{- $limitMiB := include "primacy.limitMiB" . | int }}
 {{- if and $limitMiB (eq .chosen.maxmemory "auto") }}
@@ -20,9 +20,9 @@ client-output-buffer-limit replica {{ div $limitMiB 4 }}mb 0 0
 tls-ca-cert-file /etc/primacy/tls/ca.crt
 tls-cert-file /etc/primacy/tls/tls.crt
 tls-key-file /etc/primacy/tls/tls.key
-tls-auth-clients no
+tls-auth-clients {{ eq (include "primacy.serverTls" .) "mutual" | ternary "yes" "no" }}
 {{- end }}
-{{- if eq (include "primacy.serverTls" .) "require" }}
+{{- if include "primacy.hasTlsServers" . }}
 port 0
 tls-port 6379
 {{- end }}
@@ -48,12 +48,16 @@ include /run/primacy/primacy.conf
 
 {{/* Not empty if a script starts the server again within its container. */}}
 {{- define "primacy.isSupervised" -}}
-{{- include "primacy.choose" . }}
-{{- if and (include "primacy.hasServer" .) (eq .chosen.supervised "yes") }}true{{ end }}
+{{- if and (include "primacy.hasServer" .) (ne (include "primacy.word" .Values.redis.supervised) "no") }}true{{ end }}
+{{- end }}
+
+{{/* Not empty if the Sentinel port names a server as the primary, and not a gate. */}}
+{{- define "primacy.namesServers" -}}
+{{ if eq (toString .Values.redis.sentinelPrimary) "server" }}true{{ end }}
 {{- end }}
 
 {{/* Not empty if the group needs on_no_site = "degrade" to outlast the loss of a site. */}}
 {{- define "primacy.degrades" -}}
 {{- include "primacy.choose" . }}
-{{- if and .Values.redis.enabled (eq .chosen.durability "site") (lt (include "primacy.dataSiteCount" . | int) 3) }}true{{ end }}
+{{- if and .Values.redis.enabled (eq (.named.durability | default "site") "site") (lt (include "primacy.dataSiteCount" . | int) 3) }}true{{ end }}
 {{- end }}

@@ -17,10 +17,11 @@
 {{- end }}
 {{- $all = append $all (dict "value" "existingSecret" "name" (include "primacy.secret" .) "keys" (uniq $keys)) }}
 {{- end }}
-{{- range and .Values.tls.existingSecret (include "primacy.tlsVolume" . | fromYamlArray) | default list }}
+{{- $isIssued := and (include "primacy.issuesServerCertificate" .) (or (eq .Values.tls.source "certManager") .Values.renderSecret (include "primacy.canLookUp" .)) }}
+{{- range and (not $isIssued) (include "primacy.tlsVolume" . | fromYamlArray) | default list }}
 {{- $keys := list }}
 {{- range .secret.items }}{{ $keys = append $keys .key }}{{ end }}
-{{- $all = append $all (dict "value" "tls.existingSecret" "name" .secret.secretName "keys" $keys) }}
+{{- $all = append $all (dict "value" (ternary "existingSecret" "tls.existingSecret" (empty $.Values.tls.existingSecret)) "name" .secret.secretName "keys" $keys) }}
 {{- end }}
 {{- with include "primacy.backupSecret" . }}
 {{- $keys := compact (list "backup.key" (and $.Values.backup.url "s3.toml")) }}
@@ -45,7 +46,7 @@
 {{- if not $found }}{{ fail (printf "%s: there is no Secret %s; %s" .value .name $remedy) }}{{ end }}
 {{- range .keys }}
 {{- if not (dig "data" . "" $found) }}
-{{- $issue := ternary "; `primacy cert create-node` issues it: see deploy/manual/kubernetes.md#change-the-sites" "" (hasPrefix "node-" .) }}
+{{- $issue := ternary "; `primacy cert` issues it: see deploy/manual/kubernetes.md#change-the-sites" "" (regexMatch `^(node-|server\.)` .) }}
 {{- fail (printf "%s: the Secret %s has no key %s; %s%s" $secret.value $secret.name . $remedy $issue) }}
 {{- end }}
 {{- end }}

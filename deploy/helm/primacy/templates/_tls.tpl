@@ -4,7 +4,24 @@
 {{- end }}
 
 {{- define "primacy.serverTls" -}}
-{{ and .Values.redis.enabled .Values.tls.servers | default "none" }}
+{{- include "primacy.choose" . }}
+{{- ternary .chosen.servers "none" .Values.redis.enabled }}
+{{- end }}
+
+{{/* Not empty if the servers speak only TLS. */}}
+{{- define "primacy.hasTlsServers" -}}
+{{ if has (include "primacy.serverTls" .) (list "require" "mutual") }}true{{ end }}
+{{- end }}
+
+{{/* The user's Secret with the certificate of gates and servers. Releases at several sites must share its authority. */}}
+{{- define "primacy.ownTlsSecret" -}}
+{{- $isOfSite := and .Values.localSite (ne .Values.tls.source "certManager") }}
+{{- .Values.tls.existingSecret | default (and $isOfSite (include "primacy.secret" .)) | default "" }}
+{{- end }}
+
+{{/* Not empty if the chart or cert-manager issues that certificate. */}}
+{{- define "primacy.issuesServerCertificate" -}}
+{{ if and (include "primacy.tlsVolume" .) (not (include "primacy.ownTlsSecret" .)) }}true{{ end }}
 {{- end }}
 
 {{/* Not empty if applications may connect without TLS. */}}
@@ -17,12 +34,18 @@
 {{- $tls := .Values.tls }}
 {{- if or $tls.enabled (ne (include "primacy.serverTls" .) "none") }}
 {{- $keys := dict "ca.crt" "ca.crt" "tls.crt" "tls.crt" "tls.key" "tls.key" }}
-{{- if $tls.existingSecret }}
+{{- $own := include "primacy.ownTlsSecret" . }}
+{{- if $own }}
 {{- $keys = dict "ca.crt" ($tls.caPublicKey | default "ca.crt") "tls.crt" ($tls.serverPublicKey | default "server.crt") "tls.key" ($tls.serverKey | default "server.key") }}
+{{- /* `primacy init` issues no server certificate for an arbiter. */}}
+{{- if and (include "primacy.isArbiter" .) (not $tls.existingSecret) }}
+{{- $stem := print "node-" (include "primacy.localNodes" . | fromJsonArray | first).id }}
+{{- $keys = merge (dict "tls.crt" (print $stem ".crt") "tls.key" (print $stem ".key")) $keys }}
+{{- end }}
 {{- end -}}
 - name: tls
   secret:
-    secretName: {{ $tls.existingSecret | default (print (include "primacy.name" .) "-tls") | quote }}
+    secretName: {{ $own | default (print (include "primacy.name" .) "-tls") | quote }}
     defaultMode: 0440
     items:
       {{- range $path, $key := $keys }}
@@ -37,9 +60,9 @@
 {{- range list .Release.Namespace "svc" .Values.clusterDomain }}
 {{- $hosts = append $hosts (print (last $hosts) "." .) }}
 {{- end }}
-{{- range include "primacy.nodes" . | fromJsonArray }}
-{{- if .isLocal }}{{ $hosts = append $hosts .host }}{{ end }}
-{{- end }}
+{{- $host := (include "primacy.localNodes" . | fromJsonArray | first).host }}
+{{- /* One name for all pods, so that a new site needs no new certificate. */}}
+{{- $hosts = append $hosts (ternary (regexReplaceAll `^[^.]+` $host "*") $host (empty .Values.localSite)) }}
 {{- concat $hosts (list "localhost") (.Values.tls.extraHosts | default list) | toJson }}
 {{- end }}
 

@@ -32,7 +32,7 @@ The upgrade may be about to create the Secrets, so these pods make passwords and
 {{- $config := "--config=/etc/primacy/config/node.toml" }}
 {{- $groups := "--file=/etc/primacy/config/groups.toml" }}
 {{- /* A server that has only TLS gets a plain port besides. */}}
-{{- $port := ternary (list "--port" "6378") list (eq (include "primacy.serverTls" .) "require") }}
+{{- $port := ternary (list "--port" "6378") list (not (empty (include "primacy.hasTlsServers" .))) }}
 
 {{- /* The running group tells the size of its data. A certificate may have either name of the Service. */}}
 {{- $name := include "primacy.name" . }}

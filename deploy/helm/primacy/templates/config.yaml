@@ -1,8 +1,10 @@
 {{- include "primacy.choose" . }}
 {{- /* The ConfigMap has peers.toml since the chart 0.6.0. */}}
 {{- $data := .found.data | default dict }}
-{{- if or (and (hasKey $data "groups.toml") (not (hasKey $data "peers.toml"))) (regexMatch `^0\.[45]($|[^0-9])` (toString .Values.image.tag)) }}
-{{- fail "this chart needs a release and an image.tag of 0.6.0 or later; first upgrade with the chart 0.6.0 and its image" }}
+{{- if and (hasKey $data "groups.toml") (not (hasKey $data "peers.toml")) }}
+{{- fail "this chart needs a release of 0.6.0 or later; first upgrade with the chart 0.6.0 and its image" }}
+{{- else if regexMatch `^0\.[456]($|[^0-9])` (toString .Values.image.tag) }}
+{{- fail "image.tag: a node before 0.7.0 would misread the files of this chart; remove the value, or use the chart of that version" }}
 {{- end }}
 {{- $name := include "primacy.name" . }}
 {{- $fixed := include "primacy.fixed" . }}
@@ -24,12 +26,14 @@
 
 {{- if and .found (include "primacy.checksReferences" .) }}{{ include "primacy.checkReferences" . }}{{ end }}
 
-{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
-{{- $isRolling := ne (dig "status" "currentRevision" "" $set) (dig "status" "updateRevision" "" $set) }}
 {{- $tls := include "primacy.serverTls" . }}
 {{- $tlsBefore := dig "data" "tls.servers" "none" .found }}
-{{- if and .found .Values.redis.enabled (ne $tls $tlsBefore) (ne $tls "allow") (or (ne $tlsBefore "allow") (and $isRolling (eq $tls "require"))) }}
+{{- if and .found .Values.redis.enabled (ne $tls $tlsBefore) (ne $tls "allow") (not (include "primacy.isBlank" .)) }}
+{{- if or (eq $tlsBefore "none") (and (eq $tls "none") (ne $tlsBefore "allow")) (and .isRolling (eq $tlsBefore "allow") (ne $tls "none")) }}
 {{- fail "tls.servers: the pods could not reach each other during this rollout; upgrade with tls.servers=allow first, and wait until all pods have it" }}
+{{- else if and .earlier (eq $tls "mutual") }}
+{{- fail (printf "tls.servers: the gates of 0.6.0 show the servers no certificate; upgrade with tls.servers=%s first, and wait until all pods are replaced" $tlsBefore) }}
+{{- end }}
 {{- end }}
 apiVersion: v1
 kind: ConfigMap
@@ -42,7 +46,7 @@ metadata:
 data:
   # What the next upgrade finds.
   chosen: |
-    {{- range $key, $word := .chosen }}
+    {{- range $key, $word := merge (pick .chosen "entrance" "maxmemory") .earlier }}
     {{ $key }}: {{ quote $word }}
     {{- end }}
   fixed: {{ quote $fixed }}

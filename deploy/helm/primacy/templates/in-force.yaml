@@ -1,6 +1,7 @@
 {{- if and (not (include "primacy.canLookUp" .)) (ne (toString (.Values.check).enabled) "false") }}
 {{- include "primacy.choose" . }}
-{{- $assumed := ternary (omit .chosen "supervised") (pick .chosen "sentinelPrimary") .Values.redis.enabled }}
+{{- /* The last three are what a node of 0.6.0 makes of a missing line. Only its chart records them. */}}
+{{- $assumed := merge (pick .chosen "entrance" "maxmemory" "servers") (dict "durability" "local,async" "users" "compare" "rewind" "no") }}
 {{- if and (has $assumed.maxmemory (list "auto" "none")) (not ((.Values.redis.resources).limits).memory) }}
 {{- $_ := set $assumed "maxmemory" "auto,none" }}
 {{- end }}
@@ -36,7 +37,7 @@ spec:
         - {{ include "primacy.fixed" . | quote }}
         - {{ include "primacy.serverTls" . }}
         {{- range $key, $word := $assumed }}
-        {{- if not (hasKey $.named $key) }}
+        {{- if and $.Values.redis.enabled (not (hasKey $.named $key)) }}
         - {{ $key }}={{ $word }}
         {{- end }}
         {{- end }}

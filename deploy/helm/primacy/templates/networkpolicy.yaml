@@ -1,6 +1,5 @@
 {{- $policy := .Values.networkPolicy | default dict }}
 {{- if ternary $policy.enabled (or $policy.ingress $policy.egress) (kindIs "bool" $policy.enabled) }}
-{{- include "primacy.choose" . }}
 {{- if and .Values.localSite (not $policy.sites) }}
 {{- fail "networkPolicy.sites: it is empty, so the policy would cut this site off; name the addresses of the other sites" }}
 {{- end }}
@@ -30,7 +29,7 @@ spec:
         - {port: {{ splitList "-" . | first }}, endPort: {{ splitList "-" . | last }}}
         {{- end }}
         {{- end }}
-        {{- if eq .chosen.sentinelPrimary "server" }}
+        {{- if include "primacy.namesServers" . }}
         - port: 6379
         {{- end }}
     - from:

@@ -52,3 +52,33 @@ metadata:
 data: {{- toYaml $data | nindent 2 }}
 {{- end }}
 {{- end }}
+
+{{- /* Without a cluster, each rendering would replace this Secret. It is then created once, together with the first. */}}
+{{- if and (include "primacy.issuesServerCertificate" .) (ne .Values.tls.source "certManager") (or .Values.renderSecret (include "primacy.canLookUp" .)) }}
+{{- $name := print (include "primacy.name" .) "-tls" }}
+{{- $data := (lookup "v1" "Secret" .Release.Namespace $name).data | default dict }}
+{{- if not $data }}
+{{- $ca := genCA "Primacy servers CA" 3650 }}
+{{- $data = dict "ca.crt" (b64enc $ca.Cert) "ca.key" (b64enc $ca.Key) }}
+{{- end }}
+{{- $hosts := include "primacy.serverHosts" . }}
+{{- if ne (get $data "hosts") (b64enc $hosts) }}
+{{- $names := include "primacy.alternativeNames" $hosts | fromJson }}
+{{- $pair := genSignedCert "localhost" $names.ipAddresses $names.dnsNames 3650 (buildCustomCert (get $data "ca.crt") (get $data "ca.key")) }}
+{{- $data = merge (dict "hosts" (b64enc $hosts) "tls.crt" (b64enc $pair.Cert) "tls.key" (b64enc $pair.Key)) $data }}
+{{- end }}
+---
+# The certificate of gates and servers. Its authority is not that of the nodes.
+apiVersion: v1
+kind: Secret
+type: kubernetes.io/tls
+metadata:
+  name: {{ $name }}
+  labels: {{- include "primacy.labels" . | nindent 4 }}
+  # Applications go on trusting it. An installation on the same claims finds here whether the servers had TLS.
+  annotations:
+    helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
+    tls.servers: {{ include "primacy.serverTls" . }}
+data: {{- toYaml $data | nindent 2 }}
+{{- end }}

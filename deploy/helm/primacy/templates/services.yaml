@@ -1,9 +1,8 @@
 {{- $name := include "primacy.name" . }}
-{{- include "primacy.choose" . }}
 {{- $service := .Values.service }}
 {{- $families := include "primacy.given" (pick $service "ipFamilies" "ipFamilyPolicy") | indent 2 }}
 {{- if and $service.tlsPort (not .Values.tls.enabled) }}
-{{- fail "service.tlsPort: it is set, but there is no certificate; set tls.enabled" }}
+{{- fail "service.tlsPort: it is set, but there is no gate that takes only TLS; set tls.enabled" }}
 {{- end }}
 {{- $reads := list (ternary .Values.redis.reads "" .Values.redis.enabled) }}
 {{- $gates := include "primacy.gates" . | fromJsonArray }}
@@ -97,7 +96,7 @@ spec:
     {{- if include "primacy.hasServer" . }}
     - {name: redis, port: 6379}
     {{- end }}
-    {{- if eq .chosen.sentinelPrimary "gate" }}
+    {{- if not (include "primacy.namesServers" .) }}
     {{- range include "primacy.gatePorts" . | fromJsonArray }}
     - {name: gate-{{ int . }}, port: {{ int . }}}
     {{- end }}

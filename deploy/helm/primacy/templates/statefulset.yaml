@@ -209,8 +209,8 @@ spec:
           ports:
             - {name: grpc, containerPort: 7101}
             - {name: http, containerPort: 7103}
-            {{- if and $hasServer .Values.tls.enabled }}
-            - {name: gate-tls, containerPort: 6380}
+            {{- if and $hasServer $tlsVolume }}
+            - {name: gate-tls, containerPort: {{ ternary 6400 6380 (not .Values.tls.enabled) }}}
             {{- end }}
           resources: {{ include "primacy.resources" .Values.resources }}
           {{- $directory := ternary "node" (print "node-" $own.id) (empty $own.generation) }}
