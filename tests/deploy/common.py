@@ -39,8 +39,32 @@ def manual_commands(page, after):
     return Path("deploy/manual", page).read_text().split(after)[1].split("```\n")[1]
 
 
-def accepts(host, port, user, password):
-    options = {"socket_timeout": 5, "retry": Retry(NoBackoff(), 0)}
+def tls(authority, stem=None):
+    """The options of a client that trusts this authority. With `stem` it shows that certificate."""
+    shown = {"ssl_certfile": f"{stem}.crt", "ssl_keyfile": f"{stem}.key"} if stem else {}
+    return {"ssl": True, "ssl_ca_certs": str(authority), "ssl_check_hostname": False, **shown}
+
+
+def check_tls(server, gate, password, authority, stem):
+    """The server admits only a client with a certificate, and the gate takes both URLs on one port."""
+
+    def client(address, **options):
+        return redis.Redis(
+            *address, password=password, socket_timeout=10, retry=Retry(NoBackoff(), 0), **options
+        )
+
+    case = unittest.TestCase()
+    for options in ({}, tls(authority)):
+        wait_for("the server", client(server, **tls(authority, stem)).ping)
+        with case.assertRaises(redis.ConnectionError) as refusal:
+            client(server, **options).ping()
+        case.assertNotIsInstance(refusal.exception, redis.AuthenticationError)
+        wait_for("a write through the gate", lambda options=options: client(gate, **options).set("url", 1))
+    case.assertRaises(redis.exceptions.NoPermissionError, client(gate).config_rewrite)
+
+
+def accepts(host, port, user, password, **options):
+    options |= {"socket_timeout": 5, "retry": Retry(NoBackoff(), 0)}
     with redis.Redis(host, port, username=user, password=password, **options) as client:
         try:
             return client.ping()
@@ -48,12 +72,12 @@ def accepts(host, port, user, password):
             return False
 
 
-def wait_for_logins(addresses, valid=(), refused=()):
+def wait_for_logins(addresses, valid=(), refused=(), **options):
     """Each login is a user with a password."""
     for login, address in itertools.product((*valid, *refused), addresses):
         wait_for(
             f"{address} to {'accept' if login in valid else 'refuse'} {login}",
-            lambda login=login, address=address: accepts(*address, *login) == (login in valid),
+            lambda login=login, address=address: accepts(*address, *login, **options) == (login in valid),
         )
 
 

@@ -3,6 +3,7 @@
 import os
 import re
 import subprocess
+import tempfile
 import time
 import unittest
 from pathlib import Path
@@ -11,9 +12,10 @@ import redis
 from kafka import KafkaConsumer, KafkaProducer
 
 from backups import flush_and_restore
-from common import IMAGES, Writer, package, sh, wait_for, whole
+from common import IMAGES, Writer, check_tls, package, released, sh, wait_for, whole
 
 IMAGE = package("primacy-*-image.tar")
+WEST_SERVER = ("10.213.7.13", 6379)
 
 
 def setUpModule():
@@ -51,6 +53,10 @@ class Compose(unittest.TestCase):
         print(f"  the first write passed {serves_after:.1f} s after `up`")
         self.assertLess(serves_after, 30)
         wait_for("a status without a remark", lambda: not whole(primacy)["notes"])
+        files = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        for name in ("ca.crt", "client-exporter.crt", "client-exporter.key"):
+            (files / name).write_text(compose(f"exec -T load cat /secrets/admin/{name}").stdout)
+        check_tls(WEST_SERVER, gates[2], password, files / "ca.crt", files / "client-exporter")
 
         def gate_of_sentinel():
             """Another container asks for the primary, and writes there."""
@@ -90,6 +96,20 @@ class Compose(unittest.TestCase):
         self.assertEqual(wait_for("the limit", lambda: writer.gate.info("memory"))["maxmemory"], 496 << 20)
         writer.finish("down and up")
         flush_and_restore(primacy, redis.Redis(*gates[0], password=password, socket_timeout=10))
+
+    def test_volumes_of_0_6_0_keep_their_plain_servers(self):
+        program = released() / "primacy"
+        compose("create")
+        volume = sh("podman volume inspect primacy_secrets --format '{{.Mountpoint}}'").stdout.strip()
+        sh(f"{program} init --sites east=east,north=north,west=west --rtt 1ms --dir {volume}")
+        sh(f"chown -R 10001:10001 {volume}")
+        compose("up -d")
+        wait_for("a status without a remark", lambda: not whole(primacy)["notes"])
+        password = Path(volume, "app.password").read_text().strip()
+        self.assertTrue(redis.Redis(*WEST_SERVER, password=password).ping())
+        writer = Writer([("127.0.0.1", 6403)], password)
+        wait_for("a switchover", lambda: primacy("switchover features"))
+        writer.finish("a switchover between plain servers")
 
     def test_the_commands_of_the_manual_work_in_their_order(self):
         self.addCleanup(compose, "-f compose.yaml -f backup.yaml down --volumes")

@@ -9,7 +9,19 @@ from pathlib import Path
 import redis
 
 from backups import flush_and_restore
-from common import IMAGES, Writer, manual_commands, package, released, sh, wait_for, wait_for_logins, whole
+from common import (
+    IMAGES,
+    Writer,
+    check_tls,
+    manual_commands,
+    package,
+    released,
+    sh,
+    tls,
+    wait_for,
+    wait_for_logins,
+    whole,
+)
 
 HOSTS = {"east": "10.0.0.1", "north": "10.0.1.1", "west": "10.0.2.1"}
 SITES = ",".join(f"{site}={address}" for site, address in HOSTS.items())
@@ -90,9 +102,15 @@ class Hosts(unittest.TestCase):
         for host in HOSTS:
             sh(f"podman cp {self.dir}/{host} {host}:/root/")
 
+    def password(self):
+        return Path(self.dir, "app.password").read_text().strip()
+
+    def exporter(self):
+        """The authority, and a certificate that the servers admit."""
+        return Path(self.dir, "admin/ca.crt"), Path(self.dir, "admin/client-exporter")
+
     def writer(self):
-        password = Path(self.dir, "app.password").read_text().strip()
-        return Writer([(address, 6400) for address in HOSTS.values()], password)
+        return Writer([(address, 6400) for address in HOSTS.values()], self.password())
 
     def test_install_restart_reload_reboot_and_removal(self):
         self.init()
@@ -108,6 +126,9 @@ class Hosts(unittest.TestCase):
         wait_for("a status without a remark", lambda: not whole(primacy)["notes"])
         login = "--ca-file admin/ca.crt --cert-file admin/client-admin.crt --key-file admin/client-admin.key"
         sh(f"bin/primacy status --endpoints 10.0.0.1:7101 {login}", cwd=self.dir)
+        check_tls((HOSTS["north"], 6379), (HOSTS["north"], 6400), self.password(), *self.exporter())
+        self.assertEqual(on("north", "primacy redis-cli ping").stdout, "PONG\n")
+        on("north", "! runuser -u redis -- test -r /etc/primacy/certs/node-2.key")
         on("east", "primacy-canary --version")
         on("east", "zcat /usr/share/man/man1/primacy-serve.1.gz | grep -q SIGHUP; east/setup")
         writer = self.writer()
@@ -180,7 +201,7 @@ class Hosts(unittest.TestCase):
         )
 
         # A server that writes its first append-only file ignores the signal to stop.
-        control = "redis-cli -e --user primacy --pass $(cat /etc/primacy/redis.password) config set"
+        control = "primacy redis-cli -e --user primacy --pass $(cat /etc/primacy/redis.password) config set"
         on("west", f"{control} appendonly no rdb-key-save-delay 3000000; {control} appendonly yes")
         on("west", f"{control} rdb-key-save-delay 0; systemctl restart redis-server")
         on("west", "grep 'Writing initial AOF' /var/log/redis/*.log")
@@ -210,7 +231,7 @@ class Hosts(unittest.TestCase):
         writer, servers = self.writer(), [(address, 6379) for address in HOSTS.values()]
         files = (("default", "app.password"), ("primacy", "east/redis.password"))
         app, nodes = ((user, Path(self.dir, file).read_text().strip()) for user, file in files)
-        new = [("default", "new-app"), ("primacy", "new-nodes")]
+        new, shown = [("default", "new-app"), ("primacy", "new-nodes")], tls(*self.exporter())
         for host in HOSTS:
             on(host, "NEW=new-app\n" + manual_commands("security.md", "On each host, in any order"))
             on(host, "echo new-nodes >/etc/primacy/redis.password")
@@ -218,20 +239,20 @@ class Hosts(unittest.TestCase):
             wait_for("its memory", lambda host=host: on(host, "grep new-nodes /var/lib/primacy/passwords"))
             on(host, "systemctl restart redis-server primacy")
             whole(primacy)
-        wait_for_logins(servers, [*new, app], [nodes])
+        wait_for_logins(servers, [*new, app], [nodes], **shown)
         writer.finish("new passwords, with a restart of each host's services")
         for host in HOSTS:
             on(host, "rm /etc/primacy/app.password.old")
-        wait_for_logins(servers, new, [app])
+        wait_for_logins(servers, new, [app], **shown)
         primary = whole(primacy)["primary"]["site"]
-        redis.Redis(HOSTS[primary], 6379, username="admin", password="admin").acl_setuser(
+        redis.Redis(HOSTS[primary], 6379, username="admin", password="admin", **shown).acl_setuser(
             "shop", enabled=True, passwords=["+secret"], commands=["+ping"]
         )
         new.append(("shop", "secret"))
         for host in HOSTS:
             wait_for("the saved user", lambda host=host: on(host, "grep '^user shop' /etc/redis/redis.conf"))
         cut_power()
-        wait_for_logins(servers, new, [app, nodes])
+        wait_for_logins(servers, new, [app, nodes], **shown)
         flush_and_restore(primacy, redis.Redis(HOSTS["west"], 6400, password="new-app", socket_timeout=10))
 
     def test_the_last_site_serves_alone_and_survives_a_reboot(self):
@@ -286,6 +307,7 @@ class Hosts(unittest.TestCase):
         whole(primacy)
         wait_for("the new version", lambda: "0.6.0" not in primacy("cluster status").stdout)
         follow_remedy("power_cut_loses")
+        self.assertTrue(redis.Redis(HOSTS["west"], password=self.password()).ping(), "the servers stay plain")
         writer.finish("the upgrade from 0.6.0, with a switchover after each host")
         cut_power()
         self.assertGreaterEqual(
