@@ -1,6 +1,5 @@
 """An upgrade from the chart of 0.6.0, and the chart under the rules of a company."""
 
-import base64
 import json
 import os
 import re
@@ -12,12 +11,12 @@ from pathlib import Path
 
 import redis
 
-from common import Writer, package, released, sh, wait_for
+from common import Writer, check_tls, package, released, sh, tls, wait_for
 from release import CHART, UNPLANNED_PAUSE_MAX_S, VALKEY, Release, alone
 
 RELEASED = "43c3fdce"
 # What a release has in force if it began before the safer defaults.
-KEPT = {
+FORMER = {
     "durability": "local",
     "appendonly": "no",
     "maxmemory": "none",
@@ -80,33 +79,67 @@ class EarlierChart(OwnRelease):
         named = self.client(26379).sentinel_masters()["features"]["port"]
         return self.durability(), settings["appendonly"], int(settings["maxmemory"]), named
 
-    @alone
-    def test_an_upgrade_keeps_what_is_in_force_and_its_warnings_lead_to_the_defaults(self):
-        release = self.release = Release("earlier")
+    def install_0_6_0(self, namespace, values):
+        self.release = Release(namespace)
         self.import_image("localhost/primacy:0.6.0", released() / "primacy")
         sh(f"git archive {RELEASED} deploy/helm deploy/prometheus | tar -x -C {self.files}")
+        chart = self.files / "deploy/helm/primacy"
+        self.release.helm(f"install primacy {chart} --create-namespace --wait {values}")
+        self.addCleanup(self.release.remove)
+        wait_for("a write", lambda: self.client().set("before", "kept"))
+
+    def assert_plain_servers(self):
+        server = self.release.get("pod", "primacy-0")["status"]["podIP"]
+        self.assertEqual(self.client(6379, server).config_get("tls-port"), {"tls-port": "0"})
+
+    @alone
+    def test_an_upgrade_keeps_plain_servers_and_never_weakens_the_group(self):
+        self.install_0_6_0("plain", VALKEY)
+        release = self.release
+
+        def groups():
+            return release.get("configmap", "primacy")["data"]["groups.toml"]
+
+        before, changes = groups(), release.primacy("audit").stdout.count("apply")
+        notes = self.upgrade_under_writes("the upgrade from 0.6.0", f"--reset-values {VALKEY}")
+        self.assertIn("in the clear", notes)
+        self.assertCountEqual(groups().splitlines(), before.splitlines(), "nodes of 0.6.0 read this file")
+        self.assert_plain_servers()
+        self.upgrade("")
+        self.assertNotRegex(groups(), "durability|users|rewind")
+        # A change of the pod makes the kubelet renew its volumes at once.
+        release.kubectl("annotate pod primacy-0 renewed=now")
+        shown = "exec primacy-0 -c redis -- cat /etc/primacy/config/groups.toml"
+        wait_for("the shorter file", lambda: release.kubectl(shown).stdout == groups())
+        wait_for("a status without a remark", lambda: not release.whole()["notes"])
+        self.assertEqual(release.primacy("audit").stdout.count("apply"), changes)
+        self.assertEqual(self.in_force(), ("site", "yes", 0, 6400))
+
+    @alone
+    def test_a_stored_group_takes_the_new_defaults_only_by_apply(self):
         values = f"{VALKEY},redis.config='timeout 0',redis.settings='rto = \"30s\"'"
         values += ",redis.resources.limits.memory=1Gi"
-        named = ",".join(f"redis.{key}={word}" for key, word in KEPT.items())
-        chart = self.files / "deploy/helm/primacy"
-        release.helm(f"install primacy {chart} --create-namespace --wait {values},{named}")
-        self.addCleanup(release.remove)
-        wait_for("a write", lambda: self.client().set("before", "kept"))
+        named = ",".join(f"redis.{key}={word}" for key, word in FORMER.items())
+        self.install_0_6_0("earlier", f"{values},{named}")
+        release = self.release
 
         hook = release.helm(
             f"template primacy {CHART} {values},existingSecret=primacy -s templates/in-force.yaml"
         )
         sh("kubectl -n earlier create -f -", input=hook.stdout)
         release.kubectl("wait --for jsonpath=.status.phase=Failed pod/primacy-in-force --timeout 2m")
-        self.assertIn("redis.appendonly=no", release.kubectl("logs primacy-in-force").stdout)
+        self.assertIn("tls.servers=none", release.kubectl("logs primacy-in-force").stdout)
 
         warnings = release.install(f"{values} --dry-run=server").stdout.partition("WARNING")[2]
-        unnamed = ",".join(f"redis.{key}=" for key in KEPT)
+        unnamed = ",".join(f"redis.{key}=" for key in FORMER)
         notes = self.upgrade_under_writes("the upgrade from 0.6.0", f"--set {unnamed}")
         self.assertEqual(notes.partition("WARNING")[2], warnings)
-        self.assertEqual(self.in_force(), ("local", "no", 0, 6379))
+        self.assertEqual(self.in_force(), ("local", "yes", 0, 6400))
+        self.assert_plain_servers()
         self.assertRaisesRegex(AssertionError, "cannot change", self.upgrade, "--set fullnameOverride=other")
 
+        apply = "run on its host: primacy (apply -f [-/.\\w]+)"
+        release.primacy(wait_for("the remedy", lambda: re.search(apply, release.primacy("status").stdout))[1])
         remedies = " ".join(re.findall(r"--set \S+", warnings))
         self.assertNotIn("WARNING", self.upgrade_under_writes("the change to the defaults", remedies))
         wait_for("the defaults", lambda: self.in_force() == ("site", "yes", 496 << 20, 6400))
@@ -128,7 +161,7 @@ class Company(OwnRelease):
         sh("kubectl label namespace company pod-security.kubernetes.io/enforce=restricted")
         release.kubectl("create quota all --hard requests.cpu=8,limits.memory=16Gi")
         release.kubectl("create secret generic users --from-literal shop=of-the-shop")
-        release.install("-f tests/deploy/values/company.yaml --wait")
+        release.install("-f tests/deploy/values/company.yaml --set tls.servers=none --wait")
         self.addCleanup(release.remove)
         self.assertIn(":", release.address())
         self.change_to_tls()
@@ -137,11 +170,14 @@ class Company(OwnRelease):
         self.grow()
 
     def change_to_tls(self):
-        self.assertRaisesRegex(AssertionError, "allow first", self.upgrade, "--set tls.servers=require")
-        options = "--set tls.enabled=true,service.tlsPort=6380,tls.servers=allow"
-        options += ",redis.config='timeout 0',redis.settings='rto = \"30s\"'"
+        self.assertRaisesRegex(AssertionError, "allow first", self.upgrade, "--set tls.servers=mutual")
+        options = "--set tls.servers=allow,redis.config='timeout 0',redis.settings='rto = \"30s\"'"
         self.upgrade_under_writes("TLS for applications", options)
-        self.upgrade_under_writes("TLS between the servers", "--set tls.servers=require")
+        self.upgrade_under_writes("TLS between the servers", "--set tls.servers=mutual")
+        release = self.release
+        server = release.get("pod", "primacy-0")["status"]["podIP"]
+        check_tls((server, 6379), (release.address(), 6379), release.password(), *release.certificate())
+        self.upgrade_under_writes("a port with only TLS", "--set tls.enabled=true,service.tlsPort=6380")
         settings = self.client().config_get("port", "tls-port", "appendonly")
         self.assertEqual(settings, {"port": "0", "tls-port": "6379", "appendonly": "yes"})
         wait_for("a copy at another site", lambda: self.durability() == "site")
@@ -155,15 +191,14 @@ class Company(OwnRelease):
     def renew_the_certificate(self):
         """Only the new certificate has the addresses that these clients verify."""
         release = self.release
-        authority = base64.b64decode(release.get("secret", "primacy-tls")["data"]["ca.crt"]).decode()
-        tls = {"ssl": True, "ssl_ca_data": authority, "ssl_check_hostname": True}
+        options = tls(*release.certificate()) | {"ssl_check_hostname": True}
         pod = release.get("pod", "primacy-0")["status"]["podIP"]
-        self.assertRaisesRegex(redis.ConnectionError, "mismatch", self.client(6379, pod, **tls).ping)
+        self.assertRaisesRegex(redis.ConnectionError, "mismatch", self.client(6379, pod, **options).ping)
         self.upgrade(f"--set 'tls.extraHosts={{{pod}}}'")
         for port in (6379, 6380, 26379):
-            wait_for(f"the new certificate at {port}", self.client(port, pod, **tls).ping, 180)
-        self.assertEqual(self.client(26379, pod, **tls).sentinel_masters()["features"]["port"], 6380)
-        shop = self.client(6380, pod, username="shop", password="of-the-shop", **tls)
+            wait_for(f"the new certificate at {port}", self.client(port, pod, **options).ping, 180)
+        self.assertEqual(self.client(26379, pod, **options).sentinel_masters()["features"]["port"], 6380)
+        shop = self.client(6380, pod, username="shop", password="of-the-shop", **options)
         self.assertTrue(shop.set("shop:open", 1))
         self.assertRaises(redis.exceptions.NoPermissionError, shop.set, "other", 1)
 

@@ -33,7 +33,7 @@ class ThreeClusters(unittest.TestCase):
         values = "-f tests/deploy/values/three-clusters.yaml"
         for site, release in sites.items():
             sh(f"kubectl create namespace {site}")
-            secrets = (f"{site}/certs", f"{site}/redis.password", "app.password")
+            secrets = (f"{site}/certs", f"{site}/server", f"{site}/redis.password", "app.password")
             release.kubectl(
                 "create secret generic sites " + " ".join(f"--from-file={files}/{f}" for f in secrets)
             )
@@ -130,7 +130,7 @@ class Rendered(unittest.TestCase):
         release = Release("rendered")
         self.assertRaisesRegex(AssertionError, "in existingSecret", release.helm, f"template primacy {CHART}")
         sh("kubectl create namespace rendered")
-        commands = manual_commands("kubernetes.md", "Create the Secret once")
+        commands = manual_commands("kubernetes.md", "Create the Secrets once")
         sh(commands.replace("NAMESPACE", "rendered").replace("CHART", str(CHART)))
         render = f"template primacy {CHART} {VALKEY} --no-hooks --set existingSecret=primacy"
         release.helm(f"{render} | kubectl -n rendered apply -f -")

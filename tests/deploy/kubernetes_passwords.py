@@ -5,7 +5,7 @@ import os
 import signal
 import time
 
-from common import manual_commands, sh, wait_for, wait_for_logins
+from common import manual_commands, sh, tls, wait_for, wait_for_logins
 from release import PLANNED_PAUSE_MAX_S, SharedRelease, alone
 
 PODS = ("primacy-0", "primacy-1", "primacy-2")
@@ -27,22 +27,25 @@ class Passwords(SharedRelease):
     def addresses(self, *ports):
         return [(self.release.get("pod", pod)["status"]["podIP"], port) for pod in PODS for port in ports]
 
+    def wait_at_servers(self, valid, refused=()):
+        wait_for_logins(self.addresses(6379), valid, refused, **tls(*self.release.certificate()))
+
     @alone
     def test_old_passwords_are_valid_until_their_keys_are_removed(self):
-        writer, everywhere = self.writer(), self.addresses(6379, 6400, 26379)
+        writer, of_nodes = self.writer(), self.addresses(6400, 26379)
         app, nodes = ("default", self.release.password()), self.login_of_nodes()
         new_app, new_nodes = ("default", "new-app"), ("primacy", "new-nodes")
         self.edit({"redis.password": "new-nodes", "redis.password.old": nodes[1]})
         self.follow_manual("In Kubernetes, with the new")
-        wait_for_logins(everywhere, [new_app, app])
-        wait_for_logins(self.addresses(6379), [new_nodes, nodes])
+        wait_for_logins(of_nodes, [new_app, app])
+        self.wait_at_servers([new_app, app, new_nodes, nodes])
         self.assertLessEqual(self.finish(writer, "new passwords"), PLANNED_PAUSE_MAX_S)
 
         writer = self.writer()
         self.edit({"redis.password.old": ""})
         self.follow_manual("The kubelet brings that")
-        wait_for_logins(everywhere, [new_app], [app])
-        wait_for_logins(self.addresses(6379), [new_nodes], [nodes])
+        wait_for_logins(of_nodes, [new_app], [app])
+        self.wait_at_servers([new_app, new_nodes], [app, nodes])
         revision = json.loads(self.release.helm("status primacy -o json").stdout)["version"]
         self.release.helm(f"rollback primacy {revision}")
         self.assertEqual(self.release.password(), "new-app")
@@ -50,7 +53,7 @@ class Passwords(SharedRelease):
         self.assertIn("new-app", self.server_file())
         os.kill(self.release.server_pid(self.primary), signal.SIGKILL)
         writer.goes_on()
-        wait_for_logins(self.addresses(6379), [new_app, new_nodes], [app, nodes])
+        self.wait_at_servers([new_app, new_nodes], [app, nodes])
         self.finish(writer, "the old passwords are removed, and the primary is killed")
 
     def server_file(self):
@@ -62,5 +65,5 @@ class Passwords(SharedRelease):
         self.edit({"redis.password": "without-the-old-key"})
         self.release.kubectl("rollout restart statefulset/primacy")
         self.assertLessEqual(self.finish(writer, "a rolling restart"), PLANNED_PAUSE_MAX_S)
-        wait_for_logins(self.addresses(6379), [self.login_of_nodes()], [old])
+        self.wait_at_servers([self.login_of_nodes()], [old])
         wait_for("the end of the change", lambda: "password" not in self.release.primacy("status").stdout)

@@ -7,7 +7,7 @@ import signal
 
 import redis
 
-from common import wait_for
+from common import check_tls, manual_commands, sh, wait_for
 from release import PLANNED_PAUSE_MAX_S, UNPLANNED_PAUSE_MAX_S, SharedRelease, add_volumes, alone
 
 
@@ -18,6 +18,14 @@ class Pods(SharedRelease):
         sentinel = redis.Redis(self.release.address(), 26379, password=self.release.password())
         named = sentinel.sentinel_masters()["features"]
         self.assertRegex(f"{named['ip']}:{named['port']}", r"^primacy-\d\.primacy-nodes\.one\..*:6400$")
+
+    def test_only_a_client_with_a_certificate_reaches_a_server(self):
+        release = self.release
+        server = release.get("pod", self.primary)["status"]["podIP"]
+        check_tls((server, 6379), (release.address(), 6379), release.password(), *release.certificate())
+        command = manual_commands("kubernetes.md", "To look into a server").replace("-it", "-i")
+        said = sh(command.replace("kubectl", "kubectl -n one"), input=f"{release.password()}\nPING\n")
+        self.assertIn("PONG", said.stdout)
 
     @alone
     def test_deleted_pod_of_the_primary(self):

@@ -7,7 +7,7 @@ import unittest
 
 import redis
 
-from common import wait_for
+from common import tls, wait_for
 from release import Release, SharedRelease
 
 PODS = [f"primacy-{number}" for number in range(3)]
@@ -45,6 +45,21 @@ class FirstInstallation(unittest.TestCase):
         self.assertRaisesRegex(AssertionError, "primacy-test", release.helm, "test primacy")
         logs = release.kubectl("logs primacy-test --all-containers").stdout
         self.assertRegex(logs, r"(?s)OK.*backup")
+
+
+class SameClaims(unittest.TestCase):
+    def test_a_second_installation_finds_or_asks_whether_the_servers_had_tls(self):
+        release = Release("again")
+        release.install("--set tls.servers=require --wait")
+        self.addCleanup(release.remove)
+        release.whole()
+        release.helm("uninstall primacy --wait --cascade foreground")
+        release.install("--wait")
+        release.whole()
+        self.assertEqual(release.get("configmap", "primacy")["data"]["tls.servers"], "require")
+        release.helm("uninstall primacy")
+        release.kubectl("delete secret primacy-tls")
+        self.assertRaisesRegex(AssertionError, "tls.servers: it is empty", release.install)
 
 
 class Mistakes(SharedRelease):
@@ -116,6 +131,7 @@ class Limits(unittest.TestCase):
 
         # The same for append-only files that have missed a write.
         login = {"username": "primacy", "password": release.password(key="redis.password")}
+        login |= tls(*release.certificate())
         for pod in PODS:
             with redis.Redis(release.get("pod", pod)["status"]["podIP"], **login) as server:
                 server.config_set("appendonly", "no")

@@ -67,11 +67,19 @@ class TwoDataCentres(unittest.TestCase):
             self.releases[site].install(f"-f {self.files}/values.json --set localSite={site}")
 
     def save_secret(self, site):
-        names = (f"{site}/certs", f"{site}/redis.password", "app.password")
+        names = [f"{site}/certs", f"{site}/redis.password", "app.password"]
+        if not self.entries[site].get("arbiter"):
+            names.append(f"{site}/server")
         files = " ".join(f"--from-file={self.files}/{name}" for name in names)
         self.releases[site].kubectl(
             f"create secret generic sites {files} --dry-run=client -o json | kubectl apply -f -"
         )
+
+    def certify_north(self, after):
+        commands = manual_commands("kubernetes.md", after)
+        commands = commands.replace("north2.example.com", self.entries["north"]["address"])
+        sh(f"set -e; PATH=bin:$PATH\n{commands}", cwd=self.files)
+        self.save_secret("north")
 
     def test_a_data_centre_is_lost_the_arbiter_gets_a_server_and_a_site_moves(self):
         hosts = ",".join(f"{site}={entry['address']}" for site, entry in self.entries.items())
@@ -97,6 +105,8 @@ class TwoDataCentres(unittest.TestCase):
         west.whole(standbys=1)
 
         del self.entries["north"]["arbiter"]
+        self.assertRaisesRegex(AssertionError, "has no key server.crt", self.install, "north")
+        self.certify_north("Its server needs a certificate")
         self.install("north")
         self.install("east", "west")
         north.rolled_out()
@@ -114,10 +124,8 @@ class TwoDataCentres(unittest.TestCase):
         self.entries["north"]["address"] = address
         self.assertRaisesRegex(AssertionError, "add `generation: 1`", self.install, "north")
         self.entries["north"]["generation"] = 1
-        commands = manual_commands("kubernetes.md", "a new node needs a certificate")
-        sh(f"PATH=bin:$PATH\n{commands.replace('north2.example.com', address)}", cwd=self.files)
-        sh("cp admin/node-102.* north/certs", cwd=self.files)
-        self.save_secret("north")
+        self.certify_north("a new node needs a certificate")
+        self.certify_north("Its server needs a certificate")
         for site in ("east", "west", "north"):
             self.install(site)
             self.releases[site].rolled_out()

@@ -87,6 +87,13 @@ class Release:
     def password(self, secret="primacy", key="app.password"):
         return base64.b64decode(self.get("secret", secret)["data"][key]).decode().strip()
 
+    def certificate(self):
+        """The authority of gates and servers, and the stem of their certificate, as files."""
+        files = Path(tempfile.mkdtemp(prefix="tls-", dir="/var/lib/k8s"))
+        for name in ("ca.crt", "tls.crt", "tls.key"):
+            (files / name).write_text(self.password("primacy-tls", name))
+        return files / "ca.crt", files / "tls"
+
     def refusal(self, upgrade, options, hook="check-redis"):
         """The log of the hook that fails this installation or upgrade."""
         with unittest.TestCase().assertRaisesRegex(AssertionError, "pre-(install|upgrade)"):
