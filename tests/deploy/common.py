@@ -112,9 +112,9 @@ def whole(primacy, seconds=120, nodes=3, standbys=2):
 class Writer(threading.Thread):
     """Adds numbers to a set, 100 a second at most, for 20 minutes at most. It tries the gates in turn."""
 
-    def __init__(self, gates, password):
+    def __init__(self, gates, password, **options):
         super().__init__(daemon=True)
-        options = {"password": password, "socket_timeout": 0.5, "retry": Retry(NoBackoff(), 0)}
+        options |= {"password": password, "socket_timeout": 0.5, "retry": Retry(NoBackoff(), 0)}
         self.gates = itertools.cycle([redis.Redis(host, port, **options) for host, port in gates])
         self.gate, self.key = next(self.gates), f"written-{time.time_ns()}"
         self.acknowledged, self.stops = [], threading.Event()

@@ -10,6 +10,8 @@ import unittest
 from pathlib import Path
 
 import redis
+from redis.backoff import NoBackoff
+from redis.retry import Retry
 
 from common import Writer, check_tls, package, released, sh, tls, wait_for
 from release import CHART, UNPLANNED_PAUSE_MAX_S, VALKEY, Release, alone
@@ -144,6 +146,24 @@ class EarlierChart(OwnRelease):
         self.assertNotIn("WARNING", self.upgrade_under_writes("the change to the defaults", remedies))
         wait_for("the defaults", lambda: self.in_force() == ("site", "yes", 496 << 20, 6400))
         self.assertEqual(self.client().get("before"), "kept")
+
+
+class RequiredTls(OwnRelease):
+    def test_clients_with_tls_keep_their_port_when_the_others_are_refused(self):
+        release = self.release = Release("required")
+        release.install("--wait")
+        self.addCleanup(release.remove)
+        options = tls(release.certificate()[0])
+        writer = Writer([(release.address(), 6379)], release.password(), **options)
+        self.addCleanup(writer.stops.set)
+        self.upgrade("--set tls.enabled=true")
+        # The Service must lead to the former pods until the new ones are ready.
+        self.assertTrue(self.client(**options, retry=Retry(NoBackoff(), 0)).ping())
+        release.rolled_out()
+        release.whole()
+        self.finish(writer, "the gates require TLS")
+        self.assertRaises(redis.ConnectionError, self.client().ping)
+        release.helm("test primacy")
 
 
 class Company(OwnRelease):
