@@ -6,6 +6,7 @@ dir /data
 {{- if not $said.appendonly }}
 appendonly {{ .named.appendonly | default "yes" }}
 {{- end }}
+appendfsync always
 {{- $limitMiB := include "primacy.limitMiB" . | int }}
 {{- if and $limitMiB (eq .chosen.maxmemory "auto") }}
 maxmemory {{ include "primacy.derivedMiB" $limitMiB }}mb
