@@ -237,7 +237,7 @@ fn fit_durability(groups: &mut [GroupSpec]) {
         let mut candidates = spec.members.iter().filter(|member| member.priority > 0);
         candidates.next().is_some_and(|first| candidates.any(|other| other.site != first.site))
     };
-    let can_wait_for_site = groups.iter().all(has_second_site);
+    let can_wait_for_site = groups.iter().any(has_second_site);
     for group in groups {
         let GroupKind::Redis(redis) = &mut group.kind else { continue };
         redis.durability = match redis.fence {

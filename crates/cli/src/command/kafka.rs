@@ -7,7 +7,7 @@ use crate::show::export::{ExportedFileReport, exports_text};
 use clap::{Args, Subcommand};
 use primacy_config::NodeConfig;
 use primacy_core::{Execution, GapPolicy, GroupName, GroupSpec, MemberName, MirrorSpec};
-use primacy_core::{Loss, Transition};
+use primacy_core::{Loss, Transition, TransitionOutcome};
 use primacy_node::exports::{self, ExportFile, ExportedRecords};
 use primacy_wire::{WireError, v1};
 use serde_json::json;
@@ -319,11 +319,16 @@ async fn refuse_duplicates(
         .into_iter()
         .map(|one| understood(Transition::try_from(one)))
         .collect::<Result<Vec<_>, _>>()?;
-    let holds_every_write = ask.spec_of(args.group.as_str()).await?.holds_every_write();
     let is_needless = |export: &&exports::Export| {
-        let failover = history.iter().find(|one| one.epoch == export.epoch);
+        // The mirror that has saved the records may run under a later epoch than the failover that dropped them.
+        let has_left = |one: &&Transition| {
+            one.epoch <= export.epoch
+                && one.outcome == Some(TransitionOutcome::Settled)
+                && one.from.as_ref() == Some(&export.member)
+        };
+        let failover = history.iter().filter(has_left).max_by_key(|one| one.epoch);
         export.files.iter().any(|file| !file.is_replayed)
-            && failover.map_or(holds_every_write, |one| one.lost == Loss::Records(0))
+            && failover.is_some_and(|one| !one.planned && one.lost == Loss::Records(0))
     };
     exports.iter().find(is_needless).map_or(Ok(()), |export| {
         let message = format!(

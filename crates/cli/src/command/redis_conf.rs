@@ -256,12 +256,6 @@ ExecPaths={program}
 # Environment=PRIMACY_CA_FILE=/etc/redis/primacy-ca.crt PRIMACY_TOKEN_FILE=/etc/redis/primacy.token"
         ),
     };
-    // A server of a Redis Cluster may keep its nodes.conf there.
-    let read_only = if spec.shard().is_some() {
-        "-/etc/redis/redis.conf -/etc/valkey/valkey.conf"
-    } else {
-        "-/etc/redis -/etc/valkey"
-    };
     Ok(format!(
         "# Primacy: group {group}, member {member}.
 # Save as /etc/systemd/system/redis-server.service.d/primacy.conf, then run `systemctl daemon-reload`.
@@ -277,7 +271,7 @@ ExecStop=-+/bin/sh -c 'while kill ${{MAINPID}} 2>/dev/null; do sleep 1; done'
 # The server saves its data then, and must not be killed while it does.
 TimeoutStopSec=infinity
 # CONFIG REWRITE fails. It would let the server restart without its fence, or not at all.
-ReadOnlyPaths={read_only}
+ReadOnlyPaths=-/etc/redis/redis.conf -/etc/valkey/valkey.conf
 "
     ))
 }

@@ -60,8 +60,11 @@ pub(super) async fn where_unedited(
         .map(|spec| (spec.name.clone(), spec))
         .collect();
     keep(groups, &stored(client).await?, |spec, key| {
-        were.get(spec, key) == are.get(spec, key)
-            && before.get(&spec.name).is_some_and(|before| same_value(before, spec, key))
+        let is_unedited = |key| were.get(spec, key) == are.get(spec, key);
+        // The default of `durability` also follows the members, and an edit of those must not lower it.
+        let has_same_default =
+            |before| same_value(before, spec, key) || (key == "durability" && is_unedited("fence"));
+        is_unedited(key) && before.get(&spec.name).is_some_and(has_same_default)
     });
     Ok(())
 }

@@ -474,6 +474,7 @@ async fn clients_of_gates_get_their_rights_to_write_and_wide_ones_for_the_mirror
         ("app", ALLOW, WRITE, TOPIC, "y-", PREFIXED),
         ("app", DENY, WRITE, TOPIC, "y-closed", LITERAL),
         ("reader", ALLOW, READ, TOPIC, "*", LITERAL),
+        ("barred", DENY, WRITE, TOPIC, "*", LITERAL),
     ];
     create_acls(&pair.a, &rights).await;
     let mut plan = MirrorPlan { clients_use_gates: true, ..pair.plan("y-") };
@@ -484,6 +485,7 @@ async fn clients_of_gates_get_their_rights_to_write_and_wide_ones_for_the_mirror
     eventually("the wide right", async || acls_of(&pair.b, "reader").await == narrowed).await;
     let copied = BTreeSet::from([(ALLOW, WRITE, "y-".to_owned()), (DENY, WRITE, "y-closed".to_owned())]);
     eventually("the rights to write", async || acls_of(&pair.b, "app").await == copied).await;
+    assert!(acls_of(&pair.b, "barred").await.contains(&(DENY, WRITE, "y-".to_owned())));
     until(&mirror, "nothing is missing", |status| !status.problems.contains_key(CLIENT_RIGHTS)).await;
 
     write(&pair.a, "y-orders", 0, 100, 10, &[]).await;

@@ -193,6 +193,8 @@ add_drop_in() {
     install -d "/etc/systemd/system/$1.service.d"
     primacy redis-conf --systemd -c /etc/primacy/node.toml --group "$(group_of "$2")" \
         >"/etc/systemd/system/$1.service.d/primacy.conf"
+    # A file that is replaced would be writable again, and these servers have no aclfile to save.
+    echo "ReadOnlyPaths=/etc/$server" >>"/etc/systemd/system/$1.service.d/primacy.conf"
 }
 add_drop_in "$unit" primacy.conf
 set -- "$unit"

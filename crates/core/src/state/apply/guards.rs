@@ -59,10 +59,11 @@ pub(super) fn appoint_copy_node(
 ) -> Result<Vec<Event>, Rejected> {
     change(state, revision, name, epoch, |primary| {
         let same = (primary.copy_node, primary.degraded) == (node, degraded);
+        let was_alone = degraded || primary.degraded;
         (primary.copy_node, primary.degraded) = (node, degraded);
         // The leader repeats an appointment when that node has all that gates have acknowledged without it.
         primary.alone_since =
-            if degraded { primary.alone_since.or(Some(at)) } else { primary.alone_since.filter(|_| !same) };
+            if was_alone { primary.alone_since.or(Some(at)) } else { primary.alone_since.filter(|_| !same) };
         // A gate that does not know of this change must get no short lease.
         primary.short_leases.take_if(|_| !same);
         (!same).then(|| Event::HolderAppointed { group: name.clone(), epoch, node, degraded })

@@ -112,10 +112,10 @@ impl Acl {
         Acl { principal, pattern, resource: GROUP, operation: DESCRIBE, permission: ALLOW, host }
     }
 
-    /// The same ACL for one name.
+    /// The same ACL for other names.
     #[must_use]
-    pub fn narrowed_to(&self, name: &str) -> Acl {
-        Acl { pattern: AclPattern::named(name), ..self.clone() }
+    pub fn narrowed_to(&self, pattern: AclPattern) -> Acl {
+        Acl { pattern, ..self.clone() }
     }
 
     /// An ACL that lets a user do everything with the names of this one.

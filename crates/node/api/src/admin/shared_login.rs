@@ -16,19 +16,24 @@ impl Api {
     /// Refuses a new address in a group, unless the caller is an admin of all groups that share its login.
     pub(super) fn permit_new_addresses(&self, caller: &Caller, spec: &GroupSpec) -> Result<(), Refusal> {
         let config = self.services.latest();
-        let Some(section) = login_section(&config, spec) else { return Ok(()) };
-        let is_permitted = self.consensus.read(|state| {
-            let is_admin = |scope| caller.may(state, AccessRole::Admin, scope);
-            let mut sharing =
-                state.groups.values().filter(|other| login_section(&config, &other.spec) == Some(section));
-            // Each future group gets the default.
-            is_admin(Scope::Cluster)
-                || !has_new_address(state, spec)
-                || (section.1 != "default" && sharing.all(|other| is_admin(Scope::Group(&other.spec.name))))
-        });
-        if is_permitted {
+        let is_permitted = |section: &(&str, &str)| {
+            self.consensus.read(|state| {
+                let is_admin = |scope| caller.may(state, AccessRole::Admin, scope);
+                let mut sharing = state
+                    .groups
+                    .values()
+                    .filter(|other| login_sections(&config, &other.spec).contains(section));
+                // Each future group gets the default.
+                is_admin(Scope::Cluster)
+                    || !has_new_address(state, spec)
+                    || (section.1 != "default"
+                        && sharing.all(|other| is_admin(Scope::Group(&other.spec.name))))
+            })
+        };
+        let Some(section) = login_sections(&config, spec).into_iter().find(|section| !is_permitted(section))
+        else {
             return Ok(());
-        }
+        };
         let ((kind, section), name, group) = (section, caller.name(""), &spec.name);
         let lack = format!("{name} lacks the role admin for all groups that log in by [{kind}.{section}]");
         self.trail.note_refusal(caller, APPLY, vec![group.clone()], &lack);
@@ -42,9 +47,9 @@ impl Api {
     }
 }
 
-/// The kind and the name of the section of node.toml with the password for a group. None if it has no password.
-fn login_section<'a>(config: &'a NodeConfig, spec: &GroupSpec) -> Option<(&'static str, &'a str)> {
-    match spec.kind {
+/// The kind and the name of each section of node.toml with a password that the servers of a group get.
+fn login_sections<'a>(config: &'a NodeConfig, spec: &GroupSpec) -> Vec<(&'static str, &'a str)> {
+    let of_nodes = match spec.kind {
         GroupKind::Redis(_) => {
             let (section, login) = config.redis.section_of(&spec.name);
             login.password.as_ref().map(|_| ("redis", section))
@@ -53,8 +58,10 @@ fn login_section<'a>(config: &'a NodeConfig, spec: &GroupSpec) -> Option<(&'stat
             let (section, login) = config.kafka.section_of(&spec.name);
             login.sasl.as_ref().map(|_| ("kafka", section))
         }
-        GroupKind::Endpoint => None,
-    }
+        GroupKind::Endpoint => return vec![],
+    };
+    let (section, canary) = config.canary.section_of(&spec.name);
+    of_nodes.into_iter().chain(canary.password.as_ref().map(|_| ("canary", section))).collect()
 }
 
 /// A change from TLS to a plain connection counts too: then no certificate proves who gets the login.

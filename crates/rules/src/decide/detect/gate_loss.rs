@@ -6,7 +6,7 @@
 use super::{Tail, Until};
 use crate::decide::shards;
 use primacy_core::view::{View, WitnessReport, group_entries};
-use primacy_core::{Estimate, Group, LossTime, MemberName, Moment, NodeId, RepliesOn};
+use primacy_core::{Estimate, Group, LossTime, MaxLoss, MemberName, Moment, NodeId, RepliesOn};
 use std::time::Duration;
 
 /// What a dead primary had sent has reached the remote copy after this time.
@@ -24,13 +24,37 @@ pub(crate) fn for_gates(
     now: Moment,
 ) -> Estimate {
     let gates_lose_nothing = gates_lose_nothing(group, view, to, tail, until, now);
-    let has_only_gate_clients = group.spec.has_only_gate_clients()
-        && group_entries(&view.gates, &group.spec.name)
-            .all(|(_, report)| report.entrance.bypasses.is_empty());
+    let reports = || group_entries(&view.gates, &group.spec.name).map(|(_, report)| &report.entrance);
+    let epoch = group.primary.as_ref().map(|primary| primary.epoch);
+    let was_examined =
+        group.is_fenced_by_gates() || reports().any(|it| it.checked.is_some() && it.checked == epoch);
+    let has_only_gate_clients =
+        group.spec.has_only_gate_clients() && was_examined && reports().all(|it| it.bypasses.is_empty());
+    // The default budget is a lag for direct clients. It does not cover writes that gates have acknowledged.
+    let is_unbounded = !gates_lose_nothing
+        && tail == Tail::None
+        && group.spec.max_loss() == MaxLoss::Auto
+        && may_lack_remote_copy(group, view, to, now);
+    let time = estimate.time.filter(|_| !is_unbounded);
     Estimate {
-        time: estimate.time.map(|time| LossTime { gates_lose_nothing, has_only_gate_clients, ..time }),
+        time: time.map(|time| LossTime { gates_lose_nothing, has_only_gate_clients, ..time }),
         ..estimate
     }
+}
+
+/// Whether gates have relied on a copy at a second site that has more than `to`, or that is gone.
+fn may_lack_remote_copy(group: &Group, view: &View, to: &MemberName, now: Moment) -> bool {
+    let RepliesOn::RemoteCopy(node) = group.replies_on() else { return false };
+    let reach_bytes = view.freshest(&group.spec.name, to).map_or(0, |(_, status)| status.reach_bytes());
+    let replid = group.primary.as_ref().map(|primary| &primary.lineage.start.replid);
+    let is_there = view.is_heard(node, now)
+        && view.copy_node(group).is_some_and(|(_, copy)| copy.replid.as_ref() == replid);
+    has_gates(group, view) && !(is_there && super::copied_to(group, view, node) <= reach_bytes)
+}
+
+fn has_gates(group: &Group, view: &View) -> bool {
+    group.is_fenced_by_gates()
+        || group_entries(&view.gates, &group.spec.name).any(|(_, report)| report.has_gates())
 }
 
 /// A rescue seals a tail before it reads it to its end.
@@ -48,10 +72,8 @@ pub(super) fn gates_lose_nothing(
     // Only such a member is sure to have what all standbys confirmed.
     let has_followed =
         status.replid == *replid && !status.condition.from_disk && !primary.new_members.contains_key(to);
-    let has_gates =
-        group.is_fenced_by_gates() || group_entries(&view.gates, name).any(|(_, report)| report.has_gates());
     let all_held = group.spec.holds_replies() && (!primary.was_async || group.is_fenced_by_gates());
-    if !(all_held && has_gates && has_followed) || shards::is_loss_unknown(group, view) {
+    if !(all_held && has_gates(group, view) && has_followed) || shards::is_loss_unknown(group, view) {
         return false;
     }
     let witness = view.witness(group);

@@ -79,10 +79,14 @@ async fn copy(context: &Context) -> Result<Option<String>, LinkError> {
         never_copied(&scope, source.as_ref().unwrap_or(&BTreeSet::new()), &target),
     );
     let Some(source) = source else { return Ok(closed_topics(&scope, &target)) };
-    let source = scope.narrowed(source, &target);
+    // Until the mirror has listed the consumer groups, it narrows an ACL to none of them.
+    let wide: Vec<Acl> = source.iter().filter(|acl| !scope.is_within_mirror(acl)).cloned().collect();
+    let source = scope.narrowed(&source, &target);
     let memory = AclHistory::of(context, &source, &target);
     let gone = target.difference(&source).filter(|acl| memory.has(acl) && scope.has_held(acl));
-    let (revoked, mut gone): (Vec<&Acl>, Vec<&Acl>) = gone.partition(|acl| scope.is_safe(acl));
+    let (still_given, gone): (Vec<&Acl>, Vec<&Acl>) =
+        gone.partition(|acl| wide.iter().any(|wide| wide.includes(acl)));
+    let (revoked, mut gone): (Vec<&Acl>, Vec<&Acl>) = gone.into_iter().partition(|acl| scope.is_safe(acl));
     let staying: Vec<&Acl> = target.iter().filter(|acl| !revoked.contains(acl)).collect();
     let missing = source.iter().filter(|acl| scope.holds(acl) && !staying.iter().any(|t| t.includes(acl)));
     // Some clusters let all users in where no ACL is found. There the first ACL of a name shuts out all others, as it does on
@@ -98,7 +102,8 @@ async fn copy(context: &Context) -> Result<Option<String>, LinkError> {
     };
     let AclPlan { denials, rights, left } = sort_acls(missing.collect(), may_copy);
     let common = target.intersection(&source).filter(|acl| scope.has_held(acl));
-    let common: Vec<&Acl> = common.chain([&denials, &rights, &gone].into_iter().flatten().copied()).collect();
+    let common: Vec<&Acl> =
+        common.chain([&denials, &rights, &gone, &still_given].into_iter().flatten().copied()).collect();
     let first = denials.iter().chain(&rights).filter(|acl| is_first(acl));
     let admissions: BTreeSet<Acl> = first.filter_map(|acl| Some(acl.opened_to(own?))).collect();
     for created in [admissions.iter().collect(), denials, rights] {
@@ -225,7 +230,7 @@ impl Scope<'_> {
     }
 
     /// Replaces each ACL that reaches beyond the mirrored names, and that the standby lacks, by one for each of them.
-    fn narrowed(&self, source: BTreeSet<Acl>, target: &BTreeSet<Acl>) -> BTreeSet<Acl> {
+    fn narrowed(&self, source: &BTreeSet<Acl>, target: &BTreeSet<Acl>) -> BTreeSet<Acl> {
         let plan = &self.context.plan;
         let topics: Vec<&String> =
             self.at_source.topics.keys().filter(|topic| plan.topics.match_topic(topic)).collect();
@@ -239,13 +244,20 @@ impl Scope<'_> {
                 return vec![acl];
             }
             let names = if acl.is_of_topic() { topics.clone() } else { groups.iter().collect() };
-            names
+            // A denial must also limit each right that holds for topics and groups to come.
+            let limited = source
+                .iter()
+                .filter(|right| acl.denies() && acl.covers(right) && self.is_within_mirror(right));
+            let named = names
                 .into_iter()
                 .filter(|name| acl.pattern.matches(name))
-                .map(|name| acl.narrowed_to(name))
+                .map(|name| AclPattern::named(name));
+            named
+                .chain(limited.map(|right| right.pattern.clone()))
+                .map(|pattern| acl.narrowed_to(pattern))
                 .collect()
         };
-        source.into_iter().flat_map(narrow).collect()
+        source.iter().cloned().flat_map(narrow).collect()
     }
 }
 

@@ -186,6 +186,9 @@ pub(super) fn over_budget(c: &Context<'_>, to: &MemberName, estimate: Estimate) 
             .map(|primary| format!("{}, and {to} may lack those writes", primary.alone_words())),
         (MaxLoss::Bytes(_) | MaxLoss::Any, _) => None,
         (MaxLoss::Auto | MaxLoss::Ms(_), None) => Some(format!("no node knows how far {to} is behind")),
+        (MaxLoss::Auto, Some(_)) if budget.allows(estimate) => Some(format!(
+            "{to} cannot read the copy at a second site, and may lack writes that gates have acknowledged"
+        )),
         (MaxLoss::Auto, Some(time)) => {
             Some(format!("{to} is about {} s behind", time.lag_ms.div_ceil(1_000)))
         }

@@ -313,7 +313,9 @@ fn lost(
         return Estimate::UNKNOWN;
     }
     // The previous process had ended when this one started.
-    let began = verdict.since.unwrap_or(c.now).before(Duration::from_secs(back.status.uptime_s));
+    // A proof must allow for an uptime that is up to a second too long.
+    let uptime_s = back.status.uptime_s.saturating_sub(c.group.needs_proof_of_no_loss().into());
+    let began = verdict.since.unwrap_or(c.now).before(Duration::from_secs(uptime_s));
     detect::expected_loss(c.group, c.view, &candidate(best, primary), Until::Gone(began), c.now)
 }
 
