@@ -125,15 +125,13 @@ fn the_complete_files_of_the_page_are_accepted() {
     for secret in ["redis.password", "kafka.password"] {
         std::fs::write(dir.path().join(secret), "secret").unwrap();
     }
-    for words in [&["create-ca"][..], &["create-server", "127.0.0.1"]] {
+    let text = files.next().unwrap();
+    std::fs::write(dir.path().join("node.toml"), text).unwrap();
+    for words in [&["create-ca"][..], &["create-node", "-c", "node.toml"]] {
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_primacy"));
         assert!(command.arg("cert").args(words).current_dir(&dir).output().unwrap().status.success());
     }
-    let file = |stem: &str, ending| dir.path().join(format!("certs/{stem}.{ending}"));
-    for ending in ["crt", "key"] {
-        std::fs::rename(file("server-127.0.0.1", ending), file("node", ending)).unwrap();
-    }
-    let node = NodeConfig::parse(files.next().unwrap(), dir.path()).unwrap();
+    let node = NodeConfig::parse(text, dir.path()).unwrap();
     let groups = GroupsFile::parse(files.next().unwrap()).unwrap();
     assert_eq!((node.unusable_gates(&groups), groups.len()), (vec![], 3));
 }

@@ -12,7 +12,8 @@ const BUDGETS: [(&str, [u64; 2]); 10] = [
     // Among many groups each gets 4 probes of its primary a second, 2 acknowledgements, 1.6 other probes and 1.5 readings.
     ("idle_requests_to_servers", [1_250, 9_300]),
     ("idle_lists_of_users", [0, 0]),
-    ("idle_messages_between_nodes", [1_620, 1_620]),
+    // Only the streams of the remote copies grow with the groups: each further group has one, with 9 messages a second.
+    ("idle_messages_between_nodes", [1_620 + 9 * 90, 1_620 + 99 * 90]),
     // The leader records now and then how far it has watched.
     ("idle_commits", [1, 1]),
     ("pause_and_resume_round_trips", [2, 2]),

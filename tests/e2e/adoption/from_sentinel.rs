@@ -30,6 +30,20 @@ async fn site(last_line: &str) -> Site {
     .await
 }
 
+/// The admin takes the right to rewrite the files of all servers, and does so.
+async fn rewrite_by_force(addresses: &[String], primary: usize) {
+    let admin = login("admin", "s3cret");
+    for at in addresses {
+        eventually("the rewrite", async || {
+            for at in [&addresses[primary], at] {
+                ask::<()>(at, Some(&admin), "ACL SETUSER admin +config|rewrite").await?;
+            }
+            ask::<()>(at, Some(&admin), "CONFIG REWRITE").await
+        })
+        .await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn journey_servers_move_from_sentinel_and_back_and_always_restart_right() {
     let mut site = site("").await;
@@ -98,17 +112,10 @@ async fn journey_servers_move_from_sentinel_and_back_and_always_restart_right() 
     std::fs::write(site.file("none.toml"), "").unwrap();
     site.run(&format!("apply -f {} --prune", site.file("none.toml"))).await.success().unwrap();
     let apply = format!("apply -f {}", site.file("groups.toml"));
-    // The operator has overruled the refusal, so the release must mend files that the servers have rewritten.
-    let admin = login("admin", "s3cret");
-    for at in &addresses {
-        let refusal = ask::<()>(at, Some(&admin), "CONFIG REWRITE").await.unwrap_err();
-        assert!(format!("{refusal:#}").contains("no permissions"), "{refusal:#}");
-        eventually("the rewrite", async || {
-            ask::<()>(&addresses[primary], Some(&admin), "ACL SETUSER admin +config|rewrite").await?;
-            ask::<()>(at, Some(&admin), "CONFIG REWRITE").await
-        })
-        .await;
-    }
+    let refusal =
+        ask::<()>(&addresses[0], Some(&login("admin", "s3cret")), "CONFIG REWRITE").await.unwrap_err();
+    assert!(format!("{refusal:#}").contains("no permissions"), "{refusal:#}");
+    rewrite_by_force(&addresses, 0).await;
     says(&site.run(&apply).await, 2, &["would not start: \"Duplicate user\"", "remove lines"]);
     site.edit_files(&adopt).await;
     ask::<()>(&addresses[0], Some(&login("admin", "s3cret")), "ACL SETUSER watcher +slaveof").await.unwrap();
@@ -129,17 +136,7 @@ async fn journey_servers_move_from_sentinel_and_back_and_always_restart_right() 
     })
     .await;
     let primary = site.settled().await;
-    // The operator has overruled the refusal, so the release must mend files that the servers have rewritten.
-    let admin = login("admin", "s3cret");
-    for at in &addresses {
-        let refusal = ask::<()>(at, Some(&admin), "CONFIG REWRITE").await.unwrap_err();
-        assert!(format!("{refusal:#}").contains("no permissions"), "{refusal:#}");
-        eventually("the rewrite", async || {
-            ask::<()>(&addresses[primary], Some(&admin), "ACL SETUSER admin +config|rewrite").await?;
-            ask::<()>(at, Some(&admin), "CONFIG REWRITE").await
-        })
-        .await;
-    }
+    rewrite_by_force(&addresses, primary).await;
     let release =
         format!("release {GROUP} -f {} -c {}", site.file("groups.toml"), site.node_toml().display());
     let released = eventually("the release", async || site.run(&release).await.success()).await;

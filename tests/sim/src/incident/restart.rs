@@ -161,6 +161,7 @@ impl World {
         for fault in stop_all(&self.setup, stop, self.now, &mut self.dice) {
             self.add_fault(fault);
         }
+        self.schedule(self.now + DOWN_MAX_US + 1, Event::Calm);
         self.setup.end_at = self.now + DOWN_MAX_US + RECOVERY_US;
     }
 }
