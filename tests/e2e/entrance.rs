@@ -230,6 +230,7 @@ async fn alone_a_stalled_host_sends_its_requests_to_the_next_primary_and_needs_n
 async fn each_kind_of_direct_client_is_named_and_has_the_primary_waited_out() {
     let mut options = options();
     options.cluster.sentinel = true;
+    options.cluster.node_toml.push_str("\n[sentinel]\nprimary = \"server\"\n");
     let d = start(options).await;
     let server = d.group.member("east-a").unwrap().address();
     let short_connections = async || {

@@ -2,7 +2,7 @@
 //! detached and becomes the primary, but its kernel still sends the request. The old primary counts any
 //! replica that requests the stream.
 
-use super::{ByGate, PATIENCE, SITES, Scene, far_apart, over_a_wan};
+use super::{ByGate, DEGRADE, PATIENCE, SITES, Scene, far_apart, over_a_wan};
 use crate::harness::eventually;
 use anyhow::ensure;
 use primacy_testbed::Host;
@@ -70,6 +70,7 @@ fn a_delayed_request_for_the_stream_does_not_open_the_old_primary() {
     over_a_wan(&["east/redis", "north/redis"], async |wan| {
         let mut options = far_apart(&wan);
         options.member_sites = SITES[..2].iter().map(|&site| site.to_owned()).collect();
+        options.group_settings.push(DEGRADE.to_owned());
         options.member_hosts =
             SITES[..2].iter().map(|site| ((*site).to_owned(), format!("{site}/redis"))).collect();
         let mut scene = Scene::start(options).await;

@@ -135,7 +135,9 @@ fn writes_continue_when_only_the_leader_cannot_reach_the_primary() {
 #[test]
 fn a_failover_succeeds_with_one_standby_lost_before() {
     over_a_wan(&[], async |wan| {
-        let mut scene = Scene::start(far_apart(&wan)).await;
+        let mut options = far_apart(&wan);
+        options.group_settings.push(super::DEGRADE.to_owned());
+        let mut scene = Scene::start(options).await;
         let_lead(&scene.d, 2).await;
         scene.d.group.member("west-a").unwrap().kill().unwrap();
         scene.writes_go_on(100).await;

@@ -33,7 +33,8 @@ fn a_burst_behind_a_cut_is_estimated_then_measured_and_replayed_after_two_change
     const BURST_BYTES: u64 = 200_000;
     over_a_wan(&[], async |wan| {
         let mut options = far_apart(&wan);
-        options.group_settings.push("rpo = \"100 KiB\"".to_owned());
+        // With the default durability, the verdict is that for clients of gates.
+        options.group_settings.push("rpo = \"100 KiB\"\ndurability = \"local\"".to_owned());
         let d = start_with_placed_leader(options).await;
         fence_is_whole(&d, 2).await;
         add(&mut client(&d, "east-a", 0).await, 7).await;

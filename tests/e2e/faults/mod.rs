@@ -32,6 +32,8 @@ use serde_json::Value;
 use std::time::{Duration, Instant};
 
 const SITES: [&str; 3] = ["east", "north", "west"];
+/// Lets gates go on when only one site is left.
+const DEGRADE: &str = "on_no_site = \"degrade\"";
 /// The round trip time between any two sites.
 const RTT: Duration = Duration::from_millis(50);
 /// Each outage must end within this time. The tests only print how long it lasts: on a busy machine an

@@ -59,7 +59,7 @@ async fn alone_the_last_node_serves_while_all_standbys_confirm() {
     writes_go_on_for(&load, LEASES_OVER).await;
     let quorum = ask::<String>(&port, &format!("SENTINEL CKQUORUM {GROUP}")).await.unwrap_err();
     assert!(quorum.to_string().contains("out of touch with the leader"), "{quorum}");
-    assert_eq!(primary().await.unwrap().join(":"), d.group.member("east-a").unwrap().address());
+    assert_eq!(primary().await.unwrap().join(":"), gate);
     assert_eq!(ask::<Vec<Entry>>(&port, "SENTINEL MASTERS").await.unwrap().len(), 1);
     assert!(subscriber.next().now_or_never().is_none(), "the subscriber is cut off");
     drop(subscribe().await.unwrap());

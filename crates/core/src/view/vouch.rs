@@ -9,7 +9,7 @@
 use crate::view::{
     Condition, IDLE_EVERY, MemberRole, MemberStatus, Observation, PROBE_EVERY, Reach, StreamRate,
 };
-use crate::{Address, Durability, Group, GroupKind, Moment, NodeId};
+use crate::{Address, Group, GroupKind, Moment, NodeId};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::discriminant;
 use std::sync::Arc;
@@ -40,14 +40,16 @@ impl Reliance {
     pub fn of(group: &Group, node: NodeId) -> Option<Reliance> {
         let primary = group.open_primary()?;
         let pause = match group.spec.kind {
-            // The copy node acknowledges its copy only by the answers that it gets itself.
-            GroupKind::Redis(_) if primary.copy_node == Some(node) => None,
+            // With short leases, the copy node keeps the full pace, so that it notices a silent standby soonest.
+            GroupKind::Redis(_) if group.spec.has_only_gate_clients() && primary.copy_node == Some(node) => {
+                None
+            }
             GroupKind::Redis(_) => Some(PATH_EVERY.saturating_sub(PROBE_EVERY)),
             // No replication link shows a broken path to an endpoint or a Kafka cluster.
             GroupKind::Endpoint | GroupKind::Kafka(_) => Some(IDLE_EVERY.saturating_sub(2 * PROBE_EVERY)),
         };
         // Only with a fence quorum does the node beside the primary find an overdue acknowledgement.
-        let covers_standbys = group.spec.has_fence_quorum() && group.spec.durability() != Durability::Site;
+        let covers_standbys = group.spec.has_fence_quorum() && !group.spec.has_only_gate_clients();
         (group.spec.down_after_ms >= DOWN_AFTER_MIN_MS).then_some(Reliance { pause, covers_standbys })
     }
 }

@@ -144,7 +144,7 @@ impl ActiveActiveDemoReport {
         let verdict = if self.passed {
             screen.tone(
                 Tone::Good,
-                "Each site read every group without a round trip, and each group had one writer at a time.\n\
+                "Each site read the groups of the others without a round trip, and each group had one writer at a time.\n\
                  Only the site that was cut off and its group had errors, and the failback caused none.\n\
                  No acknowledged write is missing.",
             )
@@ -196,7 +196,8 @@ impl ClientRecord {
     /// busy machine slows the others down.
     fn problem_of_latency(&self, phase: Phase, span: &Range<Instant>) -> Option<String> {
         let has_local = self.within(span).any(|one| one.reply == Reply::Found && one.took < RTT);
-        (!has_local).then(|| {
+        // At the primary, a read waits until the writes before it are safe.
+        (!has_local && self.site != self.group).then(|| {
             format!(
                 "{}: at {}, no read from {} was faster than a round trip; the machine may be overloaded",
                 phase.words(),
@@ -277,8 +278,8 @@ mod tests {
     fn each_broken_promise_is_a_problem() {
         assert_eq!(problems(Phase::AtHome, |_, _| {}), "");
         assert!(
-            problems(Phase::AtHome, |c, _| c[4].exchanges[1].took = RTT)
-                .contains("at north, no read from users-north")
+            problems(Phase::AtHome, |c, _| c[3].exchanges[1].took = RTT)
+                .contains("at north, no read from users-east")
         );
         assert!(problems(Phase::CutOff, |_, g| g[0].has_overlap = true).contains("two members"));
         assert!(

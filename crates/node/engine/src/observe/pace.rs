@@ -6,7 +6,7 @@
 
 use primacy_core::view::vouch::FULL_PACE_GROUPS;
 use primacy_core::view::{IDLE_EVERY, PROBE_EVERY};
-use primacy_core::{Durability, Group, MemberName, Moment};
+use primacy_core::{Group, MemberName, Moment};
 use primacy_redis::Writes;
 use std::time::Duration;
 
@@ -23,8 +23,8 @@ pub(super) struct Pace {
     down_after: Duration,
     /// Whether the group has no primary, or a transition.
     is_changing: bool,
-    /// A node with a remote copy acknowledges it only by recent answers of the standbys.
-    holds_for_site: bool,
+    /// Whether the group may have short leases. Those are there to shorten a failover, so it keeps the full pace.
+    has_short_leases: bool,
     event_at: Moment,
     /// When a primary at this site last answered slowly.
     slow_at: Moment,
@@ -42,7 +42,7 @@ impl Pace {
         *self = Pace {
             down_after: Duration::from_millis(group.spec.down_after_ms),
             is_changing: primary.is_none() || group.transition.is_some(),
-            holds_for_site: group.spec.durability() == Durability::Site,
+            has_short_leases: group.spec.has_only_gate_clients(),
             event_at: at,
             slow_at: self.slow_at,
             writes: if primary == self.primary { self.writes } else { Writes::default() },
@@ -103,7 +103,7 @@ impl Pace {
     /// The pause between two probes of a member, while `active` groups are not idle. It grows with them.
     pub(super) fn pause(&self, member: &MemberName, active: usize, at: Moment) -> Duration {
         let slowest = match self.is_primary(member) {
-            _ if self.holds_for_site => PROBE_EVERY,
+            _ if self.has_short_leases => PROBE_EVERY,
             true if self.is_refused => IDLE_EVERY,
             // The estimate of a loss rests on these probes, and so does the passive bound.
             true if self.writes.are_fresh(at) || self.has_overdue_replica => PROBE_EVERY,
@@ -177,7 +177,7 @@ mod tests {
         assert_eq!(of(&pace), [[100, 100], [100, 300], [100, 1_000]]);
         pace.is_refused = true;
         assert_eq!(of(&pace), [[100, 100], [300, 300], [1_000, 1_000]]);
-        pace.holds_for_site = true;
+        pace.has_short_leases = true;
         assert_eq!(of(&pace), [[100, 100]; 3]);
     }
 }

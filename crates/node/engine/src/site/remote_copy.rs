@@ -4,8 +4,8 @@
 //! whole site may be lost a moment later. Then this copy is the only one, so this node must not acknowledge
 //! bytes that could not be used. The idea: the node that is committed as `copy_node` follows the tail of the
 //! primary's witness. It acknowledges an offset only while no transition has begun against the primary, the
-//! copy is not sealed, and the copy joins the data of a candidate outside the primary's site, as this node
-//! itself saw it a moment ago. The copy stays until its epoch is over, even when another node becomes
+//! copy is not sealed, and the copy joins the data of a candidate outside the primary's site, by the last
+//! answer of that candidate that still counts. The copy stays until its epoch is over, even when another node becomes
 //! `copy_node`: it may reach further than any other.
 //!
 //! The remote copy must not count as a witness: it does not keep the primary open.
@@ -320,7 +320,7 @@ impl Follower {
         })
     }
 
-    /// The furthest offset of a candidate, as this node itself saw it.
+    /// The furthest offset of a candidate, as far as this node knows.
     fn reach(&self, services: &SiteServices, stream: &Stream) -> Option<u64> {
         let reach = |m: &MemberName| services.cluster_view.own_reach(&self.group, m, &stream.replid, now());
         stream.candidates.iter().filter_map(reach).max()

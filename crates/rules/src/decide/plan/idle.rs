@@ -18,7 +18,7 @@ pub(super) fn is_idle(c: &Context<'_>) -> bool {
         && super::acknowledgements::lasting_outage(group).is_none()
         && group.blocked.is_none()
         && view.leaving.is_empty()
-        && group.spec.durability() != Durability::Site
+        && (group.spec.durability() != Durability::Site || has_steady_copy(c))
         && !group.spec.has_sync_standby()
         && c.waits.borrow().is_none()
         && !shards::slots_move(group, view)
@@ -26,4 +26,11 @@ pub(super) fn is_idle(c: &Context<'_>) -> bool {
         && group_entries(&view.unattached, name).next().is_none()
         && group_entries(&view.failures, name).all(|(_, failure)| c.now.since(failure.at) > PLAN_EVERY)
         && group_entries(&view.done, name).all(|(_, at)| c.now.since(*at) > PLAN_EVERY)
+}
+
+/// Whether the remote copy of a Redis group works. The stages of short leases follow the clock, so such a group never rests.
+fn has_steady_copy(c: &Context<'_>) -> bool {
+    !c.group.spec.has_only_gate_clients()
+        && c.group.primary.as_ref().is_some_and(|primary| !primary.degraded && primary.alone_since.is_none())
+        && c.view.copy_node(c.group).is_some_and(|(_, copy)| copy.covers && !copy.sealed)
 }

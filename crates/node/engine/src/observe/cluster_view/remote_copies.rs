@@ -58,8 +58,8 @@ impl ClusterView {
         }
     }
 
-    /// How far a member has applied the stream of the history `replid`, as this node itself saw it a moment
-    /// ago. A command that the member has read only in part does not count: the member drops it when its link
+    /// How far a member has applied the stream of the history `replid`, by an answer that still
+    /// counts. A command that the member has read only in part does not count: the member drops it when its link
     /// breaks.
     pub(crate) fn own_reach(
         &self,
@@ -71,7 +71,7 @@ impl ClusterView {
         let view_state = self.lock();
         let seen = view_state.own.get(&(group.clone(), member.clone()))?;
         match &seen.reach {
-            Reach::Up(status) if now.since(seen.at) <= CURRENT_WITHIN => {
+            Reach::Up(status) if now.since(seen.at) <= CURRENT_WITHIN + seen.pause => {
                 (status.replid == replid && !status.loading).then_some(status.offset_bytes)
             }
             Reach::Up(_) | Reach::Down { .. } => None,
