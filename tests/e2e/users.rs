@@ -196,6 +196,7 @@ async fn users_are_copied_between_versions_and_from_a_primary_that_was_frozen() 
 async fn own_users_are_repaired_and_renewed_and_a_refused_member_stays_refused() {
     let mut options = options();
     options.member_lines.push("user admin on >admin ~* &* +@all".to_owned());
+    options.group_settings.push("users = \"compare\"".to_owned());
     let mut d = start_at_rest(options).await;
     send(&d, "east-a", "ACL SETUSER primacy -acl|list -acl|deluser").await;
     send(&d, "north-a", "ACL DELUSER primacy-repl-east-a primacy-repl-west-a").await;

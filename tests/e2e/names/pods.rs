@@ -219,7 +219,7 @@ impl Pods {
         format!(
             "[node]\nid = {}\nsite = {:?}\ndata_dir = \"data\"\nlisten = \"0.0.0.0:7101\"\nadvertise = \"{}:7101\"\n\
              witness = \"0.0.0.0:7102\"\nopen = true\n[cluster]\nname = \"pods\"\n{}\
-             [[gate]]\ngroup = {GROUP:?}\nlisten = \"0.0.0.0:6400\"\n{}",
+             [[gate]]\ngroup = {GROUP:?}\nlisten = \"0.0.0.0:6400\"\nplain_clients = true\n{}",
             n + 1,
             SITES[n],
             name(n),

@@ -88,7 +88,7 @@ fn lose_the_main_site(scenario: &str, writers: u16, pace: Duration) {
             let report = report_when(&d.cluster.cli(), "the failover", has_failover).await;
             let incident = &report["groups"][0]["incidents"][0];
             assert!(
-                incident["gates"]["rpo_met"] == true && incident["direct"]["rpo_met"].is_null(),
+                incident["gates"]["rpo_met"] == true && incident["direct"]["rpo_met"] == true,
                 "{incident}"
             );
         }
@@ -132,7 +132,7 @@ async fn active_active_gives_each_site_a_group_and_a_server_and_a_gate_for_all()
                 conf.starts_with(&format!("# Primacy: group {name}, member {site}-a")),
                 "setup reads that line"
             );
-            assert!(conf.contains("\nrequirepass ") && conf.ends_with(&format!("\nport {port}\n")));
+            assert!(conf.contains("\nrequirepass ") && conf.ends_with(&format!("\ntls-port {port}\n")));
         }
     }
 }

@@ -18,7 +18,7 @@ async fn a_groups_file_is_applied_when_it_changes_and_undoes_no_later_change() {
     status_says(&d, "groups_file is not applied", false).await;
     let undone = d.apply().await.unwrap().stdout;
     assert!(undone.contains("manual"), "{undone}");
-    status_says(&d, "it differs from the cluster, and may be older", true).await;
+    status_says(&d, "(features: failover: automatic -> manual), and may be older", true).await;
 
     // Without its copy of the file, the node cannot know which of both is newer.
     let node = d.cluster.node_mut(2).unwrap();
@@ -50,7 +50,7 @@ async fn a_groups_file_is_applied_when_it_changes_and_undoes_no_later_change() {
 async fn only_apply_brings_a_default_to_a_stored_group() {
     let mut options = harness::options();
     options.group_settings = vec!["durability = \"local\"".to_owned(), "users = \"compare\"".to_owned()];
-    let mut d = Deployment::start(options).await.unwrap();
+    let mut d = Deployment::start_serving(options).await.unwrap();
     // The file of a release in which these values were the defaults.
     let stored = std::fs::read_to_string(d.groups_toml().unwrap()).unwrap();
     let text = stored.replace("durability = \"local\"", "").replace("users = \"compare\"", "");
@@ -79,8 +79,8 @@ async fn a_group_that_cannot_keep_its_rpo_when_its_site_is_cut_off_has_a_finding
     let mut options = harness::with_gates();
     options.group_settings = vec!["durability = \"local\"".to_owned(), "rpo = \"1s\"".to_owned()];
     let d = Deployment::start_serving(options).await.unwrap();
-    let finding = "could lose more than the rpo of 1s";
-    assert!(status_says(&d, finding, true).await.contains("durability = \"site\""));
+    let finding = "could lose more than the rpo of 1000ms";
+    assert!(status_says(&d, finding, true).await.contains("and write through gates"));
     let file = d.groups_toml().unwrap();
     std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replace("durability = \"local\"", ""))
         .unwrap();

@@ -66,7 +66,7 @@ fn plain_servers_change_to_tls_as_the_manual_says() {
             hosts.ok(host, "sed -i 's|^address *= \"|&rediss://|' /etc/primacy/groups.toml").await;
         }
         hosts.says("east", "primacy status", "not yet at rediss://").await;
-        for host in &HOSTS[..3] {
+        for host in HOSTS[..3].iter().rev() {
             hosts.ok(host, &block("3-restart-one-server-after-the-other", 0)).await;
             hosts.says(host, "primacy groups -o json", "\"standbys_ready\":2").await;
             hosts.says(host, &format!("{APP}; app SET {host} done"), "OK").await;
