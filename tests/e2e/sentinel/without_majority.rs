@@ -61,6 +61,9 @@ async fn alone_the_last_node_serves_while_all_standbys_confirm() {
     assert!(quorum.to_string().contains("out of touch with the leader"), "{quorum}");
     assert_eq!(primary().await.unwrap().join(":"), gate);
     assert_eq!(ask::<Vec<Entry>>(&port, "SENTINEL MASTERS").await.unwrap().len(), 1);
+    // The gate that the port named first has ended with its node.
+    let switch: String = subscriber.next().await.expect("the subscriber is cut off").get_payload().unwrap();
+    assert!(switch.ends_with(&gate.replace(':', " ")), "{switch}");
     assert!(subscriber.next().now_or_never().is_none(), "the subscriber is cut off");
     drop(subscribe().await.unwrap());
 

@@ -1,6 +1,7 @@
 //! A node relies on the vouches of the node at a member's site, and probes for itself when they end.
 
 use crate::rules::scene::{NOW, Scene, WEST, ago, member, redis, without};
+use primacy_core::Entrance;
 use primacy_core::view::vouch::{Grace, MemberWatch, Reliance, Vouch};
 use primacy_core::view::{ClusterStatus, MemberStatus, Observation, PROBE_EVERY, Reach, Resources};
 use primacy_core::{Cause, NodeId, Phase, Tuning};
@@ -123,16 +124,22 @@ fn each_answer_is_vouched_for_once() {
     assert_eq!(times, [Some(ago(500)), None, Some(ago(250)), None]);
 }
 
+fn copied_by(scene: &mut Scene, node: u64, entrance: Entrance) {
+    scene.group.primary.as_mut().unwrap().copy_node = Some(NodeId(node));
+    scene.group.spec.redis_mut().unwrap().entrance = entrance;
+}
+
 #[test]
-fn a_transition_a_remote_copy_and_a_short_down_after_need_own_probes() {
+fn a_transition_a_remote_copy_with_short_leases_and_a_short_down_after_need_own_probes() {
     let pause = |change: fn(&mut Scene)| {
         let mut scene = redis();
         change(&mut scene);
         Reliance::of(&scene.group, NodeId(2))?.pause
     };
     assert_eq!(pause(|_| {}), Some(PAUSE));
-    assert_eq!(pause(|scene| scene.group.primary.as_mut().unwrap().copy_node = Some(NodeId(2))), None);
-    assert_eq!(pause(|scene| scene.group.primary.as_mut().unwrap().copy_node = Some(NodeId(3))), Some(PAUSE));
+    assert_eq!(pause(|scene| copied_by(scene, 2, Entrance::Gate)), None);
+    assert_eq!(pause(|scene| copied_by(scene, 2, Entrance::Direct)), Some(PAUSE));
+    assert_eq!(pause(|scene| copied_by(scene, 3, Entrance::Gate)), Some(PAUSE));
     assert_eq!(pause(|scene| scene.group.spec.down_after_ms = 999), None);
     assert_eq!(pause(|scene| _ = scene.in_phase(Phase::Fence, Cause::Silence)), None);
     assert_eq!(pause(|scene| _ = scene.in_phase(Phase::Settle, Cause::Silence)), Some(PAUSE));
