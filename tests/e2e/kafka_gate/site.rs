@@ -59,15 +59,23 @@ fn a_site_that_is_cut_off_has_acknowledged_nothing_that_the_standby_lacks() {
         writer.goes_on().await;
         d.wait_sync_standby().await.unwrap();
         writer.goes_on().await;
-        let giving_up: FutureProducer =
-            client(&d.gates(&[1]).unwrap()).set("message.timeout.ms", "3000").create().unwrap();
-        send_all(&giving_up, TOPIC, "early", 30).await;
+        let giving_up = [(); 8].map(|()| -> FutureProducer {
+            client(&d.gates(&[1]).unwrap()).set("message.timeout.ms", "3000").create().unwrap()
+        });
+        for (n, producer) in giving_up.iter().enumerate() {
+            send_all(producer, TOPIC, &format!("early-{n}"), 10).await;
+        }
         // Records still reach west, and their acknowledgements are lost.
         for site in ["west", "north"] {
             wan.cut_one_way(site, "east").unwrap();
         }
-        let late = FutureRecord::<(), _>::to(TOPIC).payload("late");
-        assert!(giving_up.send(late, Duration::ZERO).await.is_err());
+        // The mirror cannot ask again, so it gets only the first of these, which are 50 ms apart.
+        let late = giving_up.iter().zip(0..).map(async |(producer, n)| {
+            tokio::time::sleep(Duration::from_millis(50) * n).await;
+            let record = FutureRecord::<(), _>::to(TOPIC).partition(0).payload("late");
+            assert!(producer.send(record, Duration::ZERO).await.is_err());
+        });
+        futures::future::join_all(late).await;
         let mut cli = d.nodes.cli();
         cli.endpoints.remove(0);
         let degraded = wait_for("a degraded group at west", PATIENCE, async || {
