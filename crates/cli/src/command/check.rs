@@ -45,7 +45,7 @@ pub(crate) async fn run(args: &CheckArgs, global: &Global, screen: Screen) -> Re
     if let Some((path, loaded)) = &mut node {
         let mut served = groups.iter().flat_map(|(_, groups)| groups).flatten().cloned().collect::<Vec<_>>();
         if args.stored && loaded.is_ok() {
-            let ask = Ask::new(&Global { as_node: Some(path.to_path_buf()), ..global.clone() }, screen)?;
+            let ask = Ask::new(&Global { as_node: Some((*path).clone()), ..global.clone() }, screen)?;
             served.extend(stored_keys::stored(&ask.client).await?.into_values());
         }
         let unusable = loaded.as_ref().map_or_default(|node| node.unusable_gates(&served));

@@ -198,21 +198,21 @@ impl Attempts {
         }
         let first_difference = first_difference(&answer);
         refuse_problems(file, &ApplyReport::new(answer, true))?;
-        if content != Content::Changed {
-            if content == Content::Applied || !stored_keys::stored(&client).await?.is_empty() {
-                // `primacy apply` would take the members as they are listed, and grant a revoked role again.
-                let or_apply = if !settings.is_empty() {
-                    format!("; it would change: {}", settings.join(", "))
-                } else if has_listed_members {
-                    let file = std::path::absolute(file)?;
-                    format!(", or run on its host: primacy apply -f {}", shell_word(&file.to_string_lossy()))
-                } else {
-                    String::new()
-                };
-                return Err(Failure::failed(format!(
-                    "it differs from the cluster{first_difference}, and may be older; give all nodes the same file{or_apply}"
-                )));
-            }
+        if content == Content::Applied
+            || (content == Content::First && !stored_keys::stored(&client).await?.is_empty())
+        {
+            // `primacy apply` would take the members as they are listed, and grant a revoked role again.
+            let or_apply = if !settings.is_empty() {
+                format!("; it would change: {}", settings.join(", "))
+            } else if has_listed_members {
+                let file = std::path::absolute(file)?;
+                format!(", or run on its host: primacy apply -f {}", shell_word(&file.to_string_lossy()))
+            } else {
+                String::new()
+            };
+            return Err(Failure::failed(format!(
+                "it differs from the cluster{first_difference}, and may be older; give all nodes the same file{or_apply}"
+            )));
         }
         self.refusal.clone().map_or(Ok(()), Err)?;
         let applied = apply(false).await;
