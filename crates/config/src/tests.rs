@@ -550,5 +550,5 @@ fn a_node_without_tls_listens_beyond_loopback_only_if_it_is_declared_open() {
     let behind_http = undeclared
         .replace("listen = \"10.0.0.1:7101\"", "listen = \"[::1]:7101\"\nadvertise = \"10.0.0.1:7101\"");
     assert_eq!([NODE, &undeclared, &behind_http].map(keys), [vec![], vec!["tls"], vec!["tls"]]);
-    assert!(keys(&behind_http.replace("0.0.0.0", "127.0.0.1")).is_empty());
+    assert_eq!(keys(&behind_http.replace("0.0.0.0", "127.0.0.1")), [""; 0]);
 }

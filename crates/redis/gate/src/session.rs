@@ -94,7 +94,12 @@ impl Outlook {
 
     /// Whether a command of the gate would change nothing here.
     pub(crate) fn allows_probe(self) -> bool {
-        self.transaction.is_none() && (self.is_resp3 || !self.is_subscribed) && !self.has_prefix
+        self.transaction.is_none() && !self.may_refuse_commands() && !self.has_prefix
+    }
+
+    /// Whether the session may be that of a subscriber with RESP2. That is assumed until `HELLO` has its reply.
+    pub(crate) fn may_refuse_commands(self) -> bool {
+        self.is_subscribed && !self.is_resp3
     }
 
     /// Whether the session has state that only the primary knows.

@@ -8,7 +8,7 @@ use super::held::{Held, Hold};
 use crate::commands::{Kind, Verb};
 use crate::defect::Defect;
 use crate::reply::{Outcome, Refusal};
-use crate::request::{Origin, Request, words};
+use crate::request::{Origin, Part, Request, words};
 use crate::rights::Right;
 use crate::scripts::{self, ScriptUse};
 use primacy_resp::command;
@@ -28,7 +28,9 @@ impl Connection {
                 Some(ScriptUse::Call(hash)) => self.shared.scripts.lock().may_catch_errors(&hash),
                 Some(ScriptUse::Load { .. } | ScriptUse::Flush) | None => true,
             },
-            Some(_) | None => false,
+            // The gate has not kept the text of a script that passes in pieces.
+            None => request.part == Part::Final,
+            Some(_) => false,
         };
         request.class.kind == Kind::Script
             && may_catch_errors()

@@ -188,6 +188,10 @@ impl Connection {
         {
             return false;
         }
+        // The replies will show whether the checks of the fence can be sent around the script.
+        if class.kind == Kind::Script && self.session.outlook.may_refuse_commands() && !self.sent.is_empty() {
+            return false;
+        }
         if class.kind.runs_at_replica()
             && self.view.closed_since.is_none()
             && self.view.without_primary_since().is_some()

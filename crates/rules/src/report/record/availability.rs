@@ -5,6 +5,9 @@ use primacy_core::{Cause, Epoch, Period, PeriodKind, Transition, WallTime};
 use std::ops::Range;
 use std::time::Duration;
 
+/// A shorter gap between an outage and its failover may be only the time between two looks at the group.
+const SERVED_MIN: Duration = Duration::from_secs(2);
+
 /// How a group has spent a stretch of time, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Availability {
@@ -34,7 +37,7 @@ impl Availability {
             let changes = transitions
                 .iter()
                 .filter(move |t| t.cause != Cause::Initial && writes::is_planned(t) == planned);
-            changes.map(|t| writes::outage_span(t)).map(|span| span.start.0..span.end.0)
+            changes.map(|t| span_of(t, periods)).map(|span| span.start.0..span.end.0)
         };
         let managed = managed(window, periods);
         let down = Spans::of(changes(false).chain(of_kind(PeriodKind::Outage))).within(&managed);
@@ -77,6 +80,21 @@ impl Availability {
     }
 }
 
+/// The time without writes of a transition. Most sites may have missed its old primary for long, while a gate beside that
+/// primary served. The record then has an outage that has ended, and a time without any period.
+fn span_of(t: &Transition, periods: &[&Period]) -> Range<WallTime> {
+    let span = writes::outage_span(t);
+    let not_up =
+        || periods.iter().filter(|period| matches!(period.kind, PeriodKind::Outage | PeriodKind::Unwatched));
+    let ends = not_up().filter(|period| period.kind == PeriodKind::Outage).filter_map(|period| period.to);
+    let served_until = ends.filter(|end| (span.start..t.started_at).contains(end)).filter_map(|end| {
+        let later = not_up().filter(|period| period.to.is_none_or(|to| to > end));
+        let until = later.map(|period| period.from).fold(t.started_at, WallTime::min);
+        (until.since(end) > SERVED_MIN).then_some(until)
+    });
+    served_until.max().unwrap_or(span.start).min(span.end)..span.end
+}
+
 fn quotient(part: u64, whole: u64) -> Option<f64> {
     (whole > 0).then(|| part as f64 / whole as f64)
 }
@@ -108,7 +126,7 @@ impl Outage {
         let failovers =
             transitions.iter().filter(|(t, _)| t.cause != Cause::Initial && !writes::is_planned(t));
         let failovers = failovers.map(|(t, rto_ms)| Outage {
-            span: writes::outage_span(t),
+            span: span_of(t, periods),
             lasts: false,
             gates_only: false,
             reasons: [writes::outage_reason(t)].into_iter().chain(t.failure.clone()).collect(),

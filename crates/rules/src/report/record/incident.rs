@@ -46,8 +46,9 @@ impl Incident {
         let around = outages.iter().find(|outage| {
             outage.epochs.contains(&t.epoch) || (is_first && outage.span.contains(&t.started_at))
         });
-        let recovery =
-            span.end.since(around.filter(|_| is_first).map_or(span.start, |outage| outage.span.start));
+        let recovery = span.end.since(around.map_or(span.start, |outage| {
+            if is_first { outage.span.start } else { outage.span.start.max(span.start) }
+        }));
         let whole = around.map_or(recovery, Outage::lasted);
         let loss = |lost| ClientLoss::of(lost, t.proven_lost_time(), objectives.rpo);
         Some(Incident {
