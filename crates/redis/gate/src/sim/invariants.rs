@@ -127,9 +127,11 @@ impl Checker<'_> {
                 run.epoch.is_some(),
                 "#{id} of d{of}, {action:?}, ran at a replica"
             );
+            // Long requests can make the gate relay bytes, or part a script from the check behind it (ADR 0084).
+            let is_checked = action != Action::ProtectedCall || self.group.scenario != Scenario::FullMemory;
             ensure!(
                 AcknowledgedTookEffect,
-                run.has_written,
+                run.has_written || !is_checked,
                 "#{id} of d{of}, {action:?}, was refused by the fence"
             );
             let is_kept = self.has_survived(run) || self.may_be_lost(run);
