@@ -72,7 +72,8 @@ fn a_site_that_is_cut_off_has_acknowledged_nothing_that_the_standby_lacks() {
         // The mirror cannot ask again, so it gets only the first of these, which are 50 ms apart.
         let late = giving_up.iter().zip(0..).map(async |(producer, n)| {
             tokio::time::sleep(Duration::from_millis(50) * n).await;
-            let record = FutureRecord::<(), _>::to(TOPIC).partition(0).payload("late");
+            let value = format!("late-{n}");
+            let record = FutureRecord::<(), _>::to(TOPIC).partition(0).payload(&value);
             assert!(producer.send(record, Duration::ZERO).await.is_err());
         });
         futures::future::join_all(late).await;

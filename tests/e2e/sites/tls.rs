@@ -72,7 +72,7 @@ fn plain_servers_change_to_tls_as_the_manual_says() {
             hosts.says(host, &format!("{APP}; app SET {host} done"), "OK").await;
         }
         hosts.whole("east", 3).await;
-        hosts.ok("north", &block("look-into-a-server", 0)).await;
+        assert!(hosts.ok("north", &block("look-into-a-server", 0)).await.ends_with("OK\n"));
         hosts.says("north", "primacy redis-cli GET greeting", "hello").await;
         hosts
             .ok(

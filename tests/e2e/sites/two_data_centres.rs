@@ -117,9 +117,14 @@ fn a_primary_that_was_alone_resumes_after_its_restart_and_is_not_replaced_unaske
         hosts.says("west", "primacy redis-cli INFO replication", "master_link_status:down").await;
 
         hosts.ok("east", "kill -9 $(cat /run/redis-server.pid)").await;
-        hosts.says("north", "primacy status", "east-a has served without a second copy since").await;
+        let alone = "east-a has served without a second copy since";
+        let said = hosts.says("north", "primacy status", alone).await;
+        let since = said.split_once(alone).unwrap().1.split_once('Z').unwrap().0;
         hosts.ok("east", "systemctl start redis-server").await;
         hosts.says("east", &format!("{app} GET alone"), "yes").await;
         primary_is_on(&hosts, "east").await;
+
+        hosts.power_off("east");
+        hosts.says("north", "primacy status", &format!("{alone}{since}")).await;
     });
 }

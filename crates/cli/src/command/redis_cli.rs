@@ -1,6 +1,6 @@
 use super::adoption::usual;
 use super::redis_conf::{from_file, member_of};
-use super::{Ask, ask, invalid_file};
+use super::{Ask, ask, invalid_file, stored_keys};
 use crate::args::Global;
 use crate::exit::Failure;
 use crate::screen::Screen;
@@ -22,9 +22,9 @@ const PASSWORD_VARIABLE: &str = "REDISCLI_AUTH";
 #[command(after_long_help = "Examples:
   primacy redis-cli                                    the server on this host
   primacy redis-cli --member west-a INFO memory
-  primacy redis-cli --group features --member west-a --user admin --askpass")]
+  primacy redis-cli --user primacy ACL LIST            as the nodes' user, which may change users")]
 pub(crate) struct RedisCliArgs {
-    /// The group; by default the only Redis group in the groups_file of node.toml
+    /// The group; by default the only Redis group
     #[arg(long, value_name = "GROUP")]
     group: Option<String>,
 
@@ -46,7 +46,13 @@ pub(crate) async fn run(args: RedisCliArgs, global: &Global, screen: Screen) -> 
     let spec = match (config.as_ref().and_then(|config| config.node.groups_file.as_ref()), &args.group) {
         (Some(file), None) => from_file(file, None)?,
         (_, Some(group)) => Ask::new(global, screen)?.spec_of(group).await?,
-        (None, None) => return Err(Failure::usage("no group is named").remedy("add --group")),
+        (None, None) => {
+            let groups = stored_keys::stored(&Ask::new(global, screen)?.client).await?;
+            let groups: Vec<GroupSpec> = groups.into_values().filter(GroupSpec::is_redis).collect();
+            let only = <[GroupSpec; 1]>::try_from(groups);
+            let [only] = only.map_err(|_| Failure::usage("no group is named").remedy("add --group"))?;
+            only
+        }
     };
     let name = member_of(&spec, args.member.as_deref(), config.as_ref())?;
     let member = spec.member(&name).filter(|_| spec.is_redis()).ok_or_else(|| {
@@ -57,7 +63,8 @@ pub(crate) async fn run(args: RedisCliArgs, global: &Global, screen: Screen) -> 
         Some(config) => config.redis.of(&spec.name).tls.as_ref().map(|tls| tls.files.clone()),
         None => ask::files(global)?,
     };
-    let (options, password) = (options(member, files)?, config.and_then(|config| password(&config, &spec)));
+    let (options, password) =
+        (options(member, files)?, config.and_then(|config| password(&config, &spec, &args.words)));
     for program in ["redis-cli", "valkey-cli"] {
         let variable = password.iter().map(|password| (PASSWORD_VARIABLE, password));
         let error = Command::new(program).args(&options).args(&args.words).envs(variable).exec();
@@ -88,9 +95,16 @@ fn options(member: &MemberSpec, files: Option<TlsFiles>) -> Result<Vec<OsString>
     Ok(options)
 }
 
-/// The password of applications, unless the caller has set one.
-fn password(config: &NodeConfig, spec: &GroupSpec) -> Option<String> {
-    let (_, section) =
-        config.passwords_of(&spec.name).filter(|_| std::env::var_os(PASSWORD_VARIABLE).is_none())?;
+/// The password of the nodes if `words` name their user, and else that of applications. None if the caller has set one.
+fn password(config: &NodeConfig, spec: &GroupSpec, words: &[OsString]) -> Option<String> {
+    if std::env::var_os(PASSWORD_VARIABLE).is_some() {
+        return None;
+    }
+    let of_nodes = config.redis.of(&spec.name);
+    if of_nodes.username.as_deref().is_some_and(|user| words.windows(2).any(|pair| pair == ["--user", user]))
+    {
+        return Some(of_nodes.password.as_ref()?.expose().to_owned());
+    }
+    let (_, section) = config.passwords_of(&spec.name)?;
     Some(section.users.iter().find(|user| user.name == DEFAULT_USER)?.passwords.first().to_owned())
 }

@@ -296,6 +296,9 @@ pub(super) fn confirm_promotion(
             previous,
         });
     }
+    // A restart gives no other site the writes that this member has taken alone.
+    let resumed = group.primary.as_ref().filter(|p| p.member == transition.to && group.spec.is_redis());
+    let alone_since = resumed.and_then(|primary| primary.alone_since);
     group.primary = Some(Primary {
         member: transition.to.clone(),
         epoch,
@@ -309,7 +312,7 @@ pub(super) fn confirm_promotion(
         short_leases: None,
         new_members: std::collections::BTreeMap::new(),
         was_async: false,
-        alone_since: None,
+        alone_since,
     });
     super::sync_standby::after_promotion(group, &transition);
     group.transition = Some(transition);

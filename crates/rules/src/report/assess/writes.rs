@@ -105,21 +105,14 @@ impl Service {
                 let health = detect::verdict(group, &primary.member, facts.view, facts.now).health;
                 let moving =
                     if shards::is_loss_unknown(group, facts.view) { ", its slots were moving" } else { "" };
-                let alone = if group.needs_proof_of_no_loss() {
-                    format!("; {}", primary.alone_words())
-                } else {
-                    String::new()
-                };
-                format!(
-                    "the primary {} is {}{moving}, and {}{alone}",
-                    primary.member,
-                    health.word(),
-                    cause.reason
-                )
+                format!("the primary {} is {}{moving}, and {}", primary.member, health.word(), cause.reason)
             }
             _ => cause.reason,
         };
-        let detail = format!("{}{detail}", writes.lead_in());
+        let alone =
+            group.primary.as_ref().filter(|_| group.blocked.is_some() && group.needs_proof_of_no_loss());
+        let alone = alone.map_or_default(|primary| format!("; {}", primary.alone_words()));
+        let detail = format!("{}{detail}{alone}", writes.lead_in());
         service.findings.push(Finding::new(FindingKind::NoWrites, detail).remedies(cause.remedies));
         service
     }
