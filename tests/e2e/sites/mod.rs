@@ -32,14 +32,9 @@ async fn set_up(hosts: &Hosts, command: &str, host: &str) {
 /// A command ends when its output is closed. So each run does one step.
 async fn interrupt_after_each_step(hosts: &Hosts, command: &str) {
     for runs in 0..30 {
-        if !hosts
-            .on(OPERATOR, &format!("{command} --dry-run"))
-            .await
-            .success()
-            .unwrap()
-            .stdout
-            .contains("would")
-        {
+        // An interrupted switchover goes on, and until it ends no member is known to have the data.
+        let dry_run = async || hosts.on(OPERATOR, &format!("{command} --dry-run")).await.success();
+        if !harness::eventually("the dry run", dry_run).await.stdout.contains("would") {
             assert!(runs > 3, "only {runs} runs");
             hosts.ok(OPERATOR, command).await;
             return;
